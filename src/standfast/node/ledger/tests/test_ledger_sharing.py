@@ -259,9 +259,10 @@ def test_times_are_those_of_ones_own_clock(tmp_path: Path) -> None:
             of=ONE, incarnation="x", since_ms=theirs - 2 * MINUTE_MS, until_ms=theirs, now_ms=theirs
         )
         ring.nodes[ONE].hear(TWO, asked)
+        await until(lambda: ring.said)  # else the answer may have what is told next, too
         told = replace(line("own.1", 0), at_ms=theirs - 5000)
         ring.nodes[ONE].hear(TWO, LedgerPage(incarnation="", packed=packed([told]), now_ms=theirs))
-        await until(lambda: "own.1" in ring.has(ONE) and ring.said)
+        await until(lambda: "own.1" in ring.has(ONE))
 
     ring.play(act)
     ((_, answer),) = ring.said
