@@ -12,7 +12,7 @@ from standfast.cluster.participant_events import AttemptEnded
 from standfast.cluster.race_memory import RaceMemory, follow, goes_first, other_of_two, trying, with_router
 from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import AttemptId
-from standfast.fencing.listening_time import listen_s
+from standfast.fencing.listening_time import SECOND_S, listen_s
 from standfast.fencing.two_node_race import LOOK_MS, Stance, judge, lead_ms
 from standfast.simulation.agents import Feed
 from standfast.simulation.client_network import ClientNetwork
@@ -105,9 +105,10 @@ class Races:
         if not self._clients.reaches_devices(machine.nodeid):
             self._fail(machine, daemon, attempt, "no route to the device")
             return
-        wait_ms = lead_ms(TOKEN_MS, ASK_MS) - LOOK_MS if verdict.stance is Stance.FENCE_SECOND else 0
+        is_second = verdict.stance is Stance.FENCE_SECOND
+        wait_ms = lead_ms(TOKEN_MS, ASK_MS) - LOOK_MS if is_second else 0
         if not was_heard and victim.powered:
-            wait_ms = max(wait_ms, int(listen_s(TOKEN_MS) * 1_000))
+            wait_ms = max(wait_ms, int((listen_s(TOKEN_MS) + (SECOND_S if is_second else 0.0)) * 1_000))
 
         def fence() -> None:
             if not was_heard:

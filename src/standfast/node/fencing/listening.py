@@ -9,7 +9,7 @@ import asyncio
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.fencing.device_checks import longest_ask_ms
-from standfast.fencing.listening_time import listen_s, open_since
+from standfast.fencing.listening_time import SECOND_S, listen_s, open_since
 from standfast.fencing.method import DeviceTask
 from standfast.fencing.method_execution import IS_OFF, IS_ON, STATUS, Answer
 from standfast.fencing.two_node_race import lead_ms
@@ -62,7 +62,8 @@ class Listening:
         if self._ask_ms is None and not (is_off and can_tell):
             ask_ms = int((self._loop.time() - begun_at) * 1000) if can_tell else None
             await self._let_go_first(ask_ms, give_up)
-        rest_s = opened_at + listen_s(self._token_ms) - self._loop.time()
+        longer_s = 0.0 if self._second_since is None else SECOND_S
+        rest_s = opened_at + listen_s(self._token_ms) + longer_s - self._loop.time()
         if rest_s > 0 and not is_off:  # one without power is not heard
             await asyncio.wait((give_up,), timeout=rest_s)
         return None
