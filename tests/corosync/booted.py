@@ -114,6 +114,9 @@ class BootedMachine:
         self.put("/etc/tmpfiles.d/tmp.conf", "")
         for name in ("corosync", "corosync-qdevice"):
             self.put(f"/etc/systemd/system/{name}.service.d/tmp.conf", "[Service]\nPrivateTmp=no\n")
+        # A user that systemd makes up sees neither that nor anybody's home.
+        shown = f"[Service]\nProtectHome=tmpfs\nBindReadOnlyPaths={ROOT} {sys.prefix}\n"
+        self.put("/etc/systemd/system/standfast-console.service.d/checkout.conf", shown)
         (self._disk / "var/log/journal").mkdir(parents=True)  # the journal outlasts a boot
 
     def install(self, services: str = "", conf: str = CONF) -> None:
