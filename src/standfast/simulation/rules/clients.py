@@ -31,7 +31,7 @@ def who_can_serve_wins(history: Sequence[Step]) -> Verdict:
                 powered.add(step.nodeid)
             case PowerOff():
                 powered.discard(step.nodeid)
-                if is_up and not powered:
+                if not powered:
                     return broken("W1", step.at_ms, "both nodes are off")
                 for nodes in serving.values():
                     nodes.discard(step.nodeid)

@@ -2,6 +2,8 @@
 
 from random import Random
 
+from msgspec.structs import replace
+
 from standfast.ids import NodeId
 from standfast.simulation import fault as faults
 from standfast.simulation.client_network import Wires
@@ -22,7 +24,7 @@ def draw_two_nodes_apart(seed: int) -> Scenario:
     schedule = [Scheduled(at_ms, _loss(rng, ms))]
     if rng.random() < 0.2:  # nobody reached it long before
         schedule.insert(0, Scheduled(at_ms - 30_000, faults.RouterOff(30_000 + ms)))
-    return Scenario(
+    scenario = Scenario(
         seed=seed,
         nodes=2,
         services=rng.randint(1, 3),
@@ -33,6 +35,9 @@ def draw_two_nodes_apart(seed: int) -> Scenario:
         schedule=tuple(schedule),
         faults_end_ms=at_ms + ms + 20_000 + QUIET_MS,
     )
+    if rng.random() < 0.2:  # they start together, and have never heard each other
+        return replace(scenario, schedule=(Scheduled(0, faults.SwitchesApart(30_000)),), post_join_delay_s=6)
+    return scenario
 
 
 def _loss(rng: Random, ms: int) -> Fault:
