@@ -8,7 +8,7 @@ TOKENS = (
     1.5  # how long corosync may need to find the other, in its token time: a link counts after some pings
 )
 LISTEN_S_MIN = 3.0
-SECOND_S = 3.0  # the one that goes second listens so much longer: two that start together do not begin at one moment
+SECOND_S = 3.0  # who goes second listens so much longer: two that start together are not quite in step
 SLACK_S = 3.0  # an answer that comes later than usual by this may have waited for the cable
 
 
