@@ -100,14 +100,12 @@ class LastSigns:
             return assumed  # its daemon was away, and what ran may have ended since then
         last_ms = back.at_ms - back.silent_ms
         alive_ms = last_ms - back.unsure_ms
-        if lost_ms is not None and alive_ms < lost_ms <= back.at_ms < lost_ms + REBOOT_MS:
+        fenced_ms = _next(self._fenced[node], alive_ms)
+        if fenced_ms is not None and fenced_ms <= back.at_ms:
+            last_ms = fenced_ms  # until then it may have run, without its daemon
+        elif lost_ms is not None and alive_ms < lost_ms <= back.at_ms < lost_ms + REBOOT_MS:
             # It had begun anew before it was missed: that it was back has told the others.
             return End(lost_ms, lost_ms - max(alive_ms, from_ms - SOON_MS))
-        fenced_ms = _next(self._fenced[node], alive_ms)
-        if (
-            fenced_ms is not None and fenced_ms <= back.at_ms
-        ):  # until then it may have run, without its daemon
-            last_ms = fenced_ms
         if alive_ms <= assumed.at_ms:  # else it was cut off, and not dead yet
             last_ms = min(last_ms, assumed.at_ms)
             # Where the cluster could not say at once that a daemon was away, the node itself knows since when.

@@ -88,6 +88,13 @@ def test_machine_that_was_back_before_it_was_missed_died_any_time_before() -> No
     assert spans(RUNS, lost(13), back, started(20, DB, "vapp2")) == [(13, 20, 1)]
 
 
+def test_machine_that_its_fencing_brings_back_at_once_died_when_it_fell_silent() -> None:
+    silent = (13.0, "member.lost", "vapp1", {"text": UNANSWERED, "silent_ms": 2000})
+    fenced = (13.2, "fence.done", "vapp1", {"node": "vapp2", "text": "agent"})
+    back = own(16, DAEMON_STARTED, "vapp1", "vapp1", took_ms=6000, unsure_ms=6000)
+    assert spans(RUNS, silent, fenced, started(14, DB, "vapp2"), back) == [(11, 14, 0)]
+
+
 def test_machine_without_its_daemon_tells_nothing_of_its_services_when_it_is_missed() -> None:
     missed = own(30, MISSED, "vapp1", "vapp2", silent_ms=3000, text=DAEMONLESS)
     again = own(40, "quorum.regained", "vapp2", "vapp2")
