@@ -18,7 +18,6 @@ keepRefused(main);
 for (const task of main.querySelectorAll("[data-task]")) followTask(task);
 if (main.hasAttribute("data-live")) follow(main, document.getElementById("lost"));
 
-main.querySelector(".tabs [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" }); // on a narrow screen
 
 // A menu closes when something else is clicked or focused, and with Escape.
 const menus = () => document.querySelectorAll("details.menu[open]");
