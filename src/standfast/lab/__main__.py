@@ -130,10 +130,9 @@ def _up(options: argparse.Namespace, lab: Lab, out: TextIO) -> int:
     if login:
         print(f"the console knows the nodes; open, on this machine: {login}", file=out)
     where = f"--dir {options.dir} " if options.dir else ""
-    print(
-        f"the lab is up in {lab.place.directory}; try: standfast lab {where}exec {_first_node(started)} clustat",
-        file=out,
-    )
+    typed = os.environ.get("STANDFAST_LAB_COMMAND", "standfast lab")  # ./run says how it was called
+    hint = f"{typed} {where}exec {_first_node(started)} clustat"
+    print(f"the lab is up in {lab.place.directory}; try: {hint}", file=out)
     return 0
 
 
