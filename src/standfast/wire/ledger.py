@@ -16,6 +16,9 @@ DAY_MS = 24 * 3600 * 1000
 PART_SUFFIX = ".ledger"  # of the files, which are named by their day since 1970 and a number: 20810-1.ledger
 PART_BYTES_MAX = 4 * 1024 * 1024  # a longer one is not written to any more
 GAP_FILE = "gap.json"  # beside them, while this node lacks what happened when it was away
+STATES_FILE = (
+    "states.jsonl"  # of the files that had to go, the last line about the state of each service and node
+)
 
 
 UNANSWERED = (

@@ -4,10 +4,12 @@ import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from standfast.ledger.last_states import last_states
 from standfast.wire.ledger import (
     DAY_MS,
     GAP_FILE,
     PART_BYTES_MAX,
+    STATES_FILE,
     Gap,
     LedgerLine,
     in_order,
@@ -18,7 +20,7 @@ from standfast.wire.ledger import (
 )
 from standfast.wire.paths import paths_under
 
-BEFORE_MS = 31 * DAY_MS  # so much earlier than a time is read, to know what ran where then
+_BEFORE_MS = 31 * DAY_MS  # so much earlier than a time all is read, to know what led to it
 _FILE_BYTES_MAX = 2 * PART_BYTES_MAX  # of one file, how much is read; ours are shorter
 
 
@@ -33,6 +35,25 @@ def read_ledger(environ_prefix: str, since_ms: int, until_ms: int) -> tuple[list
     for day, number in parts(_names(folder), since_ms, until_ms):
         found.extend(read_lines(_data(folder / part_name(day, number))))
     return in_order(line for line in found if since_ms <= line.at_ms <= until_ms), _gap(folder)
+
+
+def read_with_past(environ_prefix: str, since_ms: int, until_ms: int) -> tuple[list[LedgerLine], Gap | None]:
+    """Return what happened in that time and in the month before, after how things stood when that month began."""
+    folder, from_ms = Path(paths_under(environ_prefix).ledger), since_ms - _BEFORE_MS
+    states: list[LedgerLine] = []
+    for name in (STATES_FILE, *(part_name(*part) for part in parts(_names(folder), 0, from_ms))):
+        states = last_states(states, _data(folder / name), from_ms)
+    lines, gap = read_ledger(environ_prefix, from_ms, until_ms)
+    return [*states, *lines], gap
+
+
+def first_ms(environ_prefix: str) -> int | None:
+    """Return when the ledger begins, None where it is empty."""
+    folder = Path(paths_under(environ_prefix).ledger)
+    for part in parts(_names(folder)):
+        if lines := read_lines(_data(folder / part_name(*part))):
+            return min(line.at_ms for line in lines)
+    return None
 
 
 def read_back(

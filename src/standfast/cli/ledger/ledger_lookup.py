@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from msgspec import Struct
 
 from standfast.cli.client import Ask
-from standfast.cli.ledger.ledger_files import BEFORE_MS, read_back, read_ledger, remarks
+from standfast.cli.ledger.ledger_files import read_back, read_ledger, read_with_past, remarks
 from standfast.cli.ledger.report_text import lack
 from standfast.cli.ledger.times import shown, time_before
 from standfast.errors import UnreachableError
@@ -90,8 +90,8 @@ def learn_all(ask: Ask, here: Here, at: str | None) -> Known:
     """Return what is known of all services at a moment; None: now. Raises TimeError and QuestionError."""
     now_ms = here.now_ms()
     at_ms = now_ms if at is None else moment(at, now_ms)
-    since_ms = max(0, at_ms - BEFORE_MS)
-    lines, gap = read_ledger(here.prefix, since_ms, at_ms)
+    lines, gap = read_with_past(here.prefix, at_ms, at_ms)
+    since_ms = lines[0].at_ms if lines else 0
     notes = (*remarks(here.prefix, since_ms, at_ms), *gap_notes(gap, at_ms), *clock_notes(lines, at_ms))
     status, trouble = _status(ask) if at is None else (None, "")
     if not lines and (status is None or status.services is None):

@@ -6,9 +6,9 @@ from typing import TextIO
 
 from msgspec import Struct, json, to_builtins
 
-from standfast.cli.ledger.ledger_files import BEFORE_MS, read_ledger, remarks
+from standfast.cli.ledger.ledger_files import first_ms, read_with_past, remarks
 from standfast.cli.ledger.report_text import DAY_MS, lack, render, title
-from standfast.cli.ledger.times import TimeError, end_before, time_before
+from standfast.cli.ledger.times import TimeError, end_before, shown, time_before
 from standfast.cli.options import read_arguments
 from standfast.cli.services.service_state import full_service_name
 from standfast.cli.services.snapshot import Snapshot, read_snapshot
@@ -58,7 +58,7 @@ def main(
         since_ms = time_before(options["--since"], until_ms) if "--since" in options else until_ms - DAY_MS
         if since_ms >= until_ms:
             raise TimeError("--since has to be earlier than --until")
-        ledger = read_ledger(prefix, since_ms - BEFORE_MS, until_ms)
+        ledger = read_with_past(prefix, since_ms, until_ms)
         service = _known(options.get("--service", ""), ledger[0])
     except (TimeError, StandfastError) as failure:
         err.write(f"{PROGRAM}: {failure}\n")
@@ -109,13 +109,13 @@ def look_back(
     span_ms: tuple[int, int],
     service: str = "",
 ) -> Past:
-    """Return what the ledger says of that time; it has to begin BEFORE_MS earlier. "" is every service."""
+    """Return what the ledger says of that time; it is as `read_with_past` has it. "" is every service."""
     lines, gap = ledger
     since_ms, until_ms = span_ms
     page = report(lines, since_ms, until_ms, service)
     snapshot, trouble = _look(ask)
     now = [trouble] if snapshot is None else [note for note in render_notes(snapshot).splitlines() if note]
-    lacking = (lack(gap), _begins_late(lines, since_ms), *remarks(prefix, since_ms, until_ms))
+    lacking = (lack(gap), _begins_late(first_ms(prefix), since_ms), *remarks(prefix, since_ms, until_ms))
     return Past(
         page=page,
         lines=lines,
@@ -147,10 +147,10 @@ def _look(ask: Callable[[bool], bytes]) -> tuple[Snapshot | None, str]:
         return None, f"unknown, since {failure}; see: standfast doctor"
 
 
-def _begins_late(lines: Sequence[LedgerLine], since_ms: int) -> str:
-    if lines and lines[0].at_ms <= since_ms:
-        return ""
-    return "the ledger of this node begins later than that" if lines else "the ledger of this node is empty"
+def _begins_late(begins_ms: int | None, since_ms: int) -> str:
+    if begins_ms is None:
+        return "the ledger of this node is empty"
+    return "" if begins_ms <= since_ms else f"the ledger of this node begins at {shown(begins_ms)}"
 
 
 def _as_json(past: Past, gap: Gap | None) -> dict[str, object]:

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from standfast.cli.client import Ask, daemon_of
 from standfast.cli.ledger import report
-from standfast.cli.ledger.ledger_files import BEFORE_MS, read_ledger
+from standfast.cli.ledger.ledger_files import read_with_past
 from standfast.cli.ledger.times import shown
 from standfast.cli.services import clustat
 from standfast.cli.support.archive import Content
@@ -105,7 +105,7 @@ def _own(
     """Return the reports, and the files of this node."""
     found = own_part(environ, hide, past_s=span.past_s, within_s=OWN_S_MAX, chars_max=LOG_CHARS_MAX, say=say)
     files = [Content(f"{node}/{file.name}", file.text.encode(errors="replace")) for file in found]
-    lines, gap = read_ledger(environ.get(PREFIX_VARIABLE, ""), span.since_ms - BEFORE_MS, span.now_ms)
+    lines, gap = read_with_past(environ.get(PREFIX_VARIABLE, ""), span.since_ms, span.now_ms)
     hidden = _newest(lines, hide)
     return [*_reports(environ, span, hidden, gap, hide)], [*files, *_files(f"{node}/{STATE}/ledger", hidden)]
 

@@ -2,16 +2,19 @@
 
 import logging
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
 
 from msgspec import json
 
+from standfast.ledger.last_states import last_states
 from standfast.node.files.files import read_file, remove_file, replace_file
 from standfast.wire.ledger import (
     DAY_MS,
     GAP_FILE,
     PART_BYTES_MAX,
+    STATES_FILE,
     Gap,
     LedgerLine,
     encode_line,
@@ -128,8 +131,17 @@ class Ledger:
         for part, size in sizes:
             if total + PART_BYTES_MAX <= LEDGER_BYTES_MAX:
                 return
+            self._keep_states(*part)
             remove_file(self._folder / part_name(*part))
             total -= size
+
+    def _keep_states(self, day: int, number: int) -> None:
+        """Keep how things stood when a file ended: a service that has run ever since stands in no later one."""
+        path = self._folder / STATES_FILE
+        with suppress(OSError):  # on a full disk the file has to go all the same
+            before = read_lines(read_file(path)) if path.exists() else []
+            kept = last_states(before, read_file(self._folder / part_name(day, number)), (day + 1) * DAY_MS)
+            replace_file(path, b"".join(encode_line(line) for line in kept), mode=0o644)
 
     def _names(self) -> Iterable[str]:
         try:

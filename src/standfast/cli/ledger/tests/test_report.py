@@ -7,7 +7,7 @@ from msgspec import json
 from standfast.cli.ledger.report import main
 from standfast.errors import UnreachableError
 from standfast.ledger.tests.nights import START_MS, night, started, told
-from standfast.wire.ledger import DAY_MS, LedgerLine, encode_line, part_name
+from standfast.wire.ledger import DAY_MS, STATES_FILE, UNANSWERED, LedgerLine, encode_line, part_name
 from standfast.wire.paths import paths_under
 
 
@@ -40,6 +40,23 @@ def test_page_tells_interruptions_fencings_and_operators(node: Path) -> None:
     page = Path(__file__).with_name("report.txt")
     assert (status, err) == (0, "")
     assert out == page.read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize("file", [part_name(START_MS // DAY_MS - 400, 1), STATES_FILE])
+def test_service_that_has_run_for_a_year_is_interrupted_when_its_node_dies(tmp_path: Path, file: str) -> None:
+    lost = (13.0, "member.lost", "vapp1", {"text": UNANSWERED, "silent_ms": 3000})
+    keep(tmp_path, list(told(lost, started(15, "service:db", "vapp2"))))
+    long_ago = LedgerLine(
+        id="0.1.1.0",
+        at_ms=START_MS - 400 * DAY_MS,
+        event="service.started",
+        subject="service:db",
+        node="vapp1",
+    )
+    (Path(paths_under(str(tmp_path)).ledger) / file).write_bytes(encode_line(long_ago))
+
+    _, out, _ = run(tmp_path, "--json")
+    assert [(one["service"], one["ms"]) for one in json.decode(out)["outages"]] == [("service:db", 5000)]
 
 
 def test_json_has_everything(node: Path) -> None:

@@ -5,7 +5,7 @@ import pytest
 
 from standfast.node.files import ledger as module
 from standfast.node.files.ledger import Ledger
-from standfast.wire.ledger import DAY_MS, Gap, LedgerLine, encode_line
+from standfast.wire.ledger import DAY_MS, STATES_FILE, Gap, LedgerLine, encode_line, read_lines
 
 NOON = 20_000 * DAY_MS + DAY_MS // 2
 
@@ -75,6 +75,21 @@ def test_oldest_files_go_when_there_are_too_many(tmp_path: Path, monkeypatch: py
     assert sum(file.stat().st_size for file in tmp_path.glob("*.ledger")) <= 3000 + 500
     assert [found.id for found in kept] == [f"1.1.{n}.0" for n in range(200 - len(kept), 200)]
     assert len(kept) > 10
+
+
+def test_where_each_service_was_outlasts_the_files_that_go(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "PART_BYTES_MAX", 500)
+    monkeypatch.setattr(module, "LEDGER_BYTES_MAX", 3000)
+    calm = LedgerLine(id="calm", at_ms=NOON, event="service.started", subject="service:calm", node="vapp1")
+    ledger = Ledger(tmp_path)
+    ledger.add([calm])
+    for number in range(200):
+        ledger.add([line(number, NOON + number * DAY_MS // 50)])
+
+    assert calm not in ledger.read(0, 2 * NOON)
+    assert calm in read_lines((tmp_path / STATES_FILE).read_bytes())
 
 
 def test_gap_is_remembered_until_it_is_filled(tmp_path: Path) -> None:
