@@ -9,9 +9,9 @@ from standfast.cluster.participant_effects import Effect
 from standfast.cluster.participant_events import TimePassed
 from standfast.cluster.recording import Moment
 from standfast.node.files.recorder import WAITING_MAX, Recorder, Told
+from standfast.simulation.daemon_recordings import Tape
 from standfast.simulation.run import run_world
 from standfast.simulation.scenario import draw_scenario
-from standfast.simulation.tape import Tape
 from standfast.simulation.world import World
 
 SEEDS = range(1, 41)

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
-from standfast.services import policy, transitions
+from standfast.services import coordinator_decisions, transitions
 from standfast.services.placement import Neighbourhood
 from standfast.services.proposal import Start
 from standfast.services.record import ServiceRecord, ServiceState
@@ -99,7 +99,7 @@ def plan(cluster: Cluster, *, is_new: bool) -> float:
     while True:
         began_s = time.process_time()
         last = prepared(now, last)
-        steps = policy.decide(last)
+        steps = coordinator_decisions.decide(last)
         took_s += time.process_time() - began_s
         if not steps:
             return took_s

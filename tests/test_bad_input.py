@@ -167,7 +167,7 @@ def test_agent_that_describes_itself_badly_is_named_and_left_out(
 
 @pytest.mark.parametrize(
     ("module", "words"),
-    [("standfast.node.rg_test", ("test", "FILE")), ("standfast.node.offline.standfast_place", ("FILE",))],
+    [("standfast.node.rg_test", ("test", "FILE")), ("standfast.node.offline.placement_command", ("FILE",))],
 )
 def test_name_beyond_the_locale_is_escaped(module: str, words: Sequence[str], tmp_path: Path) -> None:
     file = written(tmp_path, '<service name="büro"/>')

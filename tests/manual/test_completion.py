@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.config.names import CLUSTER_CONF, names_in
+from standfast.cli.config.completion_names import CLUSTER_CONF, names_in
 from standfast.wire.paths import paths_under
 
 pytestmark = pytest.mark.xdist_group("manual")

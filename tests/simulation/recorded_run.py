@@ -8,7 +8,7 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.cluster.recording import Fingerprint, encode
-from standfast.simulation import tape as tapes
+from standfast.simulation import daemon_recordings as tapes
 from standfast.simulation.chronicle import Acknowledged, Activated, Folded, Staged, Step, Taken
 from standfast.simulation.run import run_world
 from standfast.simulation.scenario import draw_scenario

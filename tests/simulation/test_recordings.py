@@ -7,12 +7,12 @@ from msgspec.structs import replace
 
 from standfast.cluster import participant as core
 from standfast.cluster import recording
-from standfast.cluster.config_comparison import Twin, follow
 from standfast.cluster.recording import Beginning, Line, Moment
+from standfast.cluster.replay_divergence import Twin, follow
 from standfast.replay.sharing import shared
+from standfast.simulation.daemon_recordings import Reel, Tape
 from standfast.simulation.run import run_world
 from standfast.simulation.scenario import draw_scenario
-from standfast.simulation.tape import Reel, Tape
 from standfast.simulation.world import World
 
 EVERY = 17  # moments, after which a daemon goes on from what was written

@@ -232,7 +232,7 @@ def _agent_call(request: RunAgent) -> Callable[[], int] | None:
         main = load_agent(request.agent)
         return lambda: main(request.operation, dict(request.environment), sys.stdout)
     if request.agent == LOOK_AROUND:
-        look_around = import_module("standfast.agents.network.look_around").main
+        look_around = import_module("standfast.agents.network.client_reachability").main
         return lambda: cast(int, look_around(sys.stdin, sys.stdout))
     fence = _FENCE_AGENTS.get(request.agent)
     if fence is not None:

@@ -87,10 +87,10 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
             return status.main(rest, clustat.ask_here, out, err, clustat.screen_on(out))
         case "history":
             from standfast.cli import client
-            from standfast.cli.ledger import history, ledger_lookup
+            from standfast.cli.ledger import history, question_context
 
             return history.main(
-                rest, client.daemon_of(os.environ), out, err, ledger_lookup.here_of(os.environ)
+                rest, client.daemon_of(os.environ), out, err, question_context.here_of(os.environ)
             )
         case "leave":
             from standfast.cli import client
@@ -134,10 +134,10 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
             )
         case "why" | "why-not":
             from standfast.cli import client
-            from standfast.cli.ledger import ledger_lookup, why
+            from standfast.cli.ledger import question_context, why
 
             answer = why.why if word == "why" else why.why_not
-            return answer(rest, client.daemon_of(os.environ), out, err, ledger_lookup.here_of(os.environ))
+            return answer(rest, client.daemon_of(os.environ), out, err, question_context.here_of(os.environ))
         case "move":
             from standfast.cli import client
             from standfast.cli.services import move
@@ -159,9 +159,9 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
 
             return daemon_restart.main(rest, client.daemon_of(os.environ), out, err)
         case "reconfigure":
-            from standfast.cli.config import reconfigure
+            from standfast.cli.config import full_stop
 
-            return reconfigure.run_here(rest, out, err)
+            return full_stop.run_here(rest, out, err)
         case "check":
             from standfast.cli.config import check
 
@@ -181,19 +181,19 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
             )
         case "why-fenced":
             from standfast.cli import client
-            from standfast.cli.ledger import ledger_lookup, why_fenced
+            from standfast.cli.ledger import question_context, why_fenced
 
             return why_fenced.main(
-                rest, client.daemon_of(os.environ), out, err, ledger_lookup.here_of(os.environ)
+                rest, client.daemon_of(os.environ), out, err, question_context.here_of(os.environ)
             )
         case "support":
             from standfast.cli.support import support
 
             return support.run_here(rest, out, err)
         case "names":
-            from standfast.cli.config import names
+            from standfast.cli.config import completion_names
 
-            return names.main(rest, out, err)
+            return completion_names.main(rest, out, err)
         case "ports":
             from standfast.cli.config import ports
 

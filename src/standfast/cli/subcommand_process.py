@@ -18,7 +18,7 @@ PROGRAMS = {
     "keygen": "standfast.node.corosync.keygen",
     "lab": "standfast.lab",
     "pair": "standfast.ricci.pair",
-    "place": "standfast.node.offline.standfast_place",
+    "place": "standfast.node.offline.placement_command",
     "replay": "standfast.replay",
     "up": "standfast.node.startstop.up",
 }

@@ -47,7 +47,7 @@ from standfast.cluster.state import (
 from standfast.cluster.vote_requests import judge
 from standfast.fencing import domain as fencing
 from standfast.ids import NodeId
-from standfast.services import policy
+from standfast.services import coordinator_decisions
 from standfast.services.proposal import Answer
 from standfast.wire.operations import Code
 
@@ -79,7 +79,7 @@ def decide(
         *_cancelled_leaves(state),
         *_removals(state),
         *rollout_end(state, now_ms),
-        *policy.decide((services or look(state, now_ms)).situation),
+        *coordinator_decisions.decide((services or look(state, now_ms)).situation),
     ]
     if not proposals and fencing.needs_stamp(state.fence):
         proposals.append(Tick(because="a fencing failed; the pause before the next attempt begins"))
@@ -121,7 +121,7 @@ def next_deadline_ms(state: ClusterState) -> int | None:
         None if state.staging is None else state.staging.deadline_ms,
         None if state.rollout is None else state.rollout.deadline_ms,
         fencing.next_deadline_ms(state.fence),
-        policy.next_deadline_ms(state.services),
+        coordinator_decisions.next_deadline_ms(state.services),
         *(m.away_until_ms for m in state.members if m.status is MemberStatus.AWAY),
     ]
     return min((d for d in deadlines if d is not None), default=None)

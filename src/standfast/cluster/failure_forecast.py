@@ -18,9 +18,9 @@ from standfast.conf.fencing.race import has_delay
 from standfast.fencing.device_checks import shares_power
 from standfast.fencing.two_node_race import lead_ms
 from standfast.ids import NodeId, ServiceName
-from standfast.membership.survivors import would_be_quorate
+from standfast.membership.quorum_after_failure import would_be_quorate
+from standfast.services.occupancy import Occupancy
 from standfast.services.placement import occupancy
-from standfast.services.places import Occupancy
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.situation import Situation
 from standfast.wire.forecast import FailureForecast, FailureKind, Fate, Forecasts

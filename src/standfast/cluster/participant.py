@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from standfast.cluster import brought_config, inquorate, log, node_work, pending_requests
 from standfast.cluster import decide as policy
-from standfast.cluster.changed_services import Comparison, compare
 from standfast.cluster.coordinator_duties import lead
 from standfast.cluster.entry import Barrier, Entry, encode
 from standfast.cluster.last_transitions import last_transitions
@@ -59,6 +58,7 @@ from standfast.cluster.replica import (
     coordinator,
     has_begun,
 )
+from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.state import GRACE_MS, ClusterState
 from standfast.cluster.state_change_text import changes, warnings
 from standfast.cluster.view_opening import OPEN_WAIT_MS

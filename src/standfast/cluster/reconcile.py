@@ -9,7 +9,6 @@ from heapq import nsmallest
 from msgspec import Struct
 
 from standfast.cluster.brought_config import next_offer
-from standfast.cluster.changed_services import Comparison, compare
 from standfast.cluster.entry import (
     ConfigWritten,
     Entry,
@@ -33,6 +32,7 @@ from standfast.cluster.participant_effects import (
 )
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.replica import Identity
+from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.staging import reconcile_staging, wanted_file
 from standfast.cluster.state import NEWS_SINCE, ClusterState, Member, MemberStatus, is_kept
 from standfast.cluster.surroundings import Surrounded

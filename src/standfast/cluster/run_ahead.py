@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from standfast.cluster import apply as folding
 from standfast.cluster import node_work
-from standfast.cluster.changed_services import Comparison, compare
 from standfast.cluster.decide import SeenView, decide
 from standfast.cluster.entry import Decision, Observation, Request
 from standfast.cluster.node_work import AttemptWork, NodeWork
@@ -18,6 +17,7 @@ from standfast.cluster.planned_actions import Deed, Deedful, Trees, deed_of
 from standfast.cluster.reconcile import Permission, reconcile
 from standfast.cluster.replica import Identity
 from standfast.cluster.service_situation import Look, look
+from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.state import ClusterState, Member, MemberStatus, OperatorRequest
 from standfast.fencing.domain import StartAttempt
 from standfast.ids import NodeId, ServiceName

@@ -5,8 +5,8 @@ Pure.
 
 from standfast.cluster.state import ClusterState
 from standfast.services.moved_resources import holding
+from standfast.services.occupancy import Occupancy
 from standfast.services.operator_advice import command, in_the_way, why_failed
-from standfast.services.places import Occupancy
 from standfast.services.record import Flag, ServiceRecord, ServiceState
 from standfast.services.situation import Situation
 from standfast.services.waiting import awaited

@@ -14,8 +14,8 @@ from standfast.cluster.victim_text import victim_text
 from standfast.conf.model import Cluster
 from standfast.fencing.device_checks import alarms, in_force
 from standfast.ids import NodeId
+from standfast.services.occupancy import Occupancy
 from standfast.services.placement import occupancy
-from standfast.services.places import Occupancy
 from standfast.services.record import Flag, ServiceRecord, arrival
 from standfast.services.situation import Situation
 from standfast.wire.control import NodeStatus, ServiceStatus, Status

@@ -5,7 +5,7 @@ Pure.
 
 from collections.abc import Sequence
 
-from standfast.console.cluster_records import ClusterPicture, NodePicture
+from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.problems import problems_of
 from standfast.console.spokesman import SILENT_MS, Heard, spokesman
 from standfast.wire.control import NodeState, NodeStatus, Status

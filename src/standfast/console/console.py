@@ -9,7 +9,7 @@ from standfast.console.accounts.sessions import Sessions
 from standfast.console.accounts.tokens import Tokens
 from standfast.console.accounts.users import Users
 from standfast.console.changes import Changes
-from standfast.console.cluster_records import ClusterPicture
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.config.configurations import Configurations
 from standfast.console.config.drafts import Drafts
 from standfast.console.nodes.clusters import Clusters

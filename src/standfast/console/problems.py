@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from standfast.console.cluster_records import Place, Problem, Severity
+from standfast.console.cluster_picture import Place, Problem, Severity
 from standfast.console.spokesman import SILENT_MS, Heard
 from standfast.wire.control import ServiceStatus, Status
 from standfast.wire.fencing import FenceReport, Proof

@@ -7,8 +7,8 @@ from collections.abc import Collection
 
 from standfast.conf.model import Service
 from standfast.ids import NodeId
+from standfast.services.occupancy import Places
 from standfast.services.placement import Neighbourhood, candidates
-from standfast.services.places import Places
 from standfast.services.proposal import Migrate, Stop
 from standfast.services.record import Goal, Intent, ServiceRecord
 from standfast.wire.operations import Code

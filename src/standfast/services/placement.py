@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from standfast.conf.model import DomainMember, FailoverDomain, Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services.places import Occupancy, Places, occupants, places_of, with_plan, with_records
+from standfast.services.occupancy import Occupancy, Places, occupants, places_of, with_plan, with_records
 from standfast.services.record import ServiceRecord, ServiceState
 
 PRIORITY_NONE = 101  # a member of an ordered domain without priority comes last

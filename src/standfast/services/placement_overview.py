@@ -7,8 +7,8 @@ from msgspec import Struct
 
 from standfast.conf.model import Service
 from standfast.ids import NodeId
+from standfast.services.occupancy import Occupancy
 from standfast.services.placement import Circumstance, Neighbourhood, Score, circumstances
-from standfast.services.places import Occupancy
 from standfast.services.record import ServiceRecord
 
 

@@ -3,9 +3,9 @@
 Pure.
 """
 
+from standfast.services.occupancy import Occupancy
 from standfast.services.operator_advice import command, in_the_way
 from standfast.services.placement import Score, dependency_met, obstacle, score
-from standfast.services.places import Occupancy
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.situation import Situation
 

@@ -36,6 +36,7 @@ from standfast.simulation.awaited_moments import Aims
 from standfast.simulation.boot_server import BootServer
 from standfast.simulation.client_network import ClientNetwork
 from standfast.simulation.configs import first_cluster
+from standfast.simulation.daemon_recordings import Tape
 from standfast.simulation.daemon_tasks import DaemonTasks
 from standfast.simulation.device_agents import DeviceAgents
 from standfast.simulation.device_behaviour import Sockets
@@ -49,7 +50,6 @@ from standfast.simulation.machine import Daemon, Machine, stranger
 from standfast.simulation.operators import Operators
 from standfast.simulation.races import Races
 from standfast.simulation.scenario import Scenario
-from standfast.simulation.tape import Tape
 from standfast.simulation.timeline import Timeline, dice
 
 FREEZE_NOTICED_MS = 700  # a daemon that stood still for longer knows it when it goes on

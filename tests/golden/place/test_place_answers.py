@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.golden.transcript import difference, title_of, transcript
 
-from standfast.node.offline.standfast_place import main
+from standfast.node.offline.placement_command import main
 
 HERE = Path(__file__).parent
 COMMANDS: dict[str, tuple[str, ...]] = {

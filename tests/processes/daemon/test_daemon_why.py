@@ -12,7 +12,7 @@ from tests.processes.daemon.town import Node, eventually, town
 
 from standfast.cli.client import Ask, ask
 from standfast.cli.ledger import why, why_fenced
-from standfast.cli.ledger.ledger_lookup import Here
+from standfast.cli.ledger.question_context import Here
 from standfast.wire.control import OperateService
 from standfast.wire.operations import Operation
 from standfast.wire.paths import paths_under

@@ -20,6 +20,7 @@ from standfast.agents.contract import (
     time_left_s,
 )
 from standfast.agents.network.cluster_addresses import is_link
+from standfast.agents.network.icmp_echo import answers_echo
 from standfast.agents.network.interfaces import (
     Address,
     Interface,
@@ -31,7 +32,6 @@ from standfast.agents.network.interfaces import (
 from standfast.agents.network.iproute import add_address, interfaces, remove_address
 from standfast.agents.network.loopback_claims import claim, is_claimed, is_loopback, is_usable, release
 from standfast.agents.network.neighbours import link_of
-from standfast.agents.network.ping import answers_echo
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PAUSE_S_MAX = 3600  # longest sleeptime

@@ -24,7 +24,7 @@ from standfast.agents.servers.script_processes import (
     wait_for,
 )
 from standfast.agents.systemd_ordering import free_to_stop, stop_after_daemon, unit_of_script
-from standfast.resources.initscript_actions import DOES_NOT_RUN, knows_status
+from standfast.resources.initscript_knows_status import DOES_NOT_RUN, knows_status
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
 TEXT_BYTES_MAX = 256 * 1024  # how much of a script is read, to see what it knows

@@ -14,9 +14,9 @@ from standfast.cli.client import status_in
 from standfast.cli.config.ccs_edits import VERBS
 from standfast.cli.config.ccs_lists import LISTINGS
 from standfast.cli.config.conf_file import Lock, create_file, mend_mode, read_file, replace_file
-from standfast.cli.config.early_proposal import EarlyProposal, propose_early
 from standfast.cli.config.edit_warnings import slips
 from standfast.cli.config.running_config import editable_conf, running_conf
+from standfast.cli.config.send_while_loading import EarlyProposal, propose_early
 from standfast.cli.options import OptionError, read_options
 from standfast.conf.edit import amend, ccs_edits, ccs_tool_edits
 from standfast.conf.findings import Level
@@ -112,7 +112,7 @@ def main(
     environ: Mapping[str, str],
     propose: Callable[[str], EarlyProposal | None] = lambda _: None,
 ) -> int:
-    """Run the command and return its exit status; `propose` sends a file ahead of its last checks (early_proposal.py)."""
+    """Run the command and return its exit status; `propose` sends a file ahead of its last checks."""
     words = (*VERBS, *LISTINGS, *OTHER_VERBS, *ELSEWHERE)
     try:
         options, rest = read_options(

@@ -10,7 +10,7 @@ from msgspec import Struct
 from standfast.cli.config.ccs_tool_arguments import Session, UsageError, Words, read_number, with_secrets
 from standfast.cli.config.ccs_tool_usage import USAGE, usage_of
 from standfast.cli.config.conf_file import FileError, Lock, create_file, mend_mode, read_file, replace_file
-from standfast.cli.config.early_proposal import STATUS_S_MAX, UPDATE_S_MAX, EarlyProposal
+from standfast.cli.config.send_while_loading import STATUS_S_MAX, UPDATE_S_MAX, EarlyProposal
 from standfast.cli.options import OptionError, read_options
 from standfast.conf.document import Element
 from standfast.conf.edit import ccs_tool_edits

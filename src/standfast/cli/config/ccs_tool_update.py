@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from standfast.cli.client import answer_in
 from standfast.cli.config.conf_file import mend_mode, read_file
-from standfast.cli.config.early_proposal import EarlyProposal
+from standfast.cli.config.send_while_loading import EarlyProposal
 from standfast.cli.daemon_call import system_reason
 from standfast.conf.document import BLANKS
 from standfast.conf.findings import NOWHERE, Finding, error, fatal, render_finding

@@ -32,7 +32,7 @@ from standfast.errors import AgentError
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.resources.initscript_actions import knows_status
+from standfast.resources.initscript_knows_status import knows_status
 from standfast.resources.metadata import METADATA_BYTES_MAX, parse_metadata
 from standfast.resources.ocf_agents import PREFIX as OCF_PREFIX
 from standfast.resources.ocf_agents import ROOT as OCF_ROOT

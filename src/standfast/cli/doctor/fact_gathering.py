@@ -21,7 +21,7 @@ from standfast.cli.doctor.probes import see_surroundings
 from standfast.cli.doctor.shutdown_delay import delay_file
 from standfast.conf.corosync.ports import Port, Protocol, ports_of
 from standfast.conf.fencing.fence_agent_quirks import is_fence_agent
-from standfast.conf.kept_versions import way_back
+from standfast.conf.last_usable_version import way_back
 from standfast.conf.load import Loaded
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX

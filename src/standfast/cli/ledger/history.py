@@ -8,7 +8,7 @@ from msgspec import json
 
 from standfast.cli.client import Ask
 from standfast.cli.ledger.ledger_files import read_back
-from standfast.cli.ledger.ledger_lookup import Here, notes_of
+from standfast.cli.ledger.question_context import Here, notes_of
 from standfast.cli.options import read_arguments
 from standfast.cli.services.clustat_text import printable
 from standfast.errors import UnreachableError

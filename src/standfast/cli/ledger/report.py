@@ -15,7 +15,7 @@ from standfast.cli.services.snapshot import Snapshot, read_snapshot
 from standfast.cli.services.status import render_notes
 from standfast.errors import RefusedError, StandfastError
 from standfast.ledger.report import Report, report
-from standfast.ledger.timeline import node_rows, service_rows
+from standfast.ledger.timeline_rows import node_rows, service_rows
 from standfast.wire.ledger import Gap, LedgerLine
 
 PROGRAM = "standfast report"

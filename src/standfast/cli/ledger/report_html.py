@@ -9,7 +9,7 @@ from time import localtime, strftime
 
 from standfast.cli.ledger.report_text import Clock, duration, unsure
 from standfast.ledger.report import Report, Step
-from standfast.ledger.timeline import Row, Stretch, node_rows, service_rows
+from standfast.ledger.timeline_rows import Row, Stretch, node_rows, service_rows
 from standfast.wire.ledger import LedgerLine
 
 HUES = (210, 150, 275, 35, 180, 320, 95, 245)  # of the nodes, by their names; red is for interruptions

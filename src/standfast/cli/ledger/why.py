@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from standfast.cli.client import Ask
 from standfast.cli.ledger.history import render_history
-from standfast.cli.ledger.ledger_lookup import (
+from standfast.cli.ledger.question_context import (
     ANSWER_S_MAX,
     Here,
     Known,

@@ -14,7 +14,7 @@ from standfast.cli.fencing.standfast_fence import (
     render_why,
 )
 from standfast.cli.ledger.ledger_files import read_back
-from standfast.cli.ledger.ledger_lookup import Here, clock_notes, gap_notes, moment, shortened
+from standfast.cli.ledger.question_context import Here, clock_notes, gap_notes, moment, shortened
 from standfast.cli.ledger.times import TimeError, shown
 from standfast.cli.options import read_arguments
 from standfast.cli.services.clustat_text import printable

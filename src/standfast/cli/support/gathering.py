@@ -14,7 +14,7 @@ from standfast.cli.ledger.ledger_files import read_with_past
 from standfast.cli.ledger.times import shown
 from standfast.cli.services import clustat
 from standfast.cli.support.archive import Content
-from standfast.cli.support.node_and_cluster import Whose
+from standfast.cli.support.own_identity import Whose
 from standfast.cli.support.own_part import STATE, TOLD_S, hide_lines, own_part
 from standfast.cli.support.passwords import Passwords
 from standfast.cli.support.readme import Gathered, readme

@@ -10,13 +10,13 @@ from textwrap import wrap
 from typing import TextIO
 
 from standfast.cli.client import daemon_of
-from standfast.cli.ledger.ledger_lookup import Here, here_of
+from standfast.cli.ledger.question_context import Here, here_of
 from standfast.cli.ledger.times import TimeError, shown, time_before
 from standfast.cli.options import read_arguments
 from standfast.cli.services.clustat_text import printable
 from standfast.cli.support.archive import Content, archive_of, check_place, write_new
 from standfast.cli.support.gathering import Gathering, Span, gather
-from standfast.cli.support.node_and_cluster import whose
+from standfast.cli.support.own_identity import whose
 from standfast.cli.support.passwords import Passwords, passwords_here
 from standfast.errors import StandfastError
 from standfast.wire.ledger import DAY_MS

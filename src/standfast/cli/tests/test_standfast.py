@@ -14,7 +14,7 @@ from standfast.cli import standfast, version
 from standfast.cli.client import Ask
 from standfast.cli.config import check
 from standfast.cli.ledger import history
-from standfast.cli.ledger.ledger_lookup import Here
+from standfast.cli.ledger.question_context import Here
 from standfast.cli.membership import leave
 from standfast.cli.services import clustat, status
 from standfast.cli.tests.daemon_double import STATUS

@@ -14,7 +14,7 @@ from standfast.conf.model import (
     Service,
 )
 from standfast.ids import NodeId, ServiceName
-from standfast.services import policy
+from standfast.services import coordinator_decisions
 from standfast.services.placement import Neighbourhood, Score
 from standfast.services.proposal import Start
 from standfast.services.record import ServiceRecord
@@ -65,7 +65,7 @@ def test_services_start_where_they_are_shown(cluster: Cluster, online: set[NodeI
         records=records,
     )
     situation = Situation(around=around, requests=(), victims=frozenset(), leaving=frozenset(), now_ms=0)
-    starts = {p.service: p.owner for p in policy.decide(situation) if isinstance(p, Start)}
+    starts = {p.service: p.owner for p in coordinator_decisions.decide(situation) if isinstance(p, Start)}
     places = place_services(cluster, online, {})
     assert places.quorate
     assert {p.service: p.target for p in places.placements if p.target is not None} == starts

@@ -4,12 +4,12 @@ however many there are."""
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from standfast.cluster.changed_services import compare
 from standfast.cluster.service_situation import look
+from standfast.cluster.services_to_reconcile import compare
 from standfast.cluster.tests.chain_effort import calls_of_chain
 from standfast.cluster.tests.story_machine import Machine
 from standfast.cluster.tests.test_cluster_lives import THREE, Life, ended_well, lives
-from standfast.services import policy
+from standfast.services import coordinator_decisions
 
 pytestmark = pytest.mark.timeout(600)  # thousands of steps, on a machine that may be busy
 
@@ -26,7 +26,7 @@ def compare_looks(machine: Machine) -> None:
     state = node.session.state
     shortly, wholly = (look(state, state.now_ms, last).situation for last in (node.session.services, None))
     assert shortly.overview == wholly.overview
-    assert policy.decide(shortly) == policy.decide(wholly)
+    assert coordinator_decisions.decide(shortly) == coordinator_decisions.decide(wholly)
     if node.services is not None:
         works, me = node.own_work.services, machine.nodeid
         assert compare(state.services, works, me, node.services) == compare(state.services, works, me)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 
 from starlette.responses import Response
 
-from standfast.console.cluster_records import ClusterPicture, Severity
+from standfast.console.cluster_picture import ClusterPicture, Severity
 from standfast.console.rights import Need
 from standfast.console.web.endpoint import Description, Endpoint
 from standfast.console.web.visit import Visit

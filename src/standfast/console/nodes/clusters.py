@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.console.changes import Changes
-from standfast.console.cluster_records import ClusterPicture
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.cluster_view import picture_of
 from standfast.console.nodes.connection import Address, Identity, NodeConnection, connect
 from standfast.console.nodes.follower import Follower

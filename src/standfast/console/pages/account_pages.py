@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from starlette.responses import Response
 
 from standfast.console.pages.page_rendering import clusters_seen, show
-from standfast.console.pages.vocabulary import path_part
+from standfast.console.pages.template_functions import path_part
 from standfast.console.refusals import ForbiddenError, RequestError
 from standfast.console.rights import Grants
 from standfast.console.store.audit import PAGE

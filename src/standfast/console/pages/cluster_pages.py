@@ -2,7 +2,7 @@
 
 from starlette.responses import Response
 
-from standfast.console.cluster_records import ClusterPicture, NodePicture
+from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages.drawing import draw
 from standfast.console.pages.page_rendering import cluster_of, show
 from standfast.console.refusals import NodeError, UnknownError

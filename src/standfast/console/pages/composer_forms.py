@@ -31,7 +31,7 @@ from standfast.console.pages.composer_pages import DOMAINS, FENCING, here, page_
 from standfast.console.pages.edit_pages import draft_of
 from standfast.console.pages.node_questions import ask_for
 from standfast.console.pages.page_rendering import show
-from standfast.console.pages.vocabulary import cluster_url
+from standfast.console.pages.template_functions import cluster_url
 from standfast.console.refusals import RequestError
 from standfast.console.web.visit import Visit
 from standfast.errors import ConfError

@@ -23,7 +23,7 @@ from standfast.console.config.drafts import Draft, read_draft
 from standfast.console.pages.edit_pages import draft_of
 from standfast.console.pages.fence_table import fence_rows
 from standfast.console.pages.page_rendering import cluster_of, show_tab
-from standfast.console.pages.vocabulary import cluster_url
+from standfast.console.pages.template_functions import cluster_url
 from standfast.console.refusals import ConflictError, RequestError, UnknownError
 from standfast.console.web.visit import Visit
 

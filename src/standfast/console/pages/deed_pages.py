@@ -6,7 +6,7 @@ from standfast.console.pages.consequences import Consequences, read_consequences
 from standfast.console.pages.deeds import Deed, find_deed
 from standfast.console.pages.node_questions import ask
 from standfast.console.pages.page_rendering import cluster_of, show
-from standfast.console.pages.vocabulary import cluster_url, node_url, service_url
+from standfast.console.pages.template_functions import cluster_url, node_url, service_url
 from standfast.console.refusals import ConflictError, RequestError
 from standfast.console.web.visit import Visit
 

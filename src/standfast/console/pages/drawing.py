@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from standfast.console.cluster_records import ClusterPicture, NodePicture
+from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages.looks import (
     PROOFS,
     Look,

@@ -9,7 +9,7 @@ from standfast.console.config.configurations import ChangedMeanwhileError, Edite
 from standfast.console.config.drafts import Draft, read_draft, retyped
 from standfast.console.pages.consequences import consequences_of
 from standfast.console.pages.page_rendering import show_tab
-from standfast.console.pages.vocabulary import cluster_url
+from standfast.console.pages.template_functions import cluster_url
 from standfast.console.refusals import RequestError
 from standfast.console.web.visit import Visit
 

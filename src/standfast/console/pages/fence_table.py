@@ -5,7 +5,7 @@ Pure.
 
 from msgspec import Struct
 
-from standfast.console.cluster_records import ClusterPicture
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.looks import PROOFS, Look
 from standfast.wire.fencing import FenceRecord, FenceReport, PathReport
 

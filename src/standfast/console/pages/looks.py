@@ -10,7 +10,7 @@ from msgspec import Struct
 from standfast.boot.server.boot_overview import NodeBoot
 from standfast.boot.stages import FAILED, JOINED
 from standfast.cli.doctor.findings import Grade
-from standfast.console.cluster_records import ClusterPicture, NodePicture, Severity
+from standfast.console.cluster_picture import ClusterPicture, NodePicture, Severity
 from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
 from standfast.wire.control import NodeStatus, ServiceStatus

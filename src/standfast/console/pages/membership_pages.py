@@ -2,7 +2,7 @@
 
 from starlette.responses import Response
 
-from standfast.console.cluster_records import ClusterPicture
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.nodes.pairing import read_address
 from standfast.console.pages.cluster_pages import named_node
 from standfast.console.pages.consequences import Consequences, read_consequences
@@ -10,7 +10,7 @@ from standfast.console.pages.deeds import quorum_without
 from standfast.console.pages.looks import said_of
 from standfast.console.pages.node_questions import ask
 from standfast.console.pages.page_rendering import cluster_of, show
-from standfast.console.pages.vocabulary import cluster_url, node_url
+from standfast.console.pages.template_functions import cluster_url, node_url
 from standfast.console.refusals import ConflictError, RequestError
 from standfast.console.web.visit import Visit
 from standfast.console.work.series import Turn

@@ -9,7 +9,7 @@ from standfast.console.composer.merge import merge
 from standfast.console.config.drafts import Draft, read_draft
 from standfast.console.pages.edit_pages import draft_of
 from standfast.console.pages.page_rendering import show_tab
-from standfast.console.pages.vocabulary import cluster_url
+from standfast.console.pages.template_functions import cluster_url
 from standfast.console.web.visit import Visit
 
 TOGETHER = "together"  # else the draft alone counts

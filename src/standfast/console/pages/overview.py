@@ -3,7 +3,7 @@
 from starlette.responses import Response
 
 from standfast.console.pages.page_rendering import clusters_seen, show
-from standfast.console.pages.vocabulary import headline, summary
+from standfast.console.pages.template_functions import headline, summary
 from standfast.console.rights import Need
 from standfast.console.web.visit import Visit
 

@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 
 from starlette.responses import Response
 
-from standfast.console.cluster_records import ClusterPicture
-from standfast.console.pages.vocabulary import VOCABULARY
+from standfast.console.cluster_picture import ClusterPicture
+from standfast.console.pages.template_functions import VOCABULARY
 from standfast.console.rights import Need
 from standfast.console.web.endpoint import Answering
 from standfast.console.web.visit import Visit

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 
 from msgspec import Struct
 
-from standfast.console.cluster_records import ClusterPicture
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.deeds import Deed, node_deeds, quorum_without, service_deeds
 from standfast.console.pages.looks import said_of, short
 

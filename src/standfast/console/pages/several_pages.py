@@ -7,7 +7,7 @@ from starlette.responses import Response
 from standfast.console.pages.looks import short
 from standfast.console.pages.page_rendering import cluster_of, show
 from standfast.console.pages.several import SERVICE_WAYS, Several, with_nodes, with_services
-from standfast.console.pages.vocabulary import cluster_url
+from standfast.console.pages.template_functions import cluster_url
 from standfast.console.refusals import ConflictError
 from standfast.console.web.visit import Visit
 from standfast.console.work.series import Turn

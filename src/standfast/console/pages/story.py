@@ -11,7 +11,7 @@ from standfast.console.pages.looks import Look, short
 from standfast.decoding import from_json
 from standfast.ledger.absences import Absence
 from standfast.ledger.report import Blackout, Deed, Fencing, NewConfig, Outage, Step
-from standfast.ledger.timeline import Row
+from standfast.ledger.timeline_rows import Row
 
 BYTES_MAX = 16 * 1024 * 1024
 HUES = 8  # of nodes, by their names; the style sheet has as many

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.console.cluster_records import Severity
+from standfast.console.cluster_picture import Severity
 from standfast.console.refusals import NodeError, RequestError
 from standfast.console.store.database import Database
 from standfast.console.work.alerts import Alert, News

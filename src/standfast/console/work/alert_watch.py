@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from standfast.console.cluster_records import ClusterPicture
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
 from standfast.console.work.alerts import Alert, watch

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.console.cluster_records import ClusterPicture, Problem, Severity
+from standfast.console.cluster_picture import ClusterPicture, Problem, Severity
 
 LASTING_MS = 10_000  # what is over sooner is not told, nor is what comes back so soon
 

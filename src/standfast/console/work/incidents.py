@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.console.cluster_records import Severity
+from standfast.console.cluster_picture import Severity
 from standfast.console.work.alerts import Key, News
 
 GATHER_MS = 20_000  # what follows the first news so soon belongs to the same incident

@@ -8,7 +8,7 @@ from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
 from time import localtime, strftime
 
-from standfast.console.cluster_records import Severity
+from standfast.console.cluster_picture import Severity
 from standfast.console.work.alerts import Alert, Key, News
 from standfast.console.work.mail_settings import MailSettings
 from standfast.decoding import one_line

@@ -7,7 +7,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.console.changes import Changes
-from standfast.console.cluster_records import ClusterPicture
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.nodes.clusters import Clusters
 from standfast.console.refusals import NodeError
 from standfast.console.work.commands import Asker, Commands, call_for

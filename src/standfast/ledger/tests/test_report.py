@@ -1,6 +1,6 @@
 from standfast.ledger.report import Report, report
 from standfast.ledger.tests.nights import START_MS, night, told
-from standfast.ledger.timeline import node_rows, service_rows
+from standfast.ledger.timeline_rows import node_rows, service_rows
 from standfast.wire.ledger import DAEMON_STARTED, MISSED
 
 

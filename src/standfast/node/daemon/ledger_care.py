@@ -9,7 +9,7 @@ from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import Delivered, Event, Viewed
 from standfast.node.daemon.participant_loop import Owner
 from standfast.node.daemon.sender import Sender
-from standfast.node.daemon.setup import Setup
+from standfast.node.daemon.startup_inputs import Setup
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.ledger import Ledger
 from standfast.node.files.sign_of_life import SignsOfLife, last_sign

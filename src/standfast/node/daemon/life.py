@@ -9,7 +9,7 @@ from standfast.engine.corosync.corosync import CorosyncEngine
 from standfast.node.control.control_socket import listen
 from standfast.node.daemon.end_reason import Ending
 from standfast.node.daemon.parts import Daemon
-from standfast.node.daemon.setup import Setup
+from standfast.node.daemon.startup_inputs import Setup
 from standfast.node.daemon.watchdog_keeper import Keeper
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.log_rate_limit import Streak

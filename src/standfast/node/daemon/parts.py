@@ -37,9 +37,9 @@ from standfast.node.daemon.participant_loop import Owner
 from standfast.node.daemon.receiver import Hearing
 from standfast.node.daemon.remark_watch import RemarkWatch
 from standfast.node.daemon.sender import Sender
-from standfast.node.daemon.setup import Setup, server_environment
 from standfast.node.daemon.shutdown_inhibitor import Shutdown
 from standfast.node.daemon.signals import Signals
+from standfast.node.daemon.startup_inputs import Setup, server_environment
 from standfast.node.daemon.support_care import SupportCare
 from standfast.node.daemon.surroundings_watch import Surveyor
 from standfast.node.daemon.watchdog_keeper import Keeper, Machine

@@ -41,8 +41,8 @@ from standfast.node.daemon.end_reason import (
 )
 from standfast.node.daemon.exits import ExitStatus
 from standfast.node.daemon.life import live
-from standfast.node.daemon.setup import NAME_VARIABLE, Setup, prepare
 from standfast.node.daemon.start_signals import StartSignals, hold_signals
+from standfast.node.daemon.startup_inputs import NAME_VARIABLE, Setup, prepare
 from standfast.node.daemon.threads import ThreadedLoop
 from standfast.node.daemon.watchdog_keeper import Keeper, refuse_overdue
 from standfast.node.files.event_history import NodeHistory

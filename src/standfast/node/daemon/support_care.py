@@ -10,7 +10,7 @@ from standfast.node.control.support_desk import SupportDesk
 from standfast.node.control.support_teller import SupportTeller
 from standfast.node.daemon.participant_loop import Owner
 from standfast.node.daemon.sender import Sender
-from standfast.node.daemon.setup import Setup, server_environment
+from standfast.node.daemon.startup_inputs import Setup, server_environment
 
 
 class SupportCare:

@@ -17,7 +17,7 @@ from standfast.fencing.record import shortened
 from standfast.node.agents.agency import Agency, Order, Outcome
 from standfast.node.agents.installed_fence_agents import AgentBook
 from standfast.node.agents.output import last_line
-from standfast.node.agents.passwords import with_passwords
+from standfast.node.agents.password_sources import with_passwords
 from standfast.node.services.gate import Gate
 from standfast.wire.fencing import AgentRun, Result
 

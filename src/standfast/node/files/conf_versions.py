@@ -8,7 +8,7 @@ import stat
 from collections.abc import Iterable
 from pathlib import Path
 
-from standfast.conf.kept_versions import way_back
+from standfast.conf.last_usable_version import way_back
 from standfast.conf.parse import BYTES_MAX
 from standfast.node.files.cluster_conf import MODE_MAX, version_of
 from standfast.node.files.files import read_file, remove_file, replace_file_durably

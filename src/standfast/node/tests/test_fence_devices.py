@@ -12,7 +12,7 @@ from tests.plugs import Plugs
 
 from standfast.conf.load import load
 from standfast.conf.model import ClusterNode
-from standfast.node.agents import passwords
+from standfast.node.agents import password_sources
 from standfast.node.agents.agency import Agency
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agents.installed_fence_agents import AgentBook, agent_path
@@ -173,7 +173,7 @@ def test_password_comes_from_a_file_or_a_program_when_it_is_needed(plugs: Plugs,
 def test_password_file_that_does_not_answer_holds_up_no_fencing(
     plugs: Plugs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(passwords, "READ_MS_MAX", 100)
+    monkeypatch.setattr(password_sources, "READ_MS_MAX", 100)
     os.mkfifo(tmp_path / "file")
     done = fence(tmp_path, victim(plugs.folder, one(), f'passwd_file="{tmp_path}/file"'))
     assert not done.ok

@@ -2,7 +2,7 @@
 
 import pytest
 
-from standfast.resources.initscript_actions import knows_status
+from standfast.resources.initscript_knows_status import knows_status
 
 
 @pytest.mark.parametrize(

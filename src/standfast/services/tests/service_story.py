@@ -24,7 +24,7 @@ from tests.stories import words
 
 from standfast.conf.model import FailoverDomain, Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services import policy, transitions
+from standfast.services import coordinator_decisions, transitions
 from standfast.services.placement import Neighbourhood
 from standfast.services.proposal import (
     Answer,
@@ -87,7 +87,7 @@ class ServiceStory:
         """Carry out one command, let everything come to rest, and return what happened meanwhile."""
         (verb, *rest), options = words(command)
         if verb == "deadline":
-            return [f"deadline {policy.next_deadline_ms(self.records)}"]
+            return [f"deadline {coordinator_decisions.next_deadline_ms(self.records)}"]
         told = self._setting(verb, rest, options) or self._event(verb, rest, options)
         assert told, f"no such command: {command}"
         return self._settle() if self.begun else []
@@ -310,7 +310,7 @@ class ServiceStory:
         return [f"node {nodeid} {reported(fact)}"] if self.agents.by_hand else []
 
     def _coordinator_acts(self) -> list[str] | None:
-        proposals = policy.decide(self._situation())
+        proposals = coordinator_decisions.decide(self._situation())
         return [line for p in proposals for line in self._fold(p)] if proposals else None
 
     def _situation(self) -> Situation:

@@ -7,7 +7,7 @@ from tests.effort import calls_in
 
 from standfast.conf.model import ResourceElement, Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services import policy, transitions
+from standfast.services import coordinator_decisions, transitions
 from standfast.services.placement import Neighbourhood
 from standfast.services.proposal import Start
 from standfast.services.record import ServiceRecord
@@ -42,7 +42,7 @@ def started(around: Neighbourhood, starts: list[Start]) -> Neighbourhood:
 def test_all_start_with_several_decisions_and_each_node_gets_its_part() -> None:
     many = situation(120)
     sizes = []
-    while starts := [step for step in policy.decide(many) if isinstance(step, Start)]:
+    while starts := [step for step in coordinator_decisions.decide(many) if isinstance(step, Start)]:
         sizes.append(len(starts))
         many = replace(many, around=started(many.around, starts))
     owners = [record.owner for record in many.around.records]
@@ -50,5 +50,5 @@ def test_all_start_with_several_decisions_and_each_node_gets_its_part() -> None:
 
 
 def test_decision_about_twice_as_many_takes_twice_as_long() -> None:
-    once, twice = (calls_in(partial(policy.decide, situation(count))) for count in (25, 50))
+    once, twice = (calls_in(partial(coordinator_decisions.decide, situation(count))) for count in (25, 50))
     assert twice < 2.3 * once

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from standfast.conf.model import DomainMember, FailoverDomain, ResourceElement, Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services import policy, transitions
+from standfast.services import coordinator_decisions, transitions
 from standfast.services.placement import Neighbourhood, better_node, candidates, occupancy
 from standfast.services.placement_overview import verdicts
 from standfast.services.proposal import Start
@@ -70,7 +70,9 @@ def situation(around: Neighbourhood) -> Situation:
 
 
 def test_hundreds_of_services_go_where_the_slow_twin_puts_them() -> None:
-    names = [ServiceName(f"service:{number:03}") for number in range(2 * policy.AT_ONCE_MAX + 20)]
+    names = [
+        ServiceName(f"service:{number:03}") for number in range(2 * coordinator_decisions.AT_ONCE_MAX + 20)
+    ]
     members = tuple(DomainMember(name=NAMES[n], priority=1 + n % 2) for n in NODES[:4])
     around = Neighbourhood(
         online=NODES[1:],
@@ -89,7 +91,7 @@ def test_hundreds_of_services_go_where_the_slow_twin_puts_them() -> None:
     )
     found: dict[ServiceName, NodeId] = {}
     now, last = situation(around), None
-    while steps := policy.decide(last := prepared(now, last)):
+    while steps := coordinator_decisions.decide(last := prepared(now, last)):
         starts = {step.service: step for step in steps if isinstance(step, Start)}
         found |= {name: start.owner for name, start in starts.items()}
         records = (
@@ -101,7 +103,7 @@ def test_hundreds_of_services_go_where_the_slow_twin_puts_them() -> None:
 
 @given(clusters())
 def test_services_start_where_the_slow_twin_puts_them(around: Neighbourhood) -> None:
-    steps = policy.decide(situation(around))
+    steps = coordinator_decisions.decide(situation(around))
     assert [(s.service, s.owner) for s in steps if isinstance(s, Start)] == list(slow.starts(around))
 
 

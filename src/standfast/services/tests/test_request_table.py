@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from standfast.conf.model import ResourceElement, Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services import policy
+from standfast.services import coordinator_decisions
 from standfast.services.placement import Neighbourhood
 from standfast.services.proposal import (
     Answer,
@@ -167,7 +167,7 @@ def decided(
         now_ms=0,
         locked=locked,
     )
-    proposals = policy.decide(situation)
+    proposals = coordinator_decisions.decide(situation)
     return next((p for p in proposals if answers(p) == request.id), None)
 
 
@@ -261,4 +261,4 @@ def test_request_for_a_service_that_is_no_longer_configured_is_answered_so() -> 
         leaving=frozenset(),
         now_ms=0,
     )
-    assert [spelled(p) for p in policy.decide(situation)] == ["-4"]
+    assert [spelled(p) for p in coordinator_decisions.decide(situation)] == ["-4"]

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
-from standfast.services import policy
+from standfast.services import coordinator_decisions
 from standfast.services.proposal import Start
 from standfast.services.record import RUNNING_STATES, ServiceState
 from standfast.services.situation import Situation
@@ -166,7 +166,7 @@ def test_decisions_start_only_what_may_start_where_it_may(commands: list[str]) -
     life = lived(commands)
     situation = life._situation()
     records = {r.name: r for r in life.records}
-    starts = [p for p in policy.decide(situation) if isinstance(p, Start)]
+    starts = [p for p in coordinator_decisions.decide(situation) if isinstance(p, Start)]
     assert all(p.owner in situation.around.online and not records[p.service].may_run_on for p in starts)
     assert all(records[p.service].state not in RUNNING_STATES for p in starts)
 
@@ -177,7 +177,7 @@ def test_service_that_is_passed_over_has_nothing_to_be_decided(commands: list[st
     life = lived(commands)
     situation = prepared(life._situation())
     passed = [r for r in life.records if rests(r, life.services.get(r.name), situation)]
-    steps = [policy.next_step(r, life.services.get(r.name), None, situation) for r in passed]
+    steps = [coordinator_decisions.next_step(r, life.services.get(r.name), None, situation) for r in passed]
     assert [step for step in steps if step is not None] == []
 
 

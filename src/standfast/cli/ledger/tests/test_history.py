@@ -4,7 +4,7 @@ import io
 from pathlib import Path
 
 from standfast.cli.ledger.history import main
-from standfast.cli.ledger.ledger_lookup import Here
+from standfast.cli.ledger.question_context import Here
 from standfast.cli.tests.daemon_double import Answers
 from standfast.errors import UnreachableError
 from standfast.ledger.tests.nights import START_MS, told

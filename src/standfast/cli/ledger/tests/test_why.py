@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.cli.ledger import why
-from standfast.cli.ledger.ledger_lookup import Here
+from standfast.cli.ledger.question_context import Here
 from standfast.cli.tests.daemon_double import STATUS, Answers, seen, service
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.ledger.ledger_lookup import Here
+from standfast.cli.ledger.question_context import Here
 from standfast.cli.ledger.why_fenced import main
 from standfast.cli.tests.daemon_double import Answers
 from standfast.errors import UnreachableError

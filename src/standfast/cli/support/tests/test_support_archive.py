@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.ledger.ledger_lookup import Here
+from standfast.cli.ledger.question_context import Here
 from standfast.cli.support import support
 from standfast.cli.support.archive import ArchiveError, Content, archive_of, check_place, write_new
 from standfast.cli.support.machine_logs import read_end, since

@@ -1,4 +1,4 @@
-// Keeps "5 s ago" true while a page is open, by the console's clock; vocabulary.py says the same when it makes the page.
+// Keeps "5 s ago" true while a page is open, by the console's clock; template_functions.py says the same when it makes the page.
 const LENGTHS = [[86400, "d"], [3600, "h"], [60, "min"]];
 
 export function ago(ms) {

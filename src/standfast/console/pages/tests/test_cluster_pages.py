@@ -9,7 +9,7 @@ import pytest
 from lxml import html
 from msgspec.structs import replace
 
-from standfast.console.cluster_records import NodePicture
+from standfast.console.cluster_picture import NodePicture
 from standfast.console.pages.tests.example_clusters import ALL, IN_TROUBLE, NASTY, NOW_MS, SILENT, WELL
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.rights import Grants

@@ -14,7 +14,7 @@ from standfast.conf.edit.diff import changes
 from standfast.console import pages
 from standfast.console.accounts.account import Account
 from standfast.console.certificate import make_certificate
-from standfast.console.cluster_records import ClusterPicture
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.config.configurations import Configuration, Configurations, Edited
 from standfast.console.config.drafts import read_draft
 from standfast.console.console import Console

@@ -14,9 +14,9 @@ from standfast.cluster.recording import Beginning, Moment
 from standfast.node.files import recorder as writing
 from standfast.node.files.record_reader import RecordReader
 from standfast.node.files.recorder import Recorder, Told
+from standfast.simulation.daemon_recordings import Reel, Tape
 from standfast.simulation.run import run_world
 from standfast.simulation.scenario import draw_scenario
-from standfast.simulation.tape import Reel, Tape
 from standfast.simulation.world import World
 
 

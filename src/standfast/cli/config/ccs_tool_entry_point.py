@@ -7,14 +7,14 @@ import sys
 
 TYPE_CHECKING = False  # type checkers know this name; the module typing takes 2 ms to load
 if TYPE_CHECKING:
-    from standfast.cli.config.early_proposal import EarlyProposal
+    from standfast.cli.config.send_while_loading import EarlyProposal
 
 
 def run() -> int:
     """Run ccs_tool."""
     early = None
     if len(sys.argv) == 3 and sys.argv[1] == "update" and not sys.argv[2].startswith("-"):
-        from standfast.cli.config.early_proposal import propose_early
+        from standfast.cli.config.send_while_loading import propose_early
 
         early = propose_early(sys.argv[2], os.environ)
     from standfast.cli.config.ccs_tool import run as run_ccs_tool

@@ -6,7 +6,7 @@ from standfast.conf.messaging import Algorithm, Messaging, QuorumDevice
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, Present, step
-from standfast.membership.survivors import would_be_quorate
+from standfast.membership.quorum_after_failure import would_be_quorate
 from standfast.membership.votes import vote_table
 
 FFSPLIT = Messaging(device=QuorumDevice(host="arbiter"))

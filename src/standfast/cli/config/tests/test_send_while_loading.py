@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.config.early_proposal import propose_early, update_line
+from standfast.cli.config.send_while_loading import propose_early, update_line
 from standfast.cli.tests.daemon_double import STATUS, Reply, serving
 from standfast.wire.config import UpdateConfig, Updated, UpdateRejected
 from standfast.wire.control import Call, GetStatus, Progress, decode_call

@@ -11,7 +11,7 @@ from urllib.parse import quote, urlencode
 from msgspec import json
 
 from standfast.cli.fencing.fence_text import HOW
-from standfast.console.cluster_records import ClusterPicture, NodePicture, Place, Problem, Severity
+from standfast.console.cluster_picture import ClusterPicture, NodePicture, Place, Problem, Severity
 from standfast.console.pages.consequences import Effect
 from standfast.console.pages.deeds import (
     Deed,
