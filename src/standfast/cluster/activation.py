@@ -6,9 +6,10 @@ Pure; part of `apply`.
 from msgspec.structs import replace
 
 from standfast.cluster import leaving, staging
-from standfast.cluster.entry import ActivateConfig, BeginHalt, ConfigWritten, FinishRollout
+from standfast.cluster.entry import ConfigWritten
 from standfast.cluster.founding import new_services
 from standfast.cluster.plan_staleness import MOVED, standing_of
+from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishRollout
 from standfast.cluster.request_outcomes import finish
 from standfast.cluster.sparing import by_new_delays
 from standfast.cluster.state import (

@@ -9,6 +9,20 @@ from msgspec.structs import replace
 
 from standfast.cluster import activation, leaving, membership, requested_fencing, staging
 from standfast.cluster.entry import (
+    ConfigStaged,
+    ConfigWritten,
+    Decision,
+    EpochKept,
+    FenceChecked,
+    FenceResult,
+    Inventory,
+    Observation,
+    Request,
+    Snapshot,
+    Vacant,
+)
+from standfast.cluster.membership import with_member
+from standfast.cluster.proposal import (
     AcceptFencing,
     ActivateConfig,
     BeginCheck,
@@ -17,33 +31,21 @@ from standfast.cluster.entry import (
     BeginLeave,
     BeginStaging,
     CancelLeave,
-    ConfigStaged,
-    ConfigWritten,
-    Decision,
     DeclareVictim,
-    EpochKept,
     Evict,
-    FenceChecked,
-    FenceResult,
     FinishRollout,
-    Inventory,
     Kill,
-    Observation,
     Override,
     Proposal,
     Refuse,
     RejectConfig,
     RemoveVotes,
-    Request,
     SetDrained,
     SetExpected,
     SetLock,
     SetVotes,
-    Snapshot,
     Tick,
-    Vacant,
 )
-from standfast.cluster.membership import with_member
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.request_outcomes import finish
 from standfast.cluster.state import (

@@ -5,7 +5,9 @@ Pure.
 
 from standfast.cluster import staging
 from standfast.cluster.activation import exchanged
-from standfast.cluster.entry import (
+from standfast.cluster.leaving import stuck_on
+from standfast.cluster.plan_staleness import MOVED, standing_of
+from standfast.cluster.proposal import (
     ActivateConfig,
     BeginHalt,
     BeginStaging,
@@ -13,8 +15,6 @@ from standfast.cluster.entry import (
     Proposal,
     RejectConfig,
 )
-from standfast.cluster.leaving import stuck_on
-from standfast.cluster.plan_staleness import MOVED, standing_of
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
 from standfast.cluster.vote_requests import blockade
 from standfast.conf.fencing.reservations import moved_keys

@@ -6,7 +6,10 @@ Pure.
 from msgspec import Struct
 
 from standfast.cluster.configuring import HALTING, next_of_config, rollout_end
-from standfast.cluster.entry import (
+from standfast.cluster.entry import Hello, Joiner
+from standfast.cluster.leaving import stuck_on
+from standfast.cluster.membership import may_run_anything
+from standfast.cluster.proposal import (
     AcceptFencing,
     BeginCheck,
     BeginEpoch,
@@ -14,8 +17,6 @@ from standfast.cluster.entry import (
     CancelLeave,
     DeclareVictim,
     Evict,
-    Hello,
-    Joiner,
     Kill,
     Override,
     Proposal,
@@ -25,8 +26,6 @@ from standfast.cluster.entry import (
     SetLock,
     Tick,
 )
-from standfast.cluster.leaving import stuck_on
-from standfast.cluster.membership import may_run_anything
 from standfast.cluster.service_situation import Look, look
 from standfast.cluster.state import (
     PROTOCOL_VERSION_MIN,

@@ -5,7 +5,7 @@ Pure.
 
 from typing import assert_never
 
-from standfast.cluster.entry import (
+from standfast.cluster.proposal import (
     AcceptFencing,
     ActivateConfig,
     BeginCheck,

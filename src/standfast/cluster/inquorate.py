@@ -6,7 +6,8 @@ what it says at the same place of the log.
 
 from msgspec.structs import replace
 
-from standfast.cluster.entry import Decision, Entry, Request, SetExpected, SetVotes
+from standfast.cluster.entry import Decision, Entry, Request
+from standfast.cluster.proposal import SetExpected, SetVotes
 from standfast.cluster.replica import Session, ballot_of, cluster_now_ms, has_begun
 from standfast.cluster.state import ExpectedRequest, Outcome
 from standfast.cluster.view_opening import founder

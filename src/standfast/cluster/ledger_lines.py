@@ -7,18 +7,8 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from standfast.cluster.entry import (
-    ActivateConfig,
-    Decision,
-    Entry,
-    FenceResult,
-    Kill,
-    Observation,
-    Override,
-    Request,
-    SetDrained,
-    SetLock,
-)
+from standfast.cluster.entry import Decision, Entry, FenceResult, Observation, Request
+from standfast.cluster.proposal import ActivateConfig, Kill, Override, SetDrained, SetLock
 from standfast.cluster.request_text import said, subject_of
 from standfast.cluster.state import ClusterState
 from standfast.cluster.state_change_text import Change, awaited, differences, warnings

@@ -12,18 +12,16 @@ from standfast.cluster.entry import (
     Barrier,
     Decision,
     Entry,
-    Evict,
     Hello,
     Inventory,
-    Kill,
     Observation,
     Open,
-    Refuse,
     Request,
     Resync,
     Snapshot,
 )
 from standfast.cluster.ledger_sharing_entries import LedgerAsked, LedgerPage
+from standfast.cluster.proposal import Evict, Kill, Refuse
 from standfast.cluster.replica import Session, Unfolded, compared, coordinator, forget_state, greeting
 from standfast.cluster.state import ClusterState
 from standfast.cluster.support_entries import SupportAsked, SupportPage

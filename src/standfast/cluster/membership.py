@@ -8,7 +8,8 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from standfast.cluster import staging
-from standfast.cluster.entry import BeginEpoch, DeclareVictim, Inventory, Joiner
+from standfast.cluster.entry import Inventory, Joiner
+from standfast.cluster.proposal import BeginEpoch, DeclareVictim
 from standfast.cluster.sparing import others_may_follow
 from standfast.cluster.state import GRACE_MS, NEWS_SINCE, Boot, ClusterState, Member, MemberStatus
 from standfast.fencing import domain as fencing

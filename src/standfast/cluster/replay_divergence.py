@@ -9,9 +9,10 @@ from msgspec.structs import replace
 
 from standfast.cluster import decide as policy
 from standfast.cluster import log
-from standfast.cluster.entry import Decision, Hello, Open, Proposal, Resync, Tick
+from standfast.cluster.entry import Decision, Hello, Open, Resync
 from standfast.cluster.founding import new_services
 from standfast.cluster.participant_events import Delivered, Viewed
+from standfast.cluster.proposal import Proposal, Tick
 from standfast.cluster.recording import Beginning, Moment, Played
 from standfast.cluster.replica import Session, cluster_now_ms, coordinator
 from standfast.cluster.sparing import by_new_delays

@@ -6,9 +6,10 @@ Pure.
 
 from msgspec.structs import replace
 
-from standfast.cluster.entry import BeginStaging, ConfigStaged
+from standfast.cluster.entry import ConfigStaged
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import DropStaged, StageConfig
+from standfast.cluster.proposal import BeginStaging
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest, Staging
 from standfast.ids import NodeId
 

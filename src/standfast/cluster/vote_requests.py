@@ -6,7 +6,7 @@ nodes that are not there.
 
 from typing import assert_never
 
-from standfast.cluster.entry import SetExpected, SetVotes
+from standfast.cluster.proposal import SetExpected, SetVotes
 from standfast.cluster.state import ClusterState, ExpectedRequest, QuorumRequest, VotesRequest
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId

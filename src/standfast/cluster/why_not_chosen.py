@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster.entry import Proposal
+from standfast.cluster.proposal import Proposal
 from standfast.cluster.service_situation import situation
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.model import Service

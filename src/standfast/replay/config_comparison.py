@@ -8,7 +8,7 @@ from msgspec import json
 
 from standfast.cli.services.clustat_text import printable
 from standfast.cluster.decision_words import decision_words
-from standfast.cluster.entry import Proposal
+from standfast.cluster.proposal import Proposal
 from standfast.cluster.replay_divergence import Difference, Twin, follow, left_out
 from standfast.cluster.state import ClusterState
 from standfast.conf.load import load

@@ -13,6 +13,7 @@ from msgspec import Struct
 from standfast.cli.client import status_in
 from standfast.cli.config.ccs_edits import VERBS
 from standfast.cli.config.ccs_lists import LISTINGS
+from standfast.cli.config.ccs_usage import ELSEWHERE, OTHER_VERBS, usage_text
 from standfast.cli.config.conf_file import Lock, create_file, mend_mode, read_file, replace_file
 from standfast.cli.config.edit_warnings import slips
 from standfast.cli.config.running_config import editable_conf, running_conf
@@ -38,39 +39,6 @@ OPTIONS = (
     *("nodeid=", "votes=", "show-secrets", "activate", "ignore", "help", "usealt", "nounfence"),
     *("noenable", "nodisable", "json"),
 )
-OTHER_VERBS = {
-    "getconf": "",
-    "setconf": "",
-    "checkconf": "",
-    "getschema": "",
-    "sync": "[--activate]",
-    "getversion": "",
-    "setversion": "NUMBER",
-    "incversion": "",
-    "createcluster": "NAME",
-    "addnode": "NODE [--nodeid ID] [--votes VOTES]",
-    "lsfenceopts": "[AGENT]",
-    "lsresourceopts": "[TYPE]",
-    "lsserviceopts": "[TYPE]",
-    "start": "[--noenable]",
-    "stop": "[--nodisable]",
-}
-ELSEWHERE = {
-    "startall": "run 'standfast up' on every node",
-    "stopall": "run 'standfast down' on every node",
-    "exp": "edit the file",
-    "exprm": "edit the file",
-}
-
-USAGE_HEAD = """\
-usage: ccs [-f FILE | -h localhost] [-i] [--show-secrets] VERB [WORD]...
-    -f, --file FILE    Work on this file only
-    -h, --host NAME    Work on the running cluster, through this node; so it is without -f
-    -i, --ignore       Write even what the checks refuse; replace a file that exists (--createcluster)
-    --show-secrets     Print passwords too (root only)
-    --json             Print all that is known of agents, for programs (--lsfenceopts, --lsresourceopts)
-
-"""
 
 
 class Session(Struct, frozen=True, kw_only=True):
@@ -172,13 +140,6 @@ def run() -> int:
             propose=lambda path: propose_early(path, os.environ),
         ),
     )
-
-
-def usage_text() -> str:
-    """Return the usage with all verbs."""
-    edits = {name: verb.words for name, verb in VERBS.items()}
-    rows = sorted({**edits, **dict.fromkeys(LISTINGS, ""), **OTHER_VERBS}.items())
-    return USAGE_HEAD + "".join(f"    --{name} {words}".rstrip() + "\n" for name, words in rows)
 
 
 def _chosen(found: Sequence[str]) -> str:

@@ -4,9 +4,10 @@ from msgspec.structs import replace
 from standfast.cluster import log
 from standfast.cluster.apply import apply_decision
 from standfast.cluster.decide import SeenView, decide
-from standfast.cluster.entry import Decision, Entry, Hello, Joiner, Proposal, Resync, Snapshot
+from standfast.cluster.entry import Decision, Entry, Hello, Joiner, Resync, Snapshot
 from standfast.cluster.epoch import Epoch
 from standfast.cluster.founding import form
+from standfast.cluster.proposal import Proposal
 from standfast.cluster.replica import Identity, Session, forget_state, greeting
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.cluster.view_opening import founding

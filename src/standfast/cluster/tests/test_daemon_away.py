@@ -2,9 +2,10 @@
 
 from msgspec.structs import replace
 
-from standfast.cluster.entry import BeginEpoch, Inventory, Joiner
+from standfast.cluster.entry import Inventory, Joiner
 from standfast.cluster.founding import form
 from standfast.cluster.membership import admit, begin_epoch, take_inventory
+from standfast.cluster.proposal import BeginEpoch
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.model import Cluster, ClusterNode, ResourceElement, ResourceManager, Service
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName

@@ -9,17 +9,8 @@ from tests.values import values_of
 
 from standfast.cluster import apply as folding
 from standfast.cluster import decide as policy
-from standfast.cluster.entry import (
-    BeginEpoch,
-    Decision,
-    Entry,
-    Fact,
-    Inventory,
-    Observation,
-    Request,
-    decode,
-    encode,
-)
+from standfast.cluster.entry import Decision, Entry, Fact, Inventory, Observation, Request, decode, encode
+from standfast.cluster.proposal import BeginEpoch
 from standfast.cluster.state import ClusterState, Rollout, digest, is_kept, part_digests
 from standfast.cluster.tests.test_late_entries import state_after
 from standfast.fencing.domain import RETRY_MS

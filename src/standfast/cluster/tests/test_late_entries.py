@@ -7,30 +7,32 @@ from msgspec.structs import replace
 
 from standfast.cluster import apply as folding
 from standfast.cluster.entry import (
-    ActivateConfig,
-    BeginEpoch,
-    BeginHalt,
-    BeginStaging,
     ConfigStaged,
     ConfigWritten,
     Decision,
-    DeclareVictim,
     EpochKept,
-    Evict,
     Fact,
     FenceResult,
-    FinishRollout,
     Inventory,
-    Kill,
     Observation,
-    Override,
-    Proposal,
-    RejectConfig,
-    RemoveVotes,
     Request,
     Vacant,
 )
 from standfast.cluster.epoch import Epoch
+from standfast.cluster.proposal import (
+    ActivateConfig,
+    BeginEpoch,
+    BeginHalt,
+    BeginStaging,
+    DeclareVictim,
+    Evict,
+    FinishRollout,
+    Kill,
+    Override,
+    Proposal,
+    RejectConfig,
+    RemoveVotes,
+)
 from standfast.cluster.state import ClusterState, ConfigRequest, MemberStatus
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_configs import plain_node

@@ -1,8 +1,9 @@
 """What operators ask about votes in a view without quorum: said twice, said late, and mixed with what is not about votes."""
 
-from standfast.cluster.entry import Decision, Entry, Request, SetExpected, Tick
+from standfast.cluster.entry import Decision, Entry, Request
 from standfast.cluster.participant import Participant, step
 from standfast.cluster.participant_events import Delivered
+from standfast.cluster.proposal import SetExpected, Tick
 from standfast.cluster.state import ExpectedRequest
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId

@@ -8,7 +8,7 @@ noticed.
 import asyncio
 import os
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
 from standfast.decoding import UnreadableError
 from standfast.engine.contract import MESSAGE_BYTES_MAX, EngineEvent, Message, Notice, too_long
@@ -26,6 +26,7 @@ from standfast.engine.corosync.corosync_settings import joined_nodes, read_map
 from standfast.engine.corosync.corosync_uptime import peer_pid, running_s, settling_s
 from standfast.engine.corosync.formation import Formation, Gone, Seat
 from standfast.engine.corosync.group_frames import VERSION, Full, decode, version_of
+from standfast.engine.corosync.group_members import REASONS, seat_of, seats_of
 from standfast.engine.corosync.group_sender import RETRY_S, GroupSender
 from standfast.engine.corosync.quorum_watch import QuorumWatch
 from standfast.engine.corosync.view_quorum import ViewQuorum
@@ -42,12 +43,6 @@ CALL_S_MAX = 10.0  # longest wait for corosync to answer while a daemon joins
 LEAVE_S_MAX = 5.0  # longest wait for its goodbye
 TOKEN_KEY = "runtime.config.totem.token"
 TOKEN_MS = 10_000  # where corosync does not say
-
-_REASONS = {
-    Reason.LEAVE: DepartureReason.LEAVE,
-    Reason.PROCESS_DOWN: DepartureReason.PROCESS_DOWN,
-    Reason.NODE_DOWN: DepartureReason.NODE_DOWN,
-}
 
 
 class CorosyncEngine:
@@ -233,8 +228,8 @@ class CorosyncEngine:
     def _regroup(
         self, members: tuple[Address, ...], left: tuple[Address, ...], joined: tuple[Address, ...]
     ) -> None:
-        gone = [Gone(_seat(a), _REASONS.get(Reason(a.reason), DepartureReason.PROCESS_DOWN)) for a in left]
-        self._formation.regroup(_seats(members), gone, _seats(joined))
+        gone = [Gone(seat_of(a), REASONS.get(Reason(a.reason), DepartureReason.PROCESS_DOWN)) for a in left]
+        self._formation.regroup(seats_of(members), gone, seats_of(joined))
         if not self._formation.is_second:
             self._admit()
 
@@ -397,11 +392,3 @@ async def attach(nodeid: NodeId, name: str, cluster: str, votes: VoteTable) -> C
 
 def _token_ms() -> int:
     return int(read_map(TOKEN_KEY).get(TOKEN_KEY, TOKEN_MS))
-
-
-def _seat(address: Address) -> Seat:
-    return Seat(NodeId(address.nodeid), address.pid)
-
-
-def _seats(addresses: Iterable[Address]) -> list[Seat]:
-    return [_seat(address) for address in addresses]

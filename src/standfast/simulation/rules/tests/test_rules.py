@@ -1,8 +1,6 @@
 """Each rule is shown a good history, the histories that it is there for, and one that does not tell."""
 
-import pytest
-
-from standfast.ids import NodeId, ServiceName
+from standfast.ids import NodeId
 from standfast.simulation.chronicle import (
     Acknowledged,
     Activated,
@@ -31,7 +29,6 @@ from standfast.simulation.chronicle import (
     PowerOn,
     Reachable,
     Refused,
-    Setting,
     Settled,
     Staged,
     Step,
@@ -59,29 +56,27 @@ from standfast.simulation.rules.ownership import (
 from standfast.simulation.rules.quorate import no_quorum_no_services, who_is_given_up_rests
 from standfast.simulation.rules.rules import RULES, verdicts
 from standfast.simulation.rules.strangers import nothing_odd, only_strangers_are_refused
+from standfast.simulation.rules.tests.histories import (
+    A_HAS_IT,
+    A_HAS_NOTHING,
+    B_HAS_IT,
+    BROKEN,
+    HELD,
+    LATER,
+    ON,
+    PAIR,
+    REVOTED,
+    THREE,
+    UNKNOWN,
+    UP,
+    A,
+    B,
+    C,
+    S,
+    named,
+)
 from standfast.simulation.rules.verdict import Judgement, Verdict, sentence
 from standfast.wire.operations import Code
-
-A, B, C = NodeId(1), NodeId(2), NodeId(3)
-S = ServiceName("service:s")
-THREE = Setting(0, two_node=False, disks=((A, 1), (B, 1), (C, 1)))
-REVOTED = Setting(0, two_node=False, disks=THREE.disks, revoted=True)
-PAIR = Setting(0, two_node=True, disks=((A, 1), (B, 1)))
-LATER = 100_000
-ON = (THREE, PowerOn(1, A), PowerOn(1, B), PowerOn(1, C))
-UP = (*ON, DaemonUp(2, A), DaemonUp(2, B), DaemonUp(2, C))
-A_HAS_IT = Became(10, A, S, Truth.WHOLE)
-A_HAS_NOTHING = Became(20, A, S, None)
-B_HAS_IT = Became(30, B, S, Truth.PART)
-HELD, BROKEN, UNKNOWN = Judgement.HELD, Judgement.BROKEN, Judgement.UNKNOWN
-
-Rows = list[tuple[str, tuple[Step, ...], Judgement]]
-
-
-def named(rows: Rows) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize(
-        ("history", "judgement"), [row[1:] for row in rows], ids=[row[0] for row in rows]
-    )
 
 
 @named([
