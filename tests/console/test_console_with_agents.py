@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 from tests.console.browser import Browser, running_console, signed_in
+from tests.plugs import Plugs
 from tests.processes.daemon.town import Town, town
 from tests.processes.ricci.test_ricci_agent import agent, new_code
 
@@ -116,3 +117,36 @@ def test_fence_devices_of_a_node_are_checked_from_the_forms(admin: Browser) -> N
     assert "every node asks its fence devices" in ended(
         admin, answer.headers["location"].removeprefix("/tasks/")
     )
+
+
+def test_odd_password_reaches_its_fence_agent_and_nothing_else(admin: Browser, cluster: Town) -> None:
+    password, here = "hush a b'\"&<;$(x)", "/clusters/town/compose"
+    plugs = Plugs(cluster.folder / "plugs", "2")
+    (plugs.folder / "password").write_text(password)
+    program = plugs.folder / "fence_plugs"
+    program.write_text(
+        program.read_text().replace("action=reboot ", "ps -ww -e -o args e >>processes\naction=reboot ")
+    )
+    config = admin.get("/api/clusters/town/config").json
+    method = '<method name="plugs"><device name="plugs" plug="2"/></method>'
+    text = config["text"].replace('plug="vapp2"/></method>', f'plug="vapp2"/></method>{method}')
+    text = text.replace("</fencedevices>", f'<fencedevice name="plugs" agent="{program}"/></fencedevices>')
+    plan = admin.call("/api/clusters/town/config/plan", version=config["version"], text=text).json
+    task = admin.call(
+        "/api/clusters/town/config/apply", version=config["version"], text=text, plan=plan["id"]
+    )
+    ended(admin, task.json["id"])
+
+    admin.get(f"{here}/fencing")
+    device = {"at": "fencedevices:/fencedevice:plugs", "a:name": "plugs", "a:agent": str(program)}
+    assert admin.send(f"{here}/part", **device, **{"a:passwd": password}).status == 303
+    shown = [admin.get(page).text for page in (f"{here}/fencing", "/clusters/town/configuration/plan")]
+    shown.append(apply_draft(admin))
+    check = admin.send(f"{here}/check", node="vapp2")
+    shown.append(ended(admin, check.headers["location"].removeprefix("/tasks/")))
+
+    assert f"passwd={password}" in plugs.lines
+    pages = ("/audit", "/clusters/town/configuration", "/clusters/town/story", "/api/clusters/town/config")
+    shown += [admin.get(page).text for page in pages] + [node.log for node in cluster.nodes]
+    shown.append((plugs.folder / "processes").read_text(errors="replace"))
+    assert [text for text in shown if "hush a b" in text] == []
