@@ -5,10 +5,11 @@ Pure.
 
 from collections.abc import Sequence
 
+from standfast.alerting.status_problems import node_state
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.problems import problems_of
 from standfast.console.spokesman import SILENT_MS, Heard, spokesman
-from standfast.wire.control import NodeState, NodeStatus, Status
+from standfast.wire.control import NodeStatus, Status
 from standfast.wire.fencing import FenceReport
 from standfast.wire.ricci import Daemon
 
@@ -51,7 +52,7 @@ def _member(node: NodeStatus, status: Status | None, heard: Heard | None, now_ms
     return NodePicture(
         name=node.name,
         nodeid=node.nodeid,
-        state=_state(node, quorate=status is not None and status.quorate),
+        state=node_state(node, quorate=status is not None and status.quorate),
         note=node.note or (heard.fault if heard else ""),
         daemon=_daemon(heard, now_ms),
         services=tuple(service.name for service in services if service.owner == node.name),
@@ -75,18 +76,6 @@ def _stranger(heard: Heard, now_ms: int) -> NodePicture:
         daemon=daemon,
         heard_ms=heard.heard_ms,
     )
-
-
-def _state(node: NodeStatus, *, quorate: bool) -> str:
-    if node.victim:
-        return "being fenced"
-    if not node.online:
-        return "leaving" if node.membership.state is NodeState.LEAVING else "down"
-    if node.drained:
-        return "drained"
-    if node.manager:
-        return "member"
-    return "joining" if quorate else "no quorum"
 
 
 def _daemon(heard: Heard | None, now_ms: int) -> Daemon | None:

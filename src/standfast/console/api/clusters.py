@@ -2,8 +2,9 @@
 
 from msgspec import Struct
 
+from standfast.alerting.problem import Problem
 from standfast.console.api.calls import get, post
-from standfast.console.cluster_picture import ClusterPicture, Problem
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.nodes.pairing import read_address
 from standfast.console.rights import Need
 from standfast.console.web.visit import Visit

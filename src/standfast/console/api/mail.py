@@ -3,12 +3,12 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.alerting.mail_settings import MailSettings
 from standfast.console.api.calls import get, post
 from standfast.console.api.clusters import Nothing
 from standfast.console.rights import Need
 from standfast.console.web.visit import Visit
 from standfast.console.work.mail import MailState
-from standfast.console.work.mail_settings import MailSettings
 
 
 class MailReport(Struct, frozen=True, kw_only=True):

@@ -4,10 +4,10 @@ from urllib.parse import urlsplit
 
 from starlette.responses import Response
 
+from standfast.alerting.mail_settings import PORTS, MailSettings, Protection
 from standfast.console.pages.page_rendering import show
 from standfast.console.refusals import RequestError
 from standfast.console.web.visit import Visit
-from standfast.console.work.mail_settings import PORTS, MailSettings, Protection
 
 _ENCRYPTIONS = {
     Protection.STARTTLS: "STARTTLS",

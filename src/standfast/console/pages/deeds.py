@@ -8,7 +8,8 @@ from shlex import join
 
 from msgspec import Struct
 
-from standfast.console.cluster_picture import ClusterPicture, NodePicture, Problem
+from standfast.alerting.problem import Problem
+from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages.looks import said_of
 from standfast.wire.command_rights import right_of
 from standfast.wire.control import NodeStatus, ServiceStatus, Status

@@ -7,10 +7,11 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
+from standfast.alerting.problem import Severity
 from standfast.boot.server.boot_overview import NodeBoot
 from standfast.boot.stages import FAILED, JOINED
 from standfast.cli.doctor.findings import Grade
-from standfast.console.cluster_picture import ClusterPicture, NodePicture, Severity
+from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
 from standfast.wire.control import NodeStatus, ServiceStatus

@@ -10,8 +10,9 @@ from urllib.parse import quote, urlencode
 
 from msgspec import json
 
+from standfast.alerting.problem import Place, Problem, Severity
 from standfast.cli.fencing.fence_text import HOW
-from standfast.console.cluster_picture import ClusterPicture, NodePicture, Place, Problem, Severity
+from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages.consequences import Effect
 from standfast.console.pages.deeds import (
     Deed,

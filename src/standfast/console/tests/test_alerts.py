@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from standfast.console.cluster_picture import ClusterPicture, Place, Problem, Severity
+from standfast.alerting.alerts import Alert, News, watch
+from standfast.alerting.problem import Place, Problem, Severity
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.refusals import RequestError
 from standfast.console.store.database import Database
-from standfast.console.work.alerts import Alert, News, watch
 from standfast.console.work.hooks import Hooks
 
 

@@ -4,8 +4,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from standfast.alerting.problem import Severity
 from standfast.console.api.metrics import render_metrics
-from standfast.console.cluster_picture import ClusterPicture, Severity
+from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.cluster_view import picture_of
 from standfast.console.spokesman import Heard
 from standfast.ids import NodeId, ServiceName

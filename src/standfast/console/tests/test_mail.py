@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from standfast.console.cluster_picture import Severity
+from standfast.alerting.alerts import Alert, News
+from standfast.alerting.incidents import GATHER_MS, QUIET_MS, Incident, is_due, mailed, with_news
+from standfast.alerting.mail_settings import MailSettings, Protection
+from standfast.alerting.problem import Severity
 from standfast.console.refusals import NodeError, RequestError
 from standfast.console.store.database import Database
-from standfast.console.work.alerts import Alert, News
-from standfast.console.work.incidents import GATHER_MS, QUIET_MS, Incident, is_due, mailed, with_news
 from standfast.console.work.mail import Mail
-from standfast.console.work.mail_settings import MailSettings, Protection
 
 DOWN, DANGER = Severity.DOWN, Severity.DANGER
 

@@ -6,10 +6,10 @@ from contextlib import suppress
 
 from msgspec import Struct
 
+from standfast.alerting.alerts import Alert, watch
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
-from standfast.console.work.alerts import Alert, watch
 from standfast.console.work.hooks import Hooks
 from standfast.console.work.mail import Mail
 

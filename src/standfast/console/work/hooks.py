@@ -4,23 +4,17 @@ import asyncio
 import secrets
 from collections.abc import Sequence
 from contextlib import suppress
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import Any
-from urllib.parse import urlsplit
 
-from msgspec import Struct, json
+from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.alerting.alerts import News
+from standfast.alerting.hook_delivery import HOOKS_MAX, WAITING_MAX, is_address, message, post
 from standfast.console.refusals import NodeError, RequestError, UnknownError
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
-from standfast.console.work.alerts import News
-from standfast.decoding import one_line
 
-ANSWER_S = 10.0
-HOOKS_MAX = 20
 AT_ONCE = 5
-WAITING_MAX = 100  # news that one hook has not taken yet; then the oldest go
 
 
 class Hook(Struct, frozen=True, kw_only=True):
@@ -45,13 +39,7 @@ class Hooks:
 
     def add(self, url: str) -> Hook:
         """Tell this address from now on; raises RequestError."""
-        place = urlsplit(url)
-        if (
-            place.scheme not in {"http", "https"}
-            or not place.hostname
-            or not url.isascii()
-            or not url.isprintable()
-        ):
+        if not is_address(url):
             raise RequestError(
                 "this is no address of a program; it begins with https://", code="hook-address"
             )
@@ -71,7 +59,7 @@ class Hooks:
         hook = self._hooks.get(key)
         if hook is None:
             raise UnknownError(f'there is no hook "{key}"; see the list', code="hook-unknown")
-        fault = await asyncio.to_thread(_post, hook.url, {"text": "This is a test of Standfast's console."})
+        fault = await asyncio.to_thread(post, hook.url, {"text": "This is a test of Standfast's console."})
         self._note(hook, fault)
         if fault:
             raise NodeError(f"the test was not taken: {fault}", code="hook-refused")
@@ -91,7 +79,7 @@ class Hooks:
         waiting = self._waiting[hook.id]
         fault = ""
         for news in waiting[:AT_ONCE]:
-            if fault := await asyncio.to_thread(_post, hook.url, message(news)):
+            if fault := await asyncio.to_thread(post, hook.url, message(news)):
                 break
             waiting.remove(news)
         self._note(hook, fault)
@@ -100,34 +88,3 @@ class Hooks:
         if fault != hook.fault and self._hooks.get(hook.id) is not None:
             with suppress(StoreError):
                 self._hooks.put(hook.id, replace(hook, fault=fault))
-
-
-def message(news: News) -> dict[str, Any]:
-    """Return what is sent."""
-    alert = news.alert
-    text = f"{alert.cluster}: {'over: ' if news.is_over else ''}{alert.text}"
-    return {
-        "text": text,
-        "cluster": alert.cluster,
-        "severity": alert.severity.name.lower(),
-        "is_over": news.is_over,
-        "since_ms": alert.since_ms,
-    }
-
-
-def _post(url: str, content: dict[str, Any]) -> str:
-    """Send it, and return "" or why it did not arrive."""
-    place = urlsplit(url)
-    kind = HTTPSConnection if place.scheme == "https" else HTTPConnection
-    assert place.hostname
-    path = f"{place.path or '/'}{'?' if place.query else ''}{place.query}"
-    try:
-        connection = kind(place.hostname, place.port, timeout=ANSWER_S)
-        try:
-            connection.request("POST", path, json.encode(content), {"Content-Type": "application/json"})
-            answer = connection.getresponse()
-            return "" if answer.status < 300 else f"it answers with status {answer.status}"
-        finally:
-            connection.close()
-    except (OSError, HTTPException, ValueError) as failure:
-        return one_line(str(failure) or type(failure).__name__, 200)

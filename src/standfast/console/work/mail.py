@@ -1,8 +1,6 @@
 """Mails about problems: one for an incident, tried again until the mail server has taken it."""
 
 import asyncio
-import smtplib
-import ssl
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from email.message import EmailMessage
@@ -10,17 +8,15 @@ from email.message import EmailMessage
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.alerting.alerts import News
+from standfast.alerting.incidents import Incident, is_due, is_forgotten, mailed, with_news
+from standfast.alerting.mail_delivery import AGAIN_MS, Delivery, deliver
+from standfast.alerting.mail_message import mail_of, subject_of, text_of
+from standfast.alerting.mail_settings import MailSettings, faults_of
 from standfast.console.refusals import NodeError, RequestError
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
-from standfast.console.work.alerts import News
-from standfast.console.work.incidents import Incident, is_due, is_forgotten, mailed, with_news
-from standfast.console.work.mail_message import mail_of, subject_of, text_of
-from standfast.console.work.mail_settings import MailSettings, Protection, check_settings
-from standfast.decoding import one_line
 
-ANSWER_S = 20.0
-AGAIN_MS = 60_000  # after a mail that could not be sent
 _ONLY = "mail"  # the key of the one record
 
 
@@ -28,13 +24,6 @@ class MailState(Struct, frozen=True, kw_only=True):
     """Whether mails leave. `fault` is why the last one did not, "" if it did; `sent_ms` 0: none was sent."""
 
     sent_ms: int = 0
-    fault: str = ""
-
-
-class Delivery(Struct, frozen=True):
-    """How a mail fared. `fault` may be about some of its recipients only, when it is taken for the others."""
-
-    is_taken: bool
     fault: str = ""
 
 
@@ -63,7 +52,10 @@ class Mail:
                 self._incidents.remove(key)
         else:
             settings = self._with_password(settings)
-            check_settings(settings)
+            if wrong := faults_of(settings):
+                raise RequestError(
+                    f"mails cannot be sent like this: {'; '.join(wrong)}", code="mail-settings"
+                )
             self._settings.put(_ONLY, settings)
         self.state, self._again_ms = MailState(), 0
 
@@ -112,54 +104,7 @@ class Mail:
         return replace(settings, password=before.password)
 
     async def _send(self, settings: MailSettings, mail: EmailMessage) -> Delivery:
-        sent = await asyncio.to_thread(_deliver, settings, mail)
+        sent = await asyncio.to_thread(deliver, settings, mail)
         sent_ms = self._clock_ms() if sent.is_taken else self.state.sent_ms
         self.state = MailState(sent_ms=sent_ms, fault=sent.fault)
         return sent
-
-
-def _deliver(settings: MailSettings, mail: EmailMessage) -> Delivery:
-    where = "{}:{}".format(*settings.server)
-    try:
-        with _connected(settings) as server:
-            if settings.protection is Protection.STARTTLS:
-                server.starttls(context=ssl.create_default_context())
-            if settings.user:
-                server.login(settings.user, settings.password)
-            refused = server.send_message(mail)
-    except smtplib.SMTPAuthenticationError as failure:
-        fault = f"{where}: it does not take the password of {settings.user}: {_said(failure.smtp_error)}"
-    except smtplib.SMTPRecipientsRefused as failure:
-        fault = f"{where}: it takes none of the recipients: {_refusals(failure.recipients)}"
-    except smtplib.SMTPResponseException as failure:
-        fault = f"{where}: it refuses the mail: {failure.smtp_code} {_said(failure.smtp_error)}"
-    except ssl.SSLCertVerificationError as failure:
-        fault = f"{where}: its certificate is not trusted here: {failure.verify_message}; write the name that it is for"
-    except ssl.SSLError as failure:
-        fault = f"{where}: no encrypted connection comes about ({failure.reason}); choose another encryption or port"
-    except smtplib.SMTPNotSupportedError as failure:
-        fault = f"{where}: {one_line(str(failure), 200)}; choose another encryption, or no user"
-    except (OSError, smtplib.SMTPException, ValueError) as failure:
-        said = one_line(getattr(failure, "strerror", None) or str(failure) or type(failure).__name__, 200)
-        fault = f"{where}: no mail server answers there as it should ({said}); look at its name, port and encryption"
-    else:
-        return Delivery(
-            is_taken=True,
-            fault=f"{where}: it does not take every recipient: {_refusals(refused)}" if refused else "",
-        )
-    return Delivery(is_taken=False, fault=fault)
-
-
-def _connected(settings: MailSettings) -> smtplib.SMTP:
-    host, port = settings.server
-    if settings.protection is Protection.TLS:
-        return smtplib.SMTP_SSL(host, port, timeout=ANSWER_S, context=ssl.create_default_context())
-    return smtplib.SMTP(host, port, timeout=ANSWER_S)
-
-
-def _refusals(refused: dict[str, tuple[int, bytes]]) -> str:
-    return "; ".join(f"{address}: {_said(text)}" for address, (_, text) in refused.items())
-
-
-def _said(text: bytes | str) -> str:
-    return one_line(text.decode(errors="replace") if isinstance(text, bytes) else text, 200)

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.console.cluster_picture import Severity
-from standfast.console.work.alerts import Key, News
+from standfast.alerting.alerts import Key, News
+from standfast.alerting.problem import Severity
 
 GATHER_MS = 20_000  # what follows the first news so soon belongs to the same incident
 QUIET_MS = 10 * 60_000  # from one mail to the next, unless it gets worse, or all is over

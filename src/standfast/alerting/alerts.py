@@ -4,16 +4,33 @@ Pure.
 """
 
 from collections.abc import Iterable, Mapping
+from typing import Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.console.cluster_picture import ClusterPicture, Problem, Severity
+from standfast.alerting.problem import Problem, Severity
 
 LASTING_MS = 10_000  # what is over sooner is not told, nor is what comes back so soon
 
 Key = str
 """What a problem is known by while its words change, as "for 12 s" does: its cluster, its place and how bad it is."""
+
+
+class Watched(Protocol):
+    """A cluster, as far as it matters here."""
+
+    @property
+    def id(self) -> str:
+        """What it is known by."""
+
+    @property
+    def name(self) -> str:
+        """What people call it."""
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
+        """What is not well now."""
 
 
 class Alert(Struct, frozen=True, kw_only=True):
@@ -37,7 +54,7 @@ class News(Struct, frozen=True):
 
 
 def watch(
-    known: Mapping[Key, Alert], clusters: Iterable[ClusterPicture], now_ms: int
+    known: Mapping[Key, Alert], clusters: Iterable[Watched], now_ms: int
 ) -> tuple[dict[Key, Alert], tuple[News, ...]]:
     """Return what is known now, and what is to be told."""
     found: dict[Key, Alert] = {}
@@ -45,7 +62,7 @@ def watch(
         for problem in cluster.problems:
             if problem.severity is Severity.HINT:
                 continue
-            key = _key(cluster.id, problem)
+            key = key_of(cluster.id, problem)
             before = known.get(key)
             found.setdefault(
                 key,
@@ -75,5 +92,6 @@ def watch(
     return found, tuple(news)
 
 
-def _key(cluster: str, problem: Problem) -> Key:
+def key_of(cluster: str, problem: Problem) -> Key:
+    """Return what a problem of the cluster with this id is known by."""
     return f"{cluster}\n{problem.severity.name}\n{problem.place.page}\n{problem.place.name}"

@@ -8,9 +8,9 @@ from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
 from time import localtime, strftime
 
-from standfast.console.cluster_picture import Severity
-from standfast.console.work.alerts import Alert, Key, News
-from standfast.console.work.mail_settings import MailSettings
+from standfast.alerting.alerts import Alert, Key, News
+from standfast.alerting.mail_settings import MailSettings
+from standfast.alerting.problem import Severity
 from standfast.decoding import one_line
 
 _WORDS = {Severity.DOWN: "Down", Severity.DANGER: "At risk", Severity.HINT: "Can wait"}
@@ -24,7 +24,7 @@ def subject_of(news: Sequence[News]) -> str:
 
 
 def text_of(news: Sequence[News], link: str) -> str:
-    """Return what has begun, worst first, then what is over; `link` is the page of the cluster."""
+    """Return what has begun, worst first, then what is over; `link` is where to look."""
     begun, over = _sorted(news)
     lines = [f"{_WORDS[one.severity]}, since {_clock(one.since_ms)}:\n  {one.text}\n" for one in begun]
     lines += [f"Over, from {_clock(one.since_ms)} to {_clock(one.seen_ms)}:\n  {one.text}\n" for one in over]

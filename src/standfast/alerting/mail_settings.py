@@ -1,11 +1,9 @@
-"""How mails leave the console, and who gets them."""
+"""How mails leave, and who gets them."""
 
 import re
 from enum import StrEnum
 
 from msgspec import Struct
-
-from standfast.console.refusals import RequestError
 
 RECIPIENTS_MAX = 50
 _ADDRESS = re.compile(r"[^\s@<>,;:\"\\()\[\]]{1,64}@[A-Za-z0-9][A-Za-z0-9.-]{0,250}")
@@ -40,8 +38,8 @@ class MailSettings(Struct, frozen=True, kw_only=True):
         return self.host, self.port or PORTS[self.protection]
 
 
-def check_settings(settings: MailSettings) -> None:
-    """Raise RequestError with everything that is wrong."""
+def faults_of(settings: MailSettings) -> list[str]:
+    """Return everything that is wrong with them."""
     wrong = []
     if not _HOST.fullmatch(settings.host):
         wrong.append(f'"{settings.host}" is no mail server; write a name such as mail.example.com')
@@ -62,5 +60,4 @@ def check_settings(settings: MailSettings) -> None:
         wrong.append(f'the password of "{settings.user}" is missing')
     if settings.password and settings.protection is Protection.NONE:
         wrong.append("a password is not sent without encryption; choose STARTTLS or TLS")
-    if wrong:
-        raise RequestError(f"mails cannot be sent like this: {'; '.join(wrong)}", code="mail-settings")
+    return wrong
