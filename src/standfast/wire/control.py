@@ -13,6 +13,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.wire.config import ConfigAnswer, ConfigCall
 from standfast.wire.fencing import FenceAnswer, FenceCall
 from standfast.wire.forecast import Forecasts, GetForecast
+from standfast.wire.monitoring import GetMonitoring, Monitoring
 from standfast.wire.operations import Code, Operation
 from standfast.wire.support import GatherSupport, NodeParts
 from standfast.wire.why_not_elsewhere import GetOtherPlaces, OtherPlaces
@@ -139,6 +140,7 @@ Call = (
     | SetDebug
     | GetDaemon
     | GetForecast
+    | GetMonitoring
     | GatherSupport
     | FenceCall
 )
@@ -345,6 +347,7 @@ Answer = (
     | Failure
     | Progress
     | Forecasts
+    | Monitoring
     | FenceAnswer
 )
 

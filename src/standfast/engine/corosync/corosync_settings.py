@@ -26,6 +26,23 @@ def heard_nodes(nodeids: Iterable[NodeId], links: int) -> frozenset[NodeId]:
     return frozenset(keys[key] for key, connected in _read_keys(_STATISTICS, keys).items() if connected)
 
 
+def link_figures(nodeids: Iterable[NodeId], links: int) -> dict[tuple[NodeId, int], tuple[int, ...]]:
+    """Return of each link to these nodes whether it is connected, its latency in µs, and how often it went down.
+
+    Can block; raises CorosyncError. Source: cmap_keys(7), stats.knet.*; libknet.h, knet_link_stats.
+    """
+    names = ("connected", "latency_ave", "down_count")
+    keys = {
+        (nodeid, n): [f"stats.knet.node{nodeid}.link{n}.{name}" for name in names]
+        for nodeid in nodeids
+        for n in range(links)
+    }
+    found = _read_keys(_STATISTICS, (key for own in keys.values() for key in own))
+    return {
+        link: tuple(int(found[key]) for key in own) for link, own in keys.items() if found.keys() >= set(own)
+    }
+
+
 def _read_keys(which: int, keys: Iterable[str]) -> dict[str, str | int]:
     library = load_library("libcmap.so.4")
     handle = c_uint64()

@@ -31,6 +31,7 @@ from standfast.node.control.control_socket import Reply
 from standfast.node.control.desk_context import Surroundings
 from standfast.node.control.fence_desk import FenceDesk
 from standfast.node.control.forecaster import Forecaster
+from standfast.node.control.monitoring_desk import MonitoringDesk
 from standfast.node.control.move_plan import MovePlanner
 from standfast.node.control.naming import find_node
 from standfast.node.control.operator_requests import Requests, Settle
@@ -70,6 +71,7 @@ from standfast.wire.control import (
 )
 from standfast.wire.fencing import CheckFencing, FenceNode, GetFencing
 from standfast.wire.forecast import GetForecast
+from standfast.wire.monitoring import GetMonitoring
 from standfast.wire.operations import Code
 from standfast.wire.support import GatherSupport
 from standfast.wire.why_not_elsewhere import GetOtherPlaces, OtherPlaces
@@ -108,6 +110,7 @@ class Desk:
         self._move_planner = move_planner
         self._forecaster = forecaster
         self._support = support
+        self._monitoring = MonitoringDesk(participant)
         self._requests = Requests(nodeid, incarnation, tell)
         self.status_watch = StatusWatch(self.status)
         self._leaving: list[Reply] = []
@@ -126,6 +129,8 @@ class Desk:
                 reply(self._around.report())
             case GetForecast(nodename=nodename):
                 self._forecaster.ask(nodename, self._around.report().engine, reply)
+            case GetMonitoring():
+                self._monitoring.ask(self._around.report().engine, reply)
             case GetHistory(last=last):
                 reply(History(self._history.last(last)))
             case GetOtherPlaces(service=service):
