@@ -64,6 +64,7 @@ THOROUGH = (
     "test_fencing_of_whole_nodes",
     "test_first_clusters",
     "test_first_start",
+    "test_monitoring_with_systemd",
     "test_night",
     "test_packages",
     "test_replay",
@@ -77,6 +78,7 @@ THOROUGH = (
     "test_two_nodes",
     "test_up_outdated",
     "test_upgrade",
+    "test_watched_cluster",
 )
 """Files that look for what nobody thought of, at length: marked, so that `./run test` can leave them to CI."""
 

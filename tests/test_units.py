@@ -61,10 +61,15 @@ def test_systemd_finds_nothing_wrong_with_the_agents_unit(tmp_path: Path) -> Non
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
-def test_systemd_finds_nothing_wrong_with_the_consoles_unit(tmp_path: Path) -> None:
+@pytest.mark.parametrize("word", ["console", "metrics", "alerts"])
+def test_systemd_finds_nothing_wrong_with_the_unit_of_a_word(tmp_path: Path, word: str) -> None:
     program = Path(sys.executable).with_name("standfast")
-    text = CONSOLE.read_text().replace("ExecStart=standfast ", f"ExecStart={program} ")
-    done = verify(tmp_path, text, "standfast-console")
+    text = (
+        CONSOLE.with_stem(f"standfast-{word}")
+        .read_text()
+        .replace("ExecStart=standfast ", f"ExecStart={program} ")
+    )
+    done = verify(tmp_path, text, f"standfast-{word}")
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
@@ -138,6 +143,9 @@ def test_unit_is_installed_where_systemd_looks(tmp_path: Path) -> None:
         assert placed["system/standfastd.service"] == UNIT.read_bytes()
         assert placed["system/standfast-ricci.service"] == AGENT.read_bytes()
         assert placed["system/standfast-console.service"] == CONSOLE.read_bytes()
+        assert {"system/standfast-metrics.service", "system/standfast-alerts.service"} <= placed.keys()
+        shared = {name.partition("/data/share/standfast/monitoring/")[2] for name in archive.namelist()}
+        assert shared == {"", "standfast.rules.yml", "standfast.grafana.json", "REDHAT-CLUSTER-MIB.txt"}
         assert placed["system/corosync.service.d/standfast.conf"] == DROP_IN.read_bytes()
         assert placed["system/corosync-qdevice.service.d/standfast.conf"] == DEVICE.read_bytes()
         assert placed["system/libvirt-guests.service.d/standfast.conf"] == GUESTS.read_bytes()

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from msgspec import json
 from tests.fuzz import reading
 from tests.fuzz.boot_readers import BOOT_READERS
+from tests.fuzz.monitoring_readers import MONITORING_READERS
 from tests.fuzz.reader import Reader, files_in, lines_of, made
 from tests.fuzz.reading import BOOT, from_file, from_server, plain
 from tests.fuzz.ricci_readers import RICCI_READERS
@@ -481,4 +482,5 @@ READERS = (
     ),
     *RICCI_READERS,
     *BOOT_READERS,
+    *MONITORING_READERS,
 )

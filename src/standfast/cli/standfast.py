@@ -52,6 +52,9 @@ usage: standfast <word> [<options>]
     support [<file>]   Gather what somebody needs who helps from outside, without passwords
     claim-guests       Keep libvirt from starting the cluster's guests when this machine boots; systemd calls it
     pair               Let a console manage this node; --list, --remove <console>
+    metrics            Tell Prometheus how this node and its cluster are; systemd runs it
+    alerts             Send mails and call web hooks when something goes wrong; systemd runs it; --test
+    snmp               Answer SNMP's questions about the cluster; snmpd runs it
     boot <word>        Boot machines without disks from this one, from one image
     console            Show many clusters in the browser, from any machine
     lab <word>         Run a whole cluster on this machine, to play with
@@ -209,6 +212,9 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
             | "up"
             | "down"
             | "keygen"
+            | "alerts"
+            | "metrics"
+            | "snmp"
         ):
             from standfast.cli.subcommand_process import become_program
 

@@ -11,15 +11,18 @@ if TYPE_CHECKING:
     from typing import TextIO
 
 PROGRAMS = {
+    "alerts": "standfast.monitoring.alerts_program",
     "boot": "standfast.boot",
     "claim-guests": "standfast.agents.guests.claim_guests",
     "console": "standfast.console",
     "down": "standfast.node.startstop.down",
     "keygen": "standfast.node.corosync.keygen",
     "lab": "standfast.lab",
+    "metrics": "standfast.monitoring.metrics_program",
     "pair": "standfast.ricci.pair",
     "place": "standfast.node.offline.placement_command",
     "replay": "standfast.replay",
+    "snmp": "standfast.monitoring.snmp_program",
     "up": "standfast.node.startstop.up",
 }
 

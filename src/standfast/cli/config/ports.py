@@ -16,17 +16,19 @@ from standfast.conf.corosync.ports import Port, Protocol, ports_of
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
+from standfast.wire import monitoring
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.ricci import PORT, STATUS_PORT
 
 PROGRAM = "standfast ports"
 
 USAGE = """\
-usage: standfast ports [--nftables|--firewalld|--json] [<file>]
+usage: standfast ports [--nftables|--firewalld|--json] [--metrics] [<file>]
     <file>             The cluster.conf; this node's without it
     --nftables         Write rules for nft -f
     --firewalld        Write firewall-cmd commands
     --json             Write the ports as JSON
+    --metrics          Add the port of standfast metrics
     -h, --help         Print this text and exit
 
 """
@@ -40,13 +42,17 @@ AGENT_PORTS = tuple(
 )
 """Those of the agent, which is off where nobody wants it."""
 
+METRICS_PORT = Port(
+    port=monitoring.PORT, protocol=Protocol.TCP, asked_by="Prometheus", use="standfast metrics, with --listen"
+)
+
 _FORMS = frozenset({"--nftables", "--firewalld", "--json"})
 
 
 def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
     """Run the command and return its exit status."""
     read = read_arguments(
-        PROGRAM, USAGE, argv, "", ["nftables", "firewalld", "json"], (out, err), fault=USAGE_FAULT
+        PROGRAM, USAGE, argv, "", ["nftables", "firewalld", "json", "metrics"], (out, err), fault=USAGE_FAULT
     )
     if isinstance(read, int):
         return read
@@ -67,13 +73,14 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
     if loaded.cluster is None:
         err.write("".join(f"{line}\n" for line in loaded.lines))
         return exit_status(loaded)
-    out.write(render_ports(loaded.cluster, next(iter(names), "")))
+    more = (METRICS_PORT,) if "--metrics" in names else ()
+    out.write(render_ports(loaded.cluster, next(iter(names.keys() & _FORMS), ""), more))
     return 0
 
 
-def render_ports(cluster: Cluster, form: str) -> str:
+def render_ports(cluster: Cluster, form: str, more: Sequence[Port] = ()) -> str:
     """Return the ports in the form that the option `form` asks for; "" is the table."""
-    ports = (*ports_of(cluster), *AGENT_PORTS)
+    ports = (*ports_of(cluster), *AGENT_PORTS, *more)
     match form:
         case "--nftables":
             return render_nftables(cluster, ports)

@@ -11,7 +11,7 @@ from standfast.ricci.old.service_commands import find_service
 from standfast.wire.control import NodeStatus, ServiceStatus, Status
 
 CLUSTER_VERSION = "6"  # of the suite whose functions are here: RHEL 6
-_RUNNING = frozenset({"starting", "started", "migrating", "checking"})
+RUNNING = frozenset({"starting", "started", "migrating", "checking"})
 
 
 def status_document(conf: Tag | None, status: Status | None, uptime_s: int) -> Tag:
@@ -67,7 +67,7 @@ def _services(conf: Tag, status: Status | None) -> Iterator[Tag]:
         name = tag.get("name") or tag.get("ref")
         known = () if status is None else status.services or ()
         service = find_service(f"{tag.name}:{name}", known)
-        is_running = service is not None and service.state in _RUNNING
+        is_running = service is not None and service.state in RUNNING
         yield Tag(
             "service",
             {

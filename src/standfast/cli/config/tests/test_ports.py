@@ -71,3 +71,9 @@ def test_wrong_usage_is_told_and_exits_255(argv: tuple[str, ...], words: str) ->
 
 def test_help_is_printed() -> None:
     assert run_ports("--help") == (0, ports.USAGE, "")
+
+
+@pytest.mark.parametrize("form", [(), ("--json",), ("--nftables",), ("--firewalld",)])
+def test_port_of_the_metrics_is_there_only_for_who_asks(valid: str, form: tuple[str, ...]) -> None:
+    without, asked = run_ports(*form, valid)[1], run_ports("--metrics", *form, valid)[1]
+    assert ("16852" in without, "16852" in asked, asked[:4]) == (False, True, without[:4])

@@ -1,0 +1,173 @@
+"""Looks at the node, and brings its news to the mail server and the hooks; what has not arrived outlasts a restart."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from email.message import EmailMessage
+from functools import partial
+from hashlib import blake2b
+from pathlib import Path
+from typing import Any
+
+from msgspec import Struct, json
+from msgspec.structs import replace
+
+from standfast.alerting.alerts import Alert, News
+from standfast.alerting.hook_delivery import WAITING_MAX, message, post
+from standfast.alerting.incidents import Incident, is_due, mailed, with_news
+from standfast.alerting.mail_delivery import AGAIN_MS, Delivery, deliver
+from standfast.alerting.mail_message import mail_of, subject_of, text_of
+from standfast.alerting.mail_settings import MailSettings
+from standfast.decoding import UnreadableError
+from standfast.engine.corosync.blocking import in_thread
+from standfast.monitoring.alert_settings import AlertSettings
+from standfast.monitoring.look import Look, now_ms
+from standfast.monitoring.node_news import Knowledge, step
+from standfast.node.files.files import read_record, replace_file_durably
+
+LOOK_S = 2.0
+HOOK_AGAIN_S = 10.0  # after news that a hook did not take
+DELIVERY_S_MAX = 120.0  # with a server that answers drop by drop
+MEMORY_BYTES_MAX = 16 * 1024 * 1024
+_ENDLESS = f"its answer has no end within {DELIVERY_S_MAX:g} s"
+
+logger = logging.getLogger(__name__)
+
+
+class Memory(Struct, frozen=True, kw_only=True):
+    """What is kept on the disk. `waiting` is by a digest of the hook's address."""
+
+    known: Knowledge
+    incident: Incident = Incident()
+    waiting: dict[str, tuple[News, ...]] = {}
+
+
+def read_memory(path: Path, hostname: str) -> Memory:
+    """Return what an earlier run has left; where that is missing or damaged, problems that last are told again."""
+    try:
+        return read_record(path, Memory, MEMORY_BYTES_MAX)
+    except (OSError, UnreadableError):
+        return Memory(known=Knowledge(cluster=hostname, node=hostname))
+
+
+async def send_mail(settings: MailSettings, mail: EmailMessage) -> Delivery:
+    """Hand a mail to the server."""
+    try:
+        return await in_thread(partial(deliver, settings, mail), DELIVERY_S_MAX)
+    except TimeoutError:
+        return Delivery(is_taken=False, fault=f"{settings.host}: {_ENDLESS}")
+
+
+async def call_hook(url: str, content: dict[str, Any]) -> str:
+    """Send it, and return "" or why it did not arrive."""
+    try:
+        return await in_thread(partial(post, url, content), DELIVERY_S_MAX)
+    except TimeoutError:
+        return _ENDLESS
+
+
+class AlertPost:
+    """One task looks; each receiver has one of its own, so that a slow one holds up no other."""
+
+    def __init__(
+        self,
+        settings: AlertSettings,
+        path: Path,
+        memory: Memory,
+        look: Callable[[], tuple[Look, Sequence[Alert]]],
+    ) -> None:
+        """`memory` is kept at `path`; `look` may block, and returns the ledger's events beside what it saw."""
+        self._mail = settings.mail
+        self._hooks = {blake2b(h.url.encode(), digest_size=8).hexdigest(): h.url for h in settings.hook}
+        self._path = path
+        self._look = look
+        self._known = memory.known
+        self._incident = memory.incident
+        self._in_flight: list[News] | None = None  # while a mail is on its way: what it does not have
+        self._waiting = {key: [*memory.waiting.get(key, ())] for key in self._hooks}
+        self._faults: dict[str, str] = {}
+
+    async def run(self, ready: Callable[[], None]) -> None:
+        """Look and tell; never ends."""
+        async with asyncio.TaskGroup() as tasks:
+            if self._mail is not None:
+                tasks.create_task(self._send_mails(self._mail))
+            for number, key in enumerate(self._hooks, 1):
+                tasks.create_task(self._call(key, f"hook {number}"))
+            ready()
+            while True:
+                self._take(*await asyncio.to_thread(self._look))
+                await asyncio.sleep(LOOK_S)
+
+    def _take(self, look: Look, events: Sequence[Alert]) -> None:
+        before = self._known
+        self._known, news = step(before, look, events, now_ms())
+        for one in news:
+            logger.info("alerts.news", extra={"text": message(one)["text"]})
+        for waiting in self._waiting.values():
+            waiting[:] = [*waiting, *news][-WAITING_MAX:]
+        if news and self._mail is not None:
+            self._incident = with_news(self._incident, news, now_ms())
+            if self._in_flight is not None:
+                self._in_flight += news
+        self._incident = replace(self._incident, lasting=self._incident.lasting & self._known.lasting)
+        if before.is_teller != self._known.is_teller:
+            logger.info("alerts.teller", extra={"is_teller": self._known.is_teller})
+        if news or (before.is_teller, before.cluster) != (self._known.is_teller, self._known.cluster):
+            self._keep()
+
+    async def _send_mails(self, settings: MailSettings) -> None:
+        while True:
+            await asyncio.sleep(LOOK_S)
+            incident = self._incident
+            if not is_due(incident, now_ms()):
+                continue
+            last_line = (
+                f"Told by {self._known.node}. To see more, on any node: standfast status; standfast report"
+            )
+            mail = mail_of(settings, subject_of(incident.news), text_of(incident.news, last_line))
+            self._in_flight = []
+            sent = await send_mail(settings, mail)
+            later, self._in_flight = self._in_flight, None
+            self._note("mail", sent.fault)
+            if sent.is_taken:
+                self._incident = with_news(mailed(incident, now_ms()), later, now_ms())
+                self._keep()
+            else:
+                await asyncio.sleep(AGAIN_MS / 1000)
+
+    async def _call(self, key: str, name: str) -> None:
+        waiting = self._waiting[key]
+        while True:
+            if not waiting:
+                await asyncio.sleep(LOOK_S)
+                continue
+            news = waiting[0]
+            fault = await call_hook(self._hooks[key], {**message(news), "node": self._known.node})
+            self._note(name, fault)
+            if fault:
+                await asyncio.sleep(HOOK_AGAIN_S)
+            elif news in waiting:
+                waiting.remove(news)
+                self._keep()
+
+    def _keep(self) -> None:
+        waiting = {key: tuple(news) for key, news in self._waiting.items()}
+        memory = Memory(known=self._known, incident=self._incident, waiting=waiting)
+        try:
+            replace_file_durably(self._path, json.encode(memory))
+        except OSError as failure:  # a full disk is no reason to be silent
+            self._note(
+                str(self._path), f"{failure.strerror}; after a restart, news may be lost or told twice"
+            )
+        else:
+            self._note(str(self._path), "")
+
+    def _note(self, what: str, fault: str) -> None:
+        """Log a fault once, and its end."""
+        if fault != self._faults.get(what, ""):
+            self._faults[what] = fault
+            if fault:
+                logger.warning("alerts.failing", extra={"what": what, "text": fault})
+            else:
+                logger.info("alerts.mended", extra={"what": what})

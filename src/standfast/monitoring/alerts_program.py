@@ -1,0 +1,94 @@
+"""standfast alerts: mails and web hooks from a node, without a console or Prometheus."""
+
+import asyncio
+import os
+import sys
+from collections.abc import Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import TextIO
+
+from standfast.alerting.alerts import Alert
+from standfast.alerting.mail_message import mail_of
+from standfast.cli.client import Ask, daemon_of
+from standfast.cli.options import read_arguments
+from standfast.errors import ConfError
+from standfast.monitoring.alert_post import AlertPost, call_hook, read_memory, send_mail
+from standfast.monitoring.alert_settings import AlertSettings, read_settings
+from standfast.monitoring.ledger_digest import LedgerDigest
+from standfast.monitoring.look import Look, look_at, now_ms
+from standfast.monitoring.node_news import EVENTS_BACK_MS, events_in
+from standfast.monitoring.service import WRONG, serve
+from standfast.run_command import run_command
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+
+PROGRAM = "standfast alerts"
+
+USAGE = """\
+usage: standfast alerts [--test] [--settings <file>] [--data <folder>]
+    --test             Send a test to the mail's recipients and to each hook, say what became of it, and exit
+    --settings <file>  Who is told; without it, /etc/cluster/alerts.toml
+    --data <folder>    Where it keeps what has not arrived yet; without it, /var/lib/standfast/alerts
+    -h, --help         Print this text and exit
+
+Tells of problems that last, and of fencings and interruptions. On every node: systemctl enable --now standfast-alerts.
+The settings: docs/monitoring.md.
+
+"""
+
+
+def main(argv: Sequence[str], environ: Mapping[str, str], out: TextIO, err: TextIO) -> int:
+    """Run the command and return its exit status."""
+    read = read_arguments(PROGRAM, USAGE, argv, "", ["test", "settings=", "data="], (out, err), fault=WRONG)
+    if isinstance(read, int):
+        return read
+    options, rest = read
+    if rest:
+        err.write(f'{PROGRAM}: "{rest[0]}" is no option; see: {PROGRAM} --help\n')
+        return WRONG
+    prefix, hostname = environ.get(PREFIX_VARIABLE, ""), os.uname().nodename
+    paths = paths_under(prefix)
+    try:
+        settings = read_settings(
+            Path(options.get("--settings", Path(paths.cluster_conf).with_name("alerts.toml")))
+        )
+        if "--test" in options:
+            return asyncio.run(_test(settings, hostname, out))
+        path = _folder(Path(options.get("--data", f"{paths.state_dir}/alerts"))) / "memory.json"
+    except ConfError as failure:
+        err.write(f"{PROGRAM}: {failure}\n")
+        return WRONG
+    look = partial(_look, daemon_of(environ), LedgerDigest(prefix, EVENTS_BACK_MS, events_in))
+    serve(AlertPost(settings, path, read_memory(path, hostname), look).run, environ)
+    return 0
+
+
+def _look(ask: Ask, ledger: LedgerDigest[tuple[Alert, ...]]) -> tuple[Look, Sequence[Alert]]:
+    return look_at(ask), ledger.latest(now_ms()) or ()
+
+
+def _folder(path: Path) -> Path:
+    try:
+        path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as failure:
+        raise ConfError(
+            f"{path}: no alerts can be kept there: {failure.strerror}; name another folder with --data",
+            code="alerts-data",
+        ) from failure
+    return path
+
+
+async def _test(settings: AlertSettings, hostname: str, out: TextIO) -> int:
+    text = f"This is a test of Standfast's alerts, from {hostname}."
+    faults = {}
+    if settings.mail is not None:
+        mail = mail_of(settings.mail, f"Standfast: mails from {hostname} arrive", f"{text}\n")
+        faults["mail"] = (await send_mail(settings.mail, mail)).fault
+    for number, hook in enumerate(settings.hook, 1):
+        faults[f"hook {number}"] = await call_hook(hook.url, {"text": text, "node": hostname})
+    out.writelines(f"{name}: {f'failed: {fault}' if fault else 'taken'}\n" for name, fault in faults.items())
+    return 1 if any(faults.values()) else 0
+
+
+if __name__ == "__main__":
+    sys.exit(run_command(PROGRAM, partial(main, sys.argv[1:], os.environ)))

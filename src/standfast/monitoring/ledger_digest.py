@@ -1,0 +1,82 @@
+"""Something reckoned from this node's ledger, and reckoned again only when that has changed.
+
+A busy ledger takes seconds to read. So a thread does it, for a twentieth of the time at most, and who asks meanwhile gets
+what was known before.
+"""
+
+import threading
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Generic, TypeVar
+
+from standfast.cli.ledger.ledger_files import BEFORE_MS, read_ledger
+from standfast.wire.ledger import DAY_MS, LedgerLine, part_name, parts
+from standfast.wire.paths import paths_under
+
+BYTES_MAX = 8 * 1024 * 1024  # of the days before the newest one; the oldest are left out
+WAIT_S_MAX = 1.0
+REST_FACTOR = 20
+
+T = TypeVar("T")
+Sizes = tuple[tuple[int, int, int], ...]
+"""The day, number and length of each file, oldest first."""
+
+
+class LedgerDigest(Generic[T]):
+    """The last result, and the thread that makes the next one."""
+
+    def __init__(self, prefix: str, back_ms: int, reckon: Callable[[Sequence[LedgerLine], int], T]) -> None:
+        """`reckon` is about the last `back_ms`. It gets Unix time, and earlier lines too, which say what ran where."""
+        self._prefix = prefix
+        self._back_ms = back_ms + BEFORE_MS
+        self._reckon = reckon
+        self._thread: threading.Thread | None = None
+        self._rest_until_s = 0.0
+        self._known: tuple[Sizes, T] | None = None
+
+    def latest(self, now_ms: int) -> T | None:
+        """Return the result; None while the ledger cannot be read, or has not been yet."""
+        try:
+            sizes = self._sizes(now_ms)
+        except OSError:
+            return None
+        is_old = self._known is None or self._known[0] != sizes
+        is_busy = self._thread is not None and self._thread.is_alive()
+        if is_old and not is_busy and time.monotonic() >= self._rest_until_s:
+            self._thread = threading.Thread(target=self._read, args=(sizes, now_ms), daemon=True)
+            self._thread.start()
+            self._thread.join(WAIT_S_MAX)
+        return None if self._known is None else self._known[1]
+
+    def complete(self, now_ms: int) -> None:
+        """Wait until there is a result, however long that takes."""
+        self.latest(now_ms)
+        if self._thread is not None:
+            self._thread.join()
+
+    def _sizes(self, now_ms: int) -> Sizes:
+        folder = Path(paths_under(self._prefix).ledger)
+        found = []
+        for day, number in parts((path.name for path in folder.iterdir()), now_ms - self._back_ms):
+            with suppress(FileNotFoundError):  # the daemon has made room
+                found.append((day, number, (folder / part_name(day, number)).stat().st_size))
+        return tuple(found)
+
+    def _read(self, sizes: Sizes, now_ms: int) -> None:
+        began_s = time.thread_time()
+        lines, _ = read_ledger(self._prefix, first_day(sizes) * DAY_MS, now_ms + DAY_MS)
+        self._known = sizes, self._reckon(lines, now_ms)
+        self._rest_until_s = time.monotonic() + REST_FACTOR * (time.thread_time() - began_s)
+
+
+def first_day(sizes: Sizes) -> int:
+    """Return the day from which on the files are read."""
+    first, total = (sizes[-1][0] if sizes else 0), 0
+    for day in sorted({day for day, _, _ in sizes}, reverse=True)[1:]:
+        total += sum(size for other, _, size in sizes if other == day)
+        if total > BYTES_MAX:
+            break
+        first = day
+    return first

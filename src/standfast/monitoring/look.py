@@ -1,0 +1,67 @@
+"""One look at this node's daemon, as any local user may take it; that it is dead or hangs is an answer, too."""
+
+import time
+from contextlib import suppress
+from typing import TypeVar
+
+from msgspec import Struct
+
+from standfast.cli.client import Ask, status_in
+from standfast.errors import UnreachableError
+from standfast.wire.control import Call, DaemonReport, GetDaemon, GetStatus, Status
+from standfast.wire.fencing import FenceReport, GetFencing
+from standfast.wire.monitoring import GetMonitoring, Monitoring
+from standfast.wire.ricci import Daemon
+
+LOOK_S_MAX = 3.0  # for all answers together; Prometheus waits 10 s
+_GONE = frozenset({"daemon-down", "daemon-died"})
+
+T = TypeVar("T")
+
+
+class Look(Struct, frozen=True, kw_only=True):
+    """What was seen. `because` says why there is no status; the other answers may lack beside one."""
+
+    daemon: Daemon
+    because: str = ""
+    took_s: float = 0.0  # until the status was there, or was given up
+    status: Status | None = None
+    fencing: FenceReport | None = None
+    monitoring: Monitoring | None = None  # a daemon of an earlier release does not know the question
+    report: DaemonReport | None = None
+
+
+def look_at(ask: Ask) -> Look:
+    """Ask the daemon, for LOOK_S_MAX at most."""
+    began_s = time.monotonic()
+    try:
+        status = status_in(ask(GetStatus(), timeout_s=LOOK_S_MAX))
+    except UnreachableError as failure:
+        daemon = Daemon.DOWN if failure.code in _GONE else Daemon.SILENT
+        return Look(daemon=daemon, because=str(failure), took_s=time.monotonic() - began_s)
+    took_s = time.monotonic() - began_s
+
+    def more(call: Call, kind: type[T]) -> T | None:
+        with suppress(UnreachableError):
+            answer = ask(call, timeout_s=began_s + LOOK_S_MAX - time.monotonic())
+            return answer if isinstance(answer, kind) else None
+        return None
+
+    return Look(
+        daemon=Daemon.RUNNING,
+        took_s=took_s,
+        status=status,
+        report=more(GetDaemon(), DaemonReport),
+        fencing=more(GetFencing(), FenceReport),
+        monitoring=more(GetMonitoring(), Monitoring),
+    )
+
+
+def own_name(status: Status) -> str:
+    """Return the name of the node that has answered."""
+    return next((node.name for node in status.nodes if node.local), f"node {status.local}")
+
+
+def now_ms() -> int:
+    """Return Unix time."""
+    return time.time_ns() // 1_000_000

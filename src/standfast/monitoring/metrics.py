@@ -1,0 +1,145 @@
+"""What a node tells Prometheus. What it does not know is left out, never told as it once was.
+
+Pure.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+
+from standfast.alerting.exposition import CLUSTER_METRICS, Sample, cluster_samples, exposition
+from standfast.alerting.status_problems import node_state, problems_in, worst_first
+from standfast.monitoring.look import Look, own_name
+from standfast.monitoring.past import PAST_METRICS, Past, past_samples, was_fenced
+from standfast.wire.control import Status
+from standfast.wire.fencing import FenceReport, PathReport, Proof
+from standfast.wire.monitoring import Monitoring
+from standfast.wire.ricci import Daemon
+
+METRICS = {
+    "standfast_daemon_up": "1 while this node's daemon answers",
+    "standfast_daemon_state": "1 for how the daemon is: running, down, or silent where it hangs",
+    "standfast_daemon_answer_seconds": "how long the daemon was waited for",
+    "standfast_daemon_info": "1, with this node's name, and the daemon's release and engine",
+    **CLUSTER_METRICS,
+    "standfast_cluster_votes": "the votes that are there",
+    "standfast_cluster_votes_expected": "the votes of the whole cluster",
+    "standfast_cluster_votes_needed": "the votes that quorum takes",
+    "standfast_cluster_config_version": "the version of cluster.conf that is in force",
+    "standfast_cluster_locked": "1 while no service may start",
+    "standfast_node_online": "1 while the node's machine is heard",
+    "standfast_node_votes": "the node's votes",
+    "standfast_node_drained": "1 while the node gets no services",
+    "standfast_node_victim": "1 while the node has to be fenced",
+    "standfast_node_coordinator": "1 while the node decides for the cluster",
+    "standfast_service_state": "1, with the state that clustat shows",
+    "standfast_service_owner": "1, with the node that has the service",
+    "standfast_service_frozen": "1 while the cluster leaves the service alone",
+    "standfast_service_partial": "1 while only a part of the service runs",
+    "standfast_service_restarts": "restarts in place since its last ordinary start",
+    **PAST_METRICS,
+    "standfast_node_last_fencing_seconds": "how long it took from the node's last loss until it was fenced",
+    "standfast_node_fence_configured": "1 where the node has a fence method",
+    "standfast_fence_alarms": "how many warnings there are of fence devices that would fail",
+    "standfast_fence_device_ok": "1 where the node's fence device passed its last check by another node",
+    "standfast_fence_device_check_seconds": "how long that check took",
+    "standfast_fence_device_check_timestamp_seconds": "Unix time of that check",
+    "standfast_link_connected": "1 while corosync's link from this node to the peer works",
+    "standfast_link_latency_seconds": "the average latency of a link that works",
+    "standfast_link_downs_total": "how often the link went down since corosync started",
+}
+
+
+def render(look: Look, past: Past | None, now_ms: int) -> str:
+    """Return the page; `past` is None where the ledger is not known."""
+    return exposition(METRICS, _samples(look, past, now_ms))
+
+
+def _samples(look: Look, past: Past | None, now_ms: int) -> Iterator[Sample]:
+    # Without the label "cluster": only the daemon can tell it, and a series must stay the same when that dies.
+    yield "standfast_daemon_up", {}, look.daemon is Daemon.RUNNING
+    for state in Daemon:
+        yield "standfast_daemon_state", {"state": state.value}, look.daemon is state
+    yield "standfast_daemon_answer_seconds", {}, round(look.took_s, 4)
+    status = look.status
+    if status is None:
+        return
+    cluster = {"cluster": status.cluster}
+    if look.report is not None:
+        about = {"node": own_name(status), "release": look.report.version, "engine": look.report.engine}
+        yield "standfast_daemon_info", {**cluster, **about}, 1
+    yield from cluster_samples(
+        status.cluster,
+        quorate=status.quorate,
+        seen_ms=now_ms,
+        problems=worst_first(problems_in(status, look.fencing)),
+        nodes={node.name: node_state(node, quorate=status.quorate) for node in status.nodes},
+        services=status.services or (),
+    )
+    yield from _members(status, cluster)
+    if look.monitoring is not None:
+        yield from _links(look.monitoring, {**cluster, "node": own_name(status)})
+    if status.services is None:  # no quorum, or it joins: its copy of the cluster's state stands still
+        return
+    yield from _decided(status, cluster)
+    if look.fencing is not None:
+        yield from _fencing(look.fencing, cluster)
+    if past is not None:
+        yield from past_samples(past, status, now_ms)
+
+
+def _members(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:
+    yield "standfast_cluster_config_version", cluster, status.config_version
+    if status.election is not None:
+        yield "standfast_cluster_votes", cluster, status.election.total_votes
+        yield "standfast_cluster_votes_expected", cluster, status.election.expected_votes
+        yield "standfast_cluster_votes_needed", cluster, status.election.quorum
+    for node in status.nodes:
+        labels = {**cluster, "node": node.name}
+        yield "standfast_node_online", labels, node.online
+        yield "standfast_node_votes", labels, node.membership.votes
+
+
+def _decided(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:
+    yield "standfast_cluster_locked", cluster, status.locked
+    for node in status.nodes:
+        labels = {**cluster, "node": node.name}
+        yield "standfast_node_drained", labels, node.drained
+        yield "standfast_node_victim", labels, node.victim
+        yield "standfast_node_coordinator", labels, node.decides
+    for service in status.services or ():
+        labels = {**cluster, "service": service.name}
+        yield "standfast_service_state", {**labels, "state": service.state}, 1
+        if service.owner is not None:
+            yield "standfast_service_owner", {**labels, "node": service.owner}, 1
+        yield "standfast_service_frozen", labels, service.frozen
+        yield "standfast_service_partial", labels, service.partial
+        yield "standfast_service_restarts", labels, service.restarts
+
+
+def _fencing(report: FenceReport, cluster: Mapping[str, str]) -> Iterator[Sample]:
+    yield "standfast_fence_alarms", cluster, len(report.alarms)
+    history = sorted(report.history, key=lambda done: done.ended_s)
+    last = {done.victim: done for done in history if was_fenced(done.how)}
+    for node in report.nodes:
+        labels = {**cluster, "node": node.name}
+        yield "standfast_node_fence_configured", labels, node.has_methods
+        if node.name in last:
+            yield "standfast_node_last_fencing_seconds", labels, last[node.name].took_ms / 1000
+    # A node may name one device several times, as for two power supplies; a series may be there once.
+    checks: defaultdict[tuple[str, str, str], list[PathReport]] = defaultdict(list)
+    for check in report.paths:
+        checks[check.victim, check.path.device, check.by].append(check)
+    for (victim, device, by), own in checks.items():
+        labels = {**cluster, "node": victim, "device": device, "checker": by}
+        yield "standfast_fence_device_ok", labels, all(one.path.proof is not Proof.FAILED for one in own)
+        yield "standfast_fence_device_check_seconds", labels, max(one.path.ms for one in own) / 1000
+        yield "standfast_fence_device_check_timestamp_seconds", labels, min(one.at_s for one in own)
+
+
+def _links(monitoring: Monitoring, node: Mapping[str, str]) -> Iterator[Sample]:
+    for link in monitoring.links:
+        labels = {**node, "peer": link.node, "link": str(link.number)}
+        yield "standfast_link_connected", labels, link.connected
+        yield "standfast_link_downs_total", labels, link.downs
+        if link.connected:
+            yield "standfast_link_latency_seconds", labels, link.latency_us / 1_000_000

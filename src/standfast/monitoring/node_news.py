@@ -1,0 +1,153 @@
+"""What one node has to tell: its own troubles, and those of the cluster while it is the teller.
+
+The teller is the node that has been a member longest, so a node that comes back does not tell again what it finds. One that
+becomes the teller does: the one before it may have died with a mail in its hand.
+
+Pure.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.alerting.alerts import LASTING_MS, Alert, Key, News, key_of, watch
+from standfast.alerting.problem import Place, Problem, Severity
+from standfast.alerting.status_problems import problems_in, worst_first
+from standfast.ledger.causes import chain
+from standfast.ledger.interruptions import interruptions
+from standfast.ledger.sentences import reason, sentence
+from standfast.monitoring.look import Look, own_name
+from standfast.monitoring.past import is_fencing
+from standfast.wire.control import Status
+from standfast.wire.ledger import LedgerLine
+from standfast.wire.monitoring import Link
+
+EVENTS_BACK_MS = 3600 * 1000  # what ended longer ago is no news
+EVENTS_MAX = 200  # the newest; each takes a walk through the ledger
+HANDOVER_MS = 120_000  # a new teller tells the events of so long before: the old one's end is noticed late
+_WANTED = frozenset({"operator.asked", "config.activated", "node.drained"})
+
+
+class Knowledge(Struct, frozen=True, kw_only=True):
+    """What a node remembers from one look to the next. `events` are those that it has told, with their ends."""
+
+    cluster: str
+    node: str
+    own: dict[Key, Alert] = {}
+    links: dict[Key, Alert] = {}
+    shared: dict[Key, Alert] = {}
+    is_teller: bool = False
+    events_since_ms: int = 0
+    events: dict[Key, int] = {}
+
+    @property
+    def lasting(self) -> frozenset[Key]:
+        """The problems of whose end this node will tell."""
+        return frozenset((*self.own, *self.links, *(self.shared if self.is_teller else ())))
+
+
+class _Watched(Struct, frozen=True):
+    id: str
+    name: str
+    problems: tuple[Problem, ...]
+
+
+def teller_of(status: Status) -> str:
+    """Return the node that tells of the cluster, "" while none takes part."""
+    members = sorted(
+        (node.membership.incarnation, node.membership.joined_s, node.nodeid, node.name)
+        for node in status.nodes
+        if node.manager and not node.victim
+    )
+    return members[0][-1] if members else ""
+
+
+def step(known: Knowledge, look: Look, events: Sequence[Alert], now_ms: int) -> tuple[Knowledge, list[News]]:
+    """Return what is known after a look, and what is to be told; `events` are by `events_in`."""
+    status = look.status
+    if status is not None:
+        known = replace(known, cluster=status.cluster, node=own_name(status))
+    known, news = _own_step(known, look, now_ms)
+    if status is None or status.services is None:
+        return known, news  # what was wrong in the cluster is not over because this node cannot see it
+    problems = worst_first(map(_with_cure, problems_in(status, look.fencing)))
+    is_teller = teller_of(status) == known.node
+    if is_teller and not known.is_teller:
+        untold = {key: replace(alert, is_told=False) for key, alert in known.shared.items()}
+        known = replace(known, shared=untold, events_since_ms=now_ms - HANDOVER_MS)
+    shared, shared_news = watch(known.shared, [_Watched("cluster", known.cluster, problems)], now_ms)
+    known = replace(known, shared=shared, is_teller=is_teller)
+    if not is_teller:
+        return known, news
+    since_ms = max(known.events_since_ms, now_ms - EVENTS_BACK_MS)
+    # A moment later the ledger has what single nodes have told of it, too.
+    due = [e for e in events if since_ms <= e.seen_ms <= now_ms - LASTING_MS and e.key not in known.events]
+    told = {key: at_ms for key, at_ms in known.events.items() if at_ms >= now_ms - 2 * EVENTS_BACK_MS}
+    known = replace(known, events={**told, **{event.key: event.seen_ms for event in due}})
+    over = (News(replace(event, cluster=known.cluster), is_over=True) for event in due)
+    return known, [*news, *shared_news, *over]
+
+
+def events_in(lines: Sequence[LedgerLine], now_ms: int) -> tuple[Alert, ...]:
+    """Return the fencings of the last hour, and the interruptions that have ended and that no operator asked for."""
+    since_ms = now_ms - EVENTS_BACK_MS
+    found = [
+        _event(line.id, sentence(line), line.at_ms - line.took_ms, line.at_ms)
+        for line in lines
+        if line.at_ms >= since_ms and is_fencing(line)
+    ][-EVENTS_MAX:]
+    ended = [(one, one.until_ms) for one in interruptions(lines) if one.until_ms is not None and one.target]
+    for one, until_ms in [pair for pair in ended if pair[1] >= since_ms][-EVENTS_MAX:]:
+        causes = chain(one.first, lines)
+        if causes[0].event not in _WANTED:
+            text = (
+                f"{one.service} was interrupted for {one.ms(now_ms) / 1000:.1f} s, and runs on {one.target}"
+            )
+            key = f"{one.service} {one.lines[-1].id}"
+            found.append(_event(key, f"{text}: {reason(causes)}", one.from_ms, until_ms))
+    return tuple(sorted(found, key=lambda event: event.seen_ms))
+
+
+def _event(key: Key, text: str, from_ms: int, until_ms: int) -> Alert:
+    return Alert(cluster="", key=key, severity=Severity.DANGER, text=text, since_ms=from_ms, seen_ms=until_ms)
+
+
+def _own_step(known: Knowledge, look: Look, now_ms: int) -> tuple[Knowledge, list[News]]:
+    """What only this node can know, or what nobody else may be there to tell."""
+    own, news = watch(known.own, [_Watched("node", known.cluster, (*_absence(look, known.node),))], now_ms)
+    if look.monitoring is None or not look.monitoring.links:  # a link is not mended because nobody sees it
+        return replace(known, own=own), [*news]
+    down = (*_links_down(look.monitoring.links, known),)
+    links, more = watch(known.links, [_Watched("node", known.cluster, down)], now_ms)
+    return replace(known, own=own, links=links), [*news, *more]
+
+
+def _absence(look: Look, me: str) -> Iterator[Problem]:
+    """One problem, whatever its reason: it is over when the node takes part again."""
+    if look.status is None:
+        yield Problem(severity=Severity.DOWN, text=f"{me}: {look.because}", place=Place("nodes", "own"))
+    elif look.status.services is None:
+        text = f"{me} takes no part in the cluster: {look.status.unavailable}; see there: standfast status"
+        yield Problem(severity=Severity.DOWN, text=text, place=Place("nodes", "own"))
+
+
+def _links_down(links: Sequence[Link], known: Knowledge) -> Iterator[Problem]:
+    """That a whole node is not heard is a problem of the cluster; a link that was down before stays so."""
+    heard = {link.node for link in links if link.connected}
+    for link in links:
+        problem = Problem(
+            severity=Severity.DANGER,
+            text=f"link {link.number} from {known.node} to {link.node} is down; mend that network",
+            place=Place("links", f"{link.node} {link.number}"),
+        )
+        if not link.connected and (link.node in heard or key_of("node", problem) in known.links):
+            yield problem
+
+
+def _with_cure(problem: Problem) -> Problem:
+    """The console shows a button; a mail has only words."""
+    if not problem.cure:
+        return problem
+    where = f" on {problem.cure_node}" if problem.cure_node else ""
+    return replace(problem, text=f"{problem.text}; next step{where}: {' '.join(problem.cure)}")

@@ -1,0 +1,104 @@
+"""What the ledger says of the last 30 days, as figures: interruptions, fencings, and how long starts and stops took.
+
+They are gauges over windows, not counters: docs/decisions/0034. Pure.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from standfast.alerting.exposition import Sample
+from standfast.ledger.interruptions import interruptions
+from standfast.wire.control import Status
+from standfast.wire.ledger import DAY_MS, LedgerLine
+
+WINDOWS_MS = {"1h": DAY_MS // 24, "24h": DAY_MS, "30d": 30 * DAY_MS}
+
+PAST_METRICS = {
+    "standfast_ledger_begin_timestamp_seconds": "Unix time of the oldest line of the ledger that was read",
+    "standfast_service_interruptions": "how many interruptions began within the window",
+    "standfast_service_interrupted_seconds": "for how much of the window the service was interrupted",
+    "standfast_service_last_interruption_seconds": "how long its last interruption that is over took",
+    "standfast_service_start_seconds": "how long its last start took",
+    "standfast_service_stop_seconds": "how long its last stop took",
+    "standfast_node_fencings": "how often the node was fenced within the window",
+}
+
+_STOPPED = frozenset({"service.stopped", "service.disabled", "service.recovering"})
+_SPARED = frozenset({"member", "left"})  # ways in which a fencing ends without having been one
+
+Span = tuple[int, int | None]
+"""From when until when, in Unix time; None: until now."""
+
+
+class Past(Struct, frozen=True, kw_only=True):
+    """All by the name of the service or node; `begin_ms` None: the ledger is empty."""
+
+    begin_ms: int | None
+    interruptions: Mapping[str, Sequence[Span]]
+    fencings: Mapping[str, Sequence[int]]
+    starts_ms: Mapping[str, int]
+    stops_ms: Mapping[str, int]
+
+
+def past_of(lines: Sequence[LedgerLine]) -> Past:
+    """Return what is kept of these lines, which are in order."""
+    spans: defaultdict[str, list[Span]] = defaultdict(list)
+    for one in interruptions(lines):
+        spans[one.service].append((one.from_ms, one.until_ms))
+    fencings: defaultdict[str, list[int]] = defaultdict(list)
+    for line in filter(is_fencing, lines):
+        fencings[line.subject].append(line.at_ms)
+    timed = [line for line in lines if line.took_ms]
+    return Past(
+        begin_ms=lines[0].at_ms if lines else None,
+        interruptions=dict(spans),
+        fencings=dict(fencings),
+        starts_ms={line.subject: line.took_ms for line in timed if line.event == "service.started"},
+        stops_ms={line.subject: line.took_ms for line in timed if line.event in _STOPPED},
+    )
+
+
+def is_fencing(line: LedgerLine) -> bool:
+    """Whether a line says that a node was fenced, by a device or by an operator."""
+    return line.event == "fence.done" and was_fenced(line.text.partition(" ")[0])
+
+
+def was_fenced(how: str) -> bool:
+    """Whether a fencing that ended in this way has switched the node off."""
+    return how not in _SPARED
+
+
+def past_samples(past: Past, status: Status, now_ms: int) -> Iterator[Sample]:
+    """Yield the figures of the services and nodes that there are now."""
+    cluster = {"cluster": status.cluster}
+    if past.begin_ms is not None:
+        yield "standfast_ledger_begin_timestamp_seconds", cluster, past.begin_ms // 1000
+    for service in status.services or ():
+        yield from _of_service(past, service.name, {**cluster, "service": service.name}, now_ms)
+    for node in status.nodes:
+        for window, length_ms in WINDOWS_MS.items():
+            count = sum(at_ms >= now_ms - length_ms for at_ms in past.fencings.get(node.name, ()))
+            yield "standfast_node_fencings", {**cluster, "node": node.name, "window": window}, count
+
+
+def _of_service(past: Past, name: str, labels: Mapping[str, str], now_ms: int) -> Iterator[Sample]:
+    spans = past.interruptions.get(name, ())
+    for window, length_ms in WINDOWS_MS.items():
+        since_ms, within = now_ms - length_ms, {**labels, "window": window}
+        yield "standfast_service_interruptions", within, sum(from_ms >= since_ms for from_ms, _ in spans)
+        yield "standfast_service_interrupted_seconds", within, _overlap_ms(spans, since_ms, now_ms) / 1000
+    if over := [until_ms - from_ms for from_ms, until_ms in spans if until_ms is not None]:
+        yield "standfast_service_last_interruption_seconds", labels, over[-1] / 1000
+    if name in past.starts_ms:
+        yield "standfast_service_start_seconds", labels, past.starts_ms[name] / 1000
+    if name in past.stops_ms:
+        yield "standfast_service_stop_seconds", labels, past.stops_ms[name] / 1000
+
+
+def _overlap_ms(spans: Iterable[Span], since_ms: int, now_ms: int) -> int:
+    return sum(
+        max(0, (now_ms if until_ms is None else until_ms) - max(from_ms, since_ms))
+        for from_ms, until_ms in spans
+    )

@@ -1,0 +1,111 @@
+"""The cluster as the objects of REDHAT-CLUSTER-MIB, with the numbers and words that the suite's module for snmpd had.
+
+Pure. The MIB is monitoring/REDHAT-CLUSTER-MIB.txt.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec import Struct
+
+from standfast.monitoring.look import Look
+from standfast.ricci.old.status_document import RUNNING
+from standfast.wire.control import NodeStatus, Status
+
+Oid = tuple[int, ...]
+Value = int | str
+
+ROOT: Oid = (1, 3, 6, 1, 4, 1, 2312, 8)
+NUMBERS_MAX = 128  # of an OID (RFC 2578); a row whose name makes it longer is left out
+MIB_VERSION = 1
+
+_WELL = (1, "All services and nodes functional")
+_STOPPED = (32, "Cluster stopped")
+_NODE_STATES = ("Participating in cluster", "Running, but not participating in cluster", "Not running")
+_SERVICE_STATES = ("running", "stopped", "failed")
+
+
+class _Service(Struct, frozen=True):
+    name: str
+    code: int  # its place in _SERVICE_STATES
+    mode: str
+    node: str
+
+
+def objects_of(look: Look) -> dict[Oid, Value]:
+    """Return all objects. Without a daemon there are the scalars alone, which say that the cluster is stopped."""
+    status = look.status
+    nodes = () if status is None else sorted(status.nodes, key=lambda node: node.name)
+    services = _services(look)
+    found: dict[Oid, Value] = {(*ROOT, 1, 1, 0): MIB_VERSION}
+    for number, value in enumerate(_scalars(status, nodes, services), 1):
+        found[*ROOT, 2, number, 0] = value
+    for node in nodes:
+        code = _node_code(node, quorate=status is not None and status.quorate)
+        own = [service.name for service in services if service.node == node.name]
+        found.update(_row(1, node.name, code, _NODE_STATES[code], len(own), ", ".join(own)))
+    for one in services:
+        found.update(_row(2, one.name, one.code, _SERVICE_STATES[one.code], one.mode, one.node))
+    return found
+
+
+def _scalars(
+    status: Status | None, nodes: Sequence[NodeStatus], services: Sequence[_Service]
+) -> Iterator[Value]:
+    quorate = status is not None and status.quorate
+    present = [node.name for node in nodes if _node_code(node, quorate=quorate) == 0]
+    absent = [node.name for node in nodes if node.name not in present]
+    running, stopped, failed = ([one.name for one in services if one.code == code] for code in range(3))
+    conditions = (
+        (2, "Some services failed", failed),
+        (4, "Some services not running", stopped),
+        (8, "Some nodes unavailable", absent),
+        (16, "Not quorate", not quorate),
+    )
+    holding = [(code, words) for code, words, holds in conditions if holds] or [_WELL]
+    if status is None:
+        holding = [_STOPPED]
+    election = None if status is None else status.election
+    yield "" if status is None else status.cluster
+    yield sum(code for code, _ in holding)
+    yield ", ".join(words for _, words in holding)
+    yield 0 if election is None else election.quorum
+    yield 0 if election is None else election.total_votes
+    yield int(quorate)
+    everything = ([node.name for node in nodes], present, absent, [one.name for one in services])
+    for names in (*everything, running, stopped, failed):
+        yield len(names)
+        yield ", ".join(names)
+    yield 0 if status is None else status.config_version
+
+
+def _node_code(node: NodeStatus, *, quorate: bool) -> int:
+    """Without quorum no daemon takes part; the nodes that are heard are members all the same."""
+    if not node.online:
+        return 2
+    return 0 if node.manager or not quorate else 1
+
+
+def _services(look: Look) -> list[_Service]:
+    """Those of cluster.conf; without quorum none of them runs."""
+    known = {} if look.status is None else {one.name: one for one in look.status.services or ()}
+    configured = () if look.monitoring is None else look.monitoring.services
+    modes = {one.name: "automatic" if one.autostart else "manual" for one in configured}
+    names = known.keys() | modes.keys()
+    found = []
+    for name in names:
+        kind, _, short = name.partition(":")
+        is_taken = kind != "service" and f"service:{short}" in names
+        service = known.get(name)
+        code, node = 1, ""
+        if service is not None and service.state in RUNNING:
+            code, node = 0, service.owner or ""
+        elif service is not None and service.state == "failed":
+            code = 2
+        found.append(_Service(name if is_taken else short, code, modes.get(name, ""), node))
+    return sorted(found, key=lambda one: one.name)
+
+
+def _row(table: int, name: str, *values: Value) -> dict[Oid, Value]:
+    index = (len(name.encode()), *name.encode())
+    row = {(*ROOT, 3, table, 1, column, *index): value for column, value in enumerate((name, *values), 1)}
+    return {oid: value for oid, value in row.items() if len(oid) <= NUMBERS_MAX}

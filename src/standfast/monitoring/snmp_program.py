@@ -1,0 +1,107 @@
+"""standfast snmp: answers snmpd's questions about the cluster, on standard input and output.
+
+Source: snmpd.conf(5), pass_persist.
+"""
+
+import io
+import os
+import re
+import sys
+import time
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import BinaryIO, TextIO
+
+from standfast.cli.client import daemon_of
+from standfast.cli.options import read_arguments
+from standfast.decoding import one_line
+from standfast.monitoring.look import look_at
+from standfast.monitoring.snmp_objects import Oid, Value, objects_of
+from standfast.run_command import run_command
+
+PROGRAM = "standfast snmp"
+
+USAGE = """\
+usage: standfast snmp
+    -h, --help         Print this text and exit
+
+Answers for REDHAT-CLUSTER-MIB. snmpd runs it, where snmpd.conf has: pass_persist .1.3.6.1.4.1.2312.8 /usr/bin/standfast snmp
+The objects: docs/monitoring.md.
+
+"""
+
+LINE_BYTES_MAX = 4096  # of a question; at a longer one the program ends
+VALUE_BYTES_MAX = 1000  # a longer text is cut: snmpd would take the rest of a long line for the next answer
+FRESH_S = 5.0  # for so long all answers are of the same look, so that a walk is of one piece
+_OID = re.compile(rb"\.?[0-9]{1,10}(\.[0-9]{1,10})*")
+
+
+class Tree:
+    """The objects, as they were seen last."""
+
+    def __init__(self, look: Callable[[], Mapping[Oid, Value]]) -> None:
+        self._look = look
+        self._objects: Mapping[Oid, Value] = {}
+        self._order: list[Oid] = []
+        self._fresh_until_s = 0.0
+
+    def answer(self, asked: Oid, command: bytes) -> str:
+        """Return the lines for `get` or `getnext`."""
+        if time.monotonic() >= self._fresh_until_s:
+            self._objects = self._look()
+            self._order = sorted(self._objects)
+            self._fresh_until_s = time.monotonic() + FRESH_S
+        after = bisect_right(self._order, asked)
+        oid = asked if command == b"get" else next(iter(self._order[after : after + 1]), ())
+        if oid not in self._objects:
+            return "NONE\n"
+        return f".{'.'.join(map(str, oid))}\n{_typed(self._objects[oid])}\n"
+
+
+def answers(questions: BinaryIO, tree: Tree) -> Iterator[str]:
+    """Yield the answer to each question, until snmpd has gone or says an empty line."""
+
+    def line() -> bytes:
+        text = questions.readline(LINE_BYTES_MAX)
+        return text.strip() if text.endswith(b"\n") else b""
+
+    while command := line().lower():
+        if command == b"ping":
+            yield "PONG\n"
+        elif command == b"set":
+            line(), line()
+            yield "not-writable\n"
+        elif command in {b"get", b"getnext"} and _OID.fullmatch(asked := line()):
+            yield tree.answer(tuple(map(int, asked.strip(b".").split(b"."))), command)
+        else:
+            yield "NONE\n"
+
+
+def _typed(value: Value) -> str:
+    if isinstance(value, int):
+        return f"integer\n{min(value, 2**31 - 1)}"
+    data = one_line(value, VALUE_BYTES_MAX + 1).encode()
+    if len(data) > VALUE_BYTES_MAX:
+        data = data[: VALUE_BYTES_MAX - 3] + b"..."
+    return f"string\n{data.decode(errors='ignore')}"
+
+
+def main(argv: Sequence[str], environ: Mapping[str, str], out: TextIO, err: TextIO) -> int:
+    """Run the command and return its exit status."""
+    read = read_arguments(PROGRAM, USAGE, argv, "", [], (out, err), fault=2)
+    if isinstance(read, int):
+        return read
+    if read[1]:
+        err.write(f'{PROGRAM}: "{read[1][0]}" is no option; in snmpd.conf write pass_persist, not pass\n')
+        return 2
+    ask = daemon_of(environ)
+    questions = io.BytesIO() if sys.stdin is None else sys.stdin.buffer
+    for answer in answers(questions, Tree(lambda: objects_of(look_at(ask)))):
+        out.write(answer)
+        out.flush()
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(run_command(PROGRAM, partial(main, sys.argv[1:], os.environ)))

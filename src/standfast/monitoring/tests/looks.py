@@ -1,0 +1,49 @@
+"""What the daemons of a small cluster say."""
+
+from msgspec.structs import replace
+
+from standfast.ids import NodeId, ServiceName
+from standfast.monitoring.look import Look
+from standfast.wire.control import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
+from standfast.wire.ricci import Daemon
+
+DEAD = Look(daemon=Daemon.DOWN, because="no daemon answers here")
+
+
+def service(name: str, state: str = "started", owner: str | None = "vapp1") -> ServiceStatus:
+    return ServiceStatus(
+        name=ServiceName(name), state=state, owner=owner, last_owner=None, restarts=0, transition_s=0
+    )
+
+
+def look(
+    *services: ServiceStatus,
+    me: int = 1,
+    joined: tuple[int | None, ...] = (1, 1),
+    quorate: bool = True,
+    **more,
+) -> Look:
+    """What node `me` says; `joined` has the epoch in which each node did, None for one that is away."""
+    nodes = tuple(
+        NodeStatus(
+            name=f"vapp{number}",
+            nodeid=NodeId(number),
+            online=epoch is not None,
+            local=number == me,
+            estranged=False,
+            manager=epoch is not None and quorate,
+            membership=Membership(state=NodeState.MEMBER, incarnation=epoch or 0, votes=1),
+        )
+        for number, epoch in enumerate(joined, 1)
+    )
+    election = Election(
+        generation=1, joining=False, leaving=False, expected_votes=len(nodes), quorum=1, two_node=True,
+        total_votes=sum(node.online for node in nodes), dirty=True, managing=True,
+    )  # fmt: skip
+    status = Status(
+        cluster="votus", cluster_id=1, config_version=7, view_id=1, quorate=quorate, synced=True,
+        local=NodeId(me), nodes=nodes, services=services, election=election,
+    )  # fmt: skip
+    if not quorate:
+        status = replace(status, services=None, unavailable="it has no quorum")
+    return Look(daemon=Daemon.RUNNING, status=status, **more)

@@ -1,0 +1,85 @@
+"""Wrong options and settings are refused with a sentence, and no secret is in it."""
+
+import io
+import socket
+from pathlib import Path
+
+import pytest
+
+from standfast.errors import StandfastError
+from standfast.monitoring import alerts_program, metrics_program
+
+MAIL = '[mail]\nhost = "127.0.0.1"\nsender = "a@example.com"\nrecipients = ["b@example.com"]\n'
+
+
+def run(program, folder: Path, *argv: str) -> tuple[int, str, str]:
+    out, err = io.StringIO(), io.StringIO()
+    return program.main(argv, {"STANDFAST_PREFIX": str(folder)}, out, err), out.getvalue(), err.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("text", "fault"),
+    [
+        (b"", "it has neither [mail] nor a [[hook]]"),
+        (b"[mail", "at end of document"),
+        (b"\xff", "can't decode"),
+        (b'[[hooks]]\nurl = "http://127.0.0.1/secret"', "unknown field `hooks`"),
+        (b'[[hook]]\nurl = "127.0.0.1/secret"', "the url of hook 1 is no address"),
+        (b'[[hook]]\nurl = "http://[::1/secret"', "the url of hook 1 is no address"),
+        (f'{MAIL}pasword = "secret"'.encode(), "unknown field `pasword` - at `mail`"),
+        (f'{MAIL}port = "25"'.encode(), "at `mail.port`"),
+        (
+            f'{MAIL}user = "a"\npassword = "secret"\nprotection = "none"'.encode(),
+            "not sent without encryption",
+        ),
+    ],
+)
+def test_wrong_settings_are_refused(text: bytes, fault: str, tmp_path: Path) -> None:
+    file = tmp_path / "alerts.toml"
+    file.write_bytes(text)
+    status, out, err = run(alerts_program, tmp_path, "--settings", str(file))
+    assert (status, out, [*tmp_path.iterdir()]) == (2, "", [file])
+    assert err.startswith(f"standfast alerts: {file}: ")
+    assert fault in err
+    assert "secret" not in err.replace(str(file), "")
+
+
+def test_missing_settings_are_named(tmp_path: Path) -> None:
+    status, _, err = run(alerts_program, tmp_path, "--test")
+    assert status == 2
+    assert f"{tmp_path}/etc/cluster/alerts.toml: nobody can be alerted by this file: No such file" in err
+
+
+def test_test_that_does_not_arrive_says_why_and_fails(tmp_path: Path) -> None:
+    with socket.socket() as deaf:
+        deaf.bind(("127.0.0.1", 0))
+        port, file = deaf.getsockname()[1], tmp_path / "alerts.toml"
+        file.write_text(f'{MAIL}port = {port}\n[[hook]]\nurl = "http://127.0.0.1:{port}/secret"\n')
+        status, out, _ = run(alerts_program, tmp_path, "--test", "--settings", str(file))
+    mail, hook = out.splitlines()
+    assert status == 1
+    assert mail.startswith(f"mail: failed: 127.0.0.1:{port}: no mail server answers there")
+    assert hook == "hook 1: failed: [Errno 111] Connection refused"
+
+
+@pytest.mark.parametrize(
+    "argv", [("--port", "65536"), ("--port", "²"), ("--listen", "127.0.0.1:80"), ("--listen", ""), ("now",)]
+)
+def test_wrong_place_to_listen_is_refused(argv: tuple[str, ...], tmp_path: Path) -> None:
+    status, _, err = run(metrics_program, tmp_path, *argv)
+    assert status == 2
+    assert err.startswith(f'standfast metrics: "{argv[-1]}" is no ')
+
+
+def test_port_that_is_taken_is_named(tmp_path: Path) -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as other,
+        pytest.raises(StandfastError, match="already in use"),
+    ):
+        run(metrics_program, tmp_path, "--port", str(other.getsockname()[1]))
+
+
+def test_metrics_are_printed_where_no_daemon_ever_ran(tmp_path: Path) -> None:
+    status, out, _ = run(metrics_program, tmp_path, "--print")
+    assert status == 0
+    assert '\nstandfast_daemon_state{state="down"} 1\n' in out

@@ -1,0 +1,129 @@
+"""What a node tells Prometheus, and what it leaves out because it does not know it."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from standfast.console.api.metrics import render_metrics
+from standfast.console.cluster_view import picture_of
+from standfast.console.spokesman import Heard
+from standfast.ids import NodeId
+from standfast.ledger.tests.nights import START_MS, night
+from standfast.monitoring.ledger_digest import BYTES_MAX, LedgerDigest, first_day
+from standfast.monitoring.metrics import render
+from standfast.monitoring.past import past_of
+from standfast.monitoring.tests.looks import DEAD, look, service
+from standfast.wire.fencing import FencePath, FenceReport, PathReport, Proof
+from standfast.wire.ledger import DAY_MS, encode_line, part_name
+from standfast.wire.monitoring import Link, Monitoring
+from standfast.wire.paths import paths_under
+from standfast.wire.ricci import Daemon, NodeReport
+
+SERVICES = service("service:db"), service("service:web", "stopped", None)
+LINKS = Monitoring(
+    links=(
+        Link(node="vapp2", number=0, connected=True, latency_us=250, downs=1),
+        Link(node="vapp2", number=1, connected=False, latency_us=300, downs=2),
+    ),
+    services=(),
+)
+
+
+def figures(page: str) -> dict[str, float]:
+    lines = [line.replace('cluster="votus",', "") for line in page.splitlines() if line[0] != "#"]
+    found = {line.rpartition(" ")[0]: float(line.rpartition(" ")[2]) for line in lines}
+    assert len(found) == len(lines), "a series is there twice"
+    return found
+
+
+def checks(*proofs: Proof) -> FenceReport:
+    paths = (FencePath(victim=NodeId(1), method="m", device="pdu", agent="a", proof=one) for one in proofs)
+    return FenceReport(
+        members=(), victims=(), victim_now=NodeId(0), master=NodeId(0), wait_state="none", nodes=(),
+        paths=tuple(PathReport(by="vapp2", victim="vapp1", at_s=5, path=path) for path in paths),
+    )  # fmt: skip
+
+
+def test_dead_daemon_is_told_and_nothing_of_its_cluster() -> None:
+    assert figures(render(DEAD, past_of(night()), START_MS)) == {
+        "standfast_daemon_up": 0,
+        'standfast_daemon_state{state="running"}': 0,
+        'standfast_daemon_state{state="down"}': 1,
+        'standfast_daemon_state{state="silent"}': 0,
+        "standfast_daemon_answer_seconds": 0,
+    }
+
+
+def test_node_without_quorum_tells_its_links_and_nothing_of_services_and_fencing() -> None:
+    seen = look(*SERVICES, quorate=False, monitoring=LINKS, fencing=checks(Proof.PROVEN))
+    found = figures(render(seen, past_of(night()), START_MS))
+    assert [name for name in found if name.startswith(("standfast_service", "standfast_fence"))] == []
+    assert {name: value for name, value in found.items() if name.startswith("standfast_link")} == {
+        'standfast_link_connected{node="vapp1",peer="vapp2",link="0"}': 1,
+        'standfast_link_connected{node="vapp1",peer="vapp2",link="1"}': 0,
+        'standfast_link_latency_seconds{node="vapp1",peer="vapp2",link="0"}': 0.00025,
+        'standfast_link_downs_total{node="vapp1",peer="vapp2",link="0"}': 1,
+        'standfast_link_downs_total{node="vapp1",peer="vapp2",link="1"}': 2,
+    }
+
+
+def test_every_series_of_the_console_is_the_same_on_a_node() -> None:
+    seen = look(*SERVICES, joined=(1, None))
+    report = NodeReport(
+        nodename="vapp1", cluster="votus", config_version=7, daemon=Daemon.RUNNING, status=seen.status,
+        time_ms=START_MS,
+    )  # fmt: skip
+    heard = [Heard(name="vapp1", report=report, heard_ms=START_MS), Heard(name="vapp2")]
+    consoles = figures(render_metrics([picture_of("id", "votus", heard, None, START_MS)]))
+    assert len(consoles) == 9
+    assert consoles.items() <= figures(render(seen, None, START_MS)).items()
+
+
+@pytest.mark.parametrize(
+    ("after_s", "count", "seconds"), [(60, 2, 12.5), (3600 + 26, 0, 6), (3600 + 60, 0, 0)]
+)
+def test_interruptions_leave_the_window(after_s: int, count: int, seconds: float) -> None:
+    found = figures(render(look(*SERVICES), past_of(night()), START_MS + after_s * 1000))
+    assert found['standfast_service_interruptions{service="service:db",window="1h"}'] == count
+    assert found['standfast_service_interrupted_seconds{service="service:db",window="1h"}'] == seconds
+    assert found['standfast_service_interruptions{service="service:db",window="24h"}'] == 2
+    assert found['standfast_service_last_interruption_seconds{service="service:db"}'] == 12
+    assert found['standfast_node_fencings{node="vapp1",window="24h"}'] == 1
+
+
+def test_interruption_that_lasts_counts_until_now() -> None:
+    found = figures(render(look(*SERVICES), past_of(night()[:-1]), START_MS + 80_000))
+    assert found['standfast_service_interrupted_seconds{service="service:web",window="1h"}'] == 30
+    assert 'standfast_service_last_interruption_seconds{service="service:web"}' not in found
+
+
+def test_device_with_two_outlets_is_one_series_and_fails_where_one_does() -> None:
+    found = figures(render(look(fencing=checks(Proof.FAILED, Proof.PROVEN)), None, START_MS))
+    assert found['standfast_fence_device_ok{node="vapp1",device="pdu",checker="vapp2"}'] == 0
+
+
+def test_promtool_finds_no_fault_whatever_a_service_is_called() -> None:
+    if shutil.which("promtool") is None:
+        pytest.skip("promtool is not there (package prometheus)")
+    seen = look(*SERVICES, service('service:a"b\\c\nü'), monitoring=LINKS, fencing=checks(Proof.PROVEN))
+    page = render(seen, past_of(night()), START_MS).encode()
+    done = subprocess.run(["promtool", "check", "metrics"], input=page, capture_output=True, check=False)
+    assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
+
+
+def test_ledger_that_is_unchanged_is_read_once(tmp_path: Path) -> None:
+    readings: list[int] = []
+    digest = LedgerDigest(str(tmp_path), DAY_MS, lambda lines, _: readings.append(len(lines)) or len(lines))
+    assert digest.latest(START_MS) is None
+    folder = Path(paths_under(str(tmp_path)).ledger)
+    folder.mkdir(parents=True)
+    (folder / part_name(START_MS // DAY_MS, 1)).write_bytes(b"".join(map(encode_line, night())))
+    digest.complete(START_MS)
+    assert [digest.latest(START_MS + 1000), *readings] == [len(night())] * 2
+
+
+def test_oldest_days_of_a_very_long_ledger_are_left_out() -> None:
+    half = BYTES_MAX // 2
+    assert first_day(((1, 1, 1), (2, 1, half), (3, 1, half), (4, 1, 3 * half))) == 2

@@ -1,0 +1,93 @@
+"""Of all nodes one tells of the cluster, and each of itself."""
+
+from msgspec.structs import replace
+
+from standfast.ledger.tests.nights import START_MS, night
+from standfast.monitoring.look import Look
+from standfast.monitoring.node_news import Knowledge, events_in, step
+from standfast.monitoring.tests.looks import DEAD, look, service
+from standfast.wire.monitoring import Link, Monitoring
+
+STOPPED, STARTED = service("service:web", "stopped", None), service("service:web")
+
+
+def told(*looks: tuple[int, Look], ledger=()) -> list[tuple[int, str]]:
+    """What is told when, as a node sees this from these seconds on."""
+    known, found = Knowledge(cluster="host", node="host"), []
+    for now_s in range(looks[0][0], looks[-1][0] + 40):
+        now_ms = START_MS + now_s * 1000
+        seen = [one for at_s, one in looks if at_s <= now_s][-1]
+        events = events_in([line for line in ledger if line.at_ms <= now_ms], now_ms)
+        known, news = step(known, seen, events, now_ms)
+        found += [(now_s, f"{'over: ' * one.is_over}{one.alert.text}") for one in news]
+    return found
+
+
+def test_oldest_member_tells_of_a_problem_and_of_its_end() -> None:
+    story = ((0, look(STOPPED, me=2, joined=(5, 1))), (30, look(STARTED, me=2, joined=(5, 1))))
+    assert told(*story) == [(10, "service:web does not run"), (39, "over: service:web does not run")]
+
+
+def test_node_that_came_later_tells_nothing_of_the_cluster() -> None:
+    assert told((0, look(STOPPED, joined=(5, 1))), (30, look(STARTED, joined=(5, 1))), ledger=night()) == []
+
+
+def test_next_teller_tells_again_what_lasts() -> None:
+    assert told((0, look(STOPPED, me=2)), (30, look(STOPPED, me=2, joined=(None, 1)))) == [
+        (30, "service:web does not run"),
+        (40, "vapp1 is down; next step on vapp1: standfast up"),
+    ]
+
+
+def test_problem_of_the_cluster_is_not_over_because_the_daemon_is() -> None:
+    assert told((0, look(STOPPED)), (20, DEAD)) == [
+        (10, "service:web does not run"),
+        (30, "vapp1: no daemon answers here"),
+    ]
+
+
+def test_restart_of_the_daemon_is_no_news() -> None:
+    assert told((0, look(STARTED)), (20, DEAD), (25, look(STARTED))) == []
+
+
+def test_every_node_tells_that_it_has_no_quorum() -> None:
+    ((_, text),) = told((0, look(me=2, quorate=False)))
+    assert text.startswith("vapp2 takes no part in the cluster: it has no quorum")
+
+
+def links(*connected: bool) -> Look:
+    found = (
+        Link(node="vapp1", number=n, connected=up, latency_us=1, downs=0) for n, up in enumerate(connected)
+    )
+    return look(me=2, monitoring=Monitoring(links=tuple(found), services=()))
+
+
+def test_links_to_a_node_that_is_gone_are_no_news() -> None:
+    assert told((0, links(False, False))) == []
+
+
+def test_link_is_down_until_it_is_seen_to_work() -> None:
+    story = ((0, links(True, False)), (20, links(False, False)), (40, links()), (60, links(True, True)))
+    text = "link 1 from vapp2 to vapp1 is down; mend that network"
+    assert told(*story) == [(10, text), (60, f"over: {text}")]
+
+
+def test_lack_of_quorum_is_not_over_because_the_daemon_has_died() -> None:
+    assert [at_s for at_s, _ in told((0, look(quorate=False)), (20, DEAD))] == [10]
+
+
+def test_fencing_and_short_interruptions_are_told_once_and_a_relocation_is_not() -> None:
+    assert told((0, look(STARTED)), (60, look(STARTED)), ledger=night()) == [
+        (41, "over: vapp1 was fenced (method single, agent fence_ipmilan)"),
+        (42, "over: service:db was interrupted for 12.0 s, and runs on vapp2: vapp1 was lost: its machine does not answer"),
+        (61, "over: service:web was interrupted for 1.0 s, and runs on vapp2: web.sh status returned 1: no answer on port 80"),  # noqa: E501
+    ]  # fmt: skip
+
+
+def test_node_that_came_back_by_itself_was_not_fenced() -> None:
+    lines = [replace(line, text="member") for line in night() if line.event == "fence.done"]
+    assert events_in(lines, START_MS + 60_000) == ()
+
+
+def test_first_start_does_not_tell_what_is_long_past() -> None:
+    assert told((600, look(STARTED)), ledger=night()) == []

@@ -1,0 +1,64 @@
+"""The units that watch a node, on machines that systemd boots, over a corosync with two links."""
+
+import re
+import sys
+
+import pytest
+from tests.corosync.booted import CONF, HOSTS, ROOT, BootedMachine, eventually, two_machines
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+
+UNITS = ("standfast-metrics", "standfast-alerts")
+TWO_LINKS = re.sub(r'(<clusternode name="(\w+)" nodeid="\d">)', r'\1<altname name="\2-b"/>', CONF)
+# The checkout may lie in /tmp or in a home, which these units do not see.
+SHOWN = f"[Service]\nProtectHome=tmpfs\nBindReadOnlyPaths={ROOT} {sys.prefix} {sys.base_prefix}\n"
+SETTINGS = '[[hook]]\nurl = "http://127.0.0.1:9/nobody"\n'  # on the machine's own loopback
+
+
+def boot(machine: BootedMachine) -> None:
+    machine.install(conf=TWO_LINKS.replace('<totem token="1000"/>', '<totem token="5000"/>'))
+    machine.put("/etc/hosts", f"{HOSTS}10.78.0.1 vapp1-b\n10.78.0.2 vapp2-b\n")
+    machine.put("/etc/default/standfast", f"STANDFAST_METRICS_OPTIONS=--listen {machine.address}\n")
+    machine.put("/etc/cluster/alerts.toml", SETTINGS, 0o600)
+    for unit in UNITS:
+        machine.put(f"/etc/systemd/system/{unit}.service.d/checkout.conf", SHOWN)
+    address = (
+        f"[Service]\nType=oneshot\nExecStart=ip address replace 10.78.0.{machine.name[-1]}/24 dev eth0\n"
+    )
+    machine.put("/etc/systemd/system/second-link.service", address)
+    before = "[Unit]\nWants=second-link.service\nAfter=second-link.service\n"
+    machine.put("/etc/systemd/system/corosync.service.d/second-link.conf", before)
+    machine.power_on()
+    machine.must(
+        "mount", "--make-shared", "/run"
+    )  # as on a real machine; credentials reach a service by that
+
+
+def test_units_are_off_until_enabled_have_no_privileges_and_see_a_link_fail() -> None:
+    with two_machines() as (first, second):
+        boot(first)
+        boot(second)
+        eventually("it is booted", lambda: first.unit("multi-user.target", "ActiveState") == "active", 180)
+        assert [first.unit(unit, "ActiveState") for unit in UNITS] == ["inactive"] * 2
+
+        first.must("systemctl", "enable", "--now", *UNITS)
+
+        def says(pattern: str) -> bool:
+            page = second.run("curl", "--silent", f"http://{first.address}:16852/metrics").stdout
+            return re.search(pattern, page, re.MULTILINE) is not None
+
+        link = '{cluster="booted",node="vapp1",peer="vapp2",link="1"}'
+        eventually("the link is told", lambda: says(f"^standfast_link_connected{link} 1$"))
+        eventually("its latency is", lambda: says(f"^standfast_link_latency_seconds{link} [0-9]"))
+        eventually("the ledger is read", lambda: says("^standfast_ledger_begin_timestamp_seconds"))
+        for unit in UNITS:
+            assert first.must("ps", "-o", "uid=", "-p", first.unit(unit, "MainPID")).strip() != "0"
+
+        second.must("ip", "route", "add", "blackhole", "10.78.0.1/32")
+
+        eventually("the link is down", lambda: says(f"^standfast_link_connected{link} 0$"))
+        eventually("that is counted", lambda: says(f"^standfast_link_downs_total{link} [1-9]"))
+        eventually("it is news", lambda: "link 1 from vapp1 to vapp2 is down" in first.journal(UNITS[1]))
+        eventually(
+            "it is kept", lambda: "link 1" in first.run("cat", "/var/lib/standfast/alerts/memory.json").stdout
+        )

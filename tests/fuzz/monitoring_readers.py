@@ -1,0 +1,58 @@
+"""What the programs that watch a node read; part of `readers.py`."""
+
+import io
+
+from hypothesis import strategies as st
+from tests.fuzz.reader import Reader, made
+from tests.fuzz.reading import from_file, plain
+
+from standfast.errors import ConfError
+from standfast.monitoring import alert_post, alert_settings, page_server, snmp_program
+from standfast.monitoring.snmp_objects import ROOT
+
+SETTINGS = b"""[mail]
+host = "mail.example.com"
+sender = "votus@example.com"
+recipients = ["anna@example.com"]
+[[hook]]
+url = "https://chat.example.com/hook"
+"""
+
+MONITORING_READERS = (
+    Reader(
+        name="a request for a node's metrics",
+        writer="anybody who reaches the port",
+        bytes_max=page_server.HEAD_BYTES_MAX,
+        depth="–",
+        time=f"{page_server.REQUEST_S_MAX:g} s",
+        sound=st.just(b"GET /metrics HTTP/1.1\r\nHost: vapp1\r\n\r\n"),
+        read=plain(page_server.judge),
+    ),
+    Reader(
+        name="a line of a question for SNMP",
+        writer="snmpd",
+        bytes_max=snmp_program.LINE_BYTES_MAX,
+        depth="–",
+        sound=st.just(b"PING\nset\n.1.3\nstring x\nget\n.1.3.6.1.4.1.2312.8\ngetnext\n.1.3\n"),
+        read=plain(
+            lambda data: [*snmp_program.answers(io.BytesIO(data), snmp_program.Tree(lambda: {ROOT: 1}))]
+        ),
+    ),
+    Reader(
+        name="alerts.toml",
+        writer="an administrator",
+        bytes_max=alert_settings.BYTES_MAX,
+        sound=st.just(SETTINGS),
+        read=from_file(alert_settings.read_settings),
+        refuses=(ConfError,),
+        covers=("monitoring/alert_settings.py:read_settings",),
+    ),
+    Reader(
+        name="the alerts that have not arrived",
+        writer="an earlier `standfast alerts`",
+        bytes_max=alert_post.MEMORY_BYTES_MAX,
+        sound=made(alert_post.Memory),
+        read=from_file(lambda path: alert_post.read_memory(path, "vapp1")),
+        covers=("monitoring/alert_post.py:read_memory",),
+    ),
+)

@@ -1,0 +1,148 @@
+"""The alert rules, by Prometheus's own tool: each is raised by its fault, in its time, and by nothing else."""
+
+import json
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from standfast.monitoring.metrics import METRICS
+
+ROOT = Path(__file__).resolve().parents[2]
+RULES = ROOT / "monitoring/standfast.rules.yml"
+BOARD = ROOT / "monitoring/standfast.grafana.json"
+PAGE = ROOT / "docs/monitoring.md"
+ALERTS = re.findall(r"- alert: Standfast(\w+)", RULES.read_text())
+
+WEB, NODE = 'service="service:web"', 'node="vapp1"'
+LINK = 'node="vapp1",peer="vapp2",link='
+WELL = {
+    "up{}": "1",
+    "standfast_daemon_up{}": "1",
+    'standfast_daemon_state{state="down"}': "0",
+    'standfast_daemon_state{state="silent"}': "0",
+    "standfast_cluster_quorate{}": "1",
+    "standfast_cluster_locked{}": "0",
+    f"standfast_node_member{{{NODE}}}": "1",
+    f"standfast_node_victim{{{NODE}}}": "0",
+    f'standfast_node_fencings{{{NODE},window="1h"}}': "0",
+    f'standfast_node_fencings{{{NODE},window="24h"}}': "1",
+    f'standfast_fence_device_ok{{{NODE},device="pdu"}}': "1",
+    f"standfast_service_started{{{WEB}}}": "1",
+    f"standfast_service_partial{{{WEB}}}": "0",
+    f"standfast_service_frozen{{{WEB}}}": "0",
+    f'standfast_service_interruptions{{{WEB},window="1h"}}': "2",
+    f'standfast_service_interruptions{{{WEB},window="24h"}}': "9",
+    f'standfast_link_connected{{{LINK}"0"}}': "1",
+    f'standfast_link_connected{{{LINK}"1"}}': "1",
+    f'standfast_link_downs_total{{{LINK}"1"}}': "7",
+}
+"""What both nodes say until minute 10."""
+
+GONE = "stale"
+OFF = {f"standfast_service_started{{{WEB}}}": "0"}
+
+
+def state(word: str) -> dict[str, str]:
+    return {**OFF, f'standfast_service_state{{{WEB},state="{word}"}}': "1"}
+
+
+FAULTS = {
+    "all is well": ({}, 1, 280, []),
+    "one node's metrics are gone": ({**dict.fromkeys(WELL, GONE), "up{}": "0"}, 1, 2, ["MetricsGone"]),
+    "all daemons are dead": (
+        {name: GONE for name in WELL if "_daemon_" not in name and name != "up{}"}, 2, 1, ["ClusterGone"],
+    ),
+    "a daemon is dead": ({'standfast_daemon_state{state="down"}': "1"}, 1, 2, ["DaemonDown"]),
+    "a daemon hangs": ({'standfast_daemon_state{state="silent"}': "1"}, 1, 1, ["DaemonHangs"]),
+    "no node has quorum": (
+        {"standfast_cluster_quorate{}": "0", f"standfast_node_member{{{NODE}}}": "0"}, 2, 1, ["NoQuorum"],
+    ),
+    "one node is cut off, and believes the other absent": (
+        {"standfast_cluster_quorate{}": "0", f"standfast_node_member{{{NODE}}}": "0"}, 1, 9, [],
+    ),
+    "a node is absent": ({f"standfast_node_member{{{NODE}}}": "0"}, 2, 5, ["NodeAbsent"]),
+    "a victim waits": ({f"standfast_node_victim{{{NODE}}}": "1"}, 2, 1, ["FencingStuck"]),
+    "a node was fenced": ({f'standfast_node_fencings{{{NODE},window="1h"}}': "1"}, 2, 0, ["NodeWasFenced"]),
+    "a device fails": ({f'standfast_fence_device_ok{{{NODE},device="pdu"}}': "0"}, 1, 5, ["FenceDeviceFails"]),
+    "a service has failed": (state("failed"), 2, 0, ["ServiceFailed"]),
+    "a service is stopped": (state("stopped"), 2, 2, ["ServiceDown"]),
+    "a service is disabled": (state("disabled"), 2, 2, ["ServiceDisabled"]),
+    "a service is disabled for long": (state("disabled"), 2, 70, []),
+    "a guest migrates": (state("migrating"), 2, 9, []),
+    "a part has failed": ({f"standfast_service_partial{{{WEB}}}": "1"}, 2, 5, ["ServicePartial"]),
+    "a service flaps": ({f'standfast_service_interruptions{{{WEB},window="1h"}}': "3"}, 2, 0, ["ServiceFlaps"]),
+    "a service is frozen": ({f"standfast_service_frozen{{{WEB}}}": "1"}, 2, 240, ["ServiceLeftFrozen"]),
+    "services are locked": ({"standfast_cluster_locked{}": "1"}, 2, 60, ["ServicesLeftLocked"]),
+    "a link is down": ({f'standfast_link_connected{{{LINK}"1"}}': "0"}, 2, 2, ["LinkDown"]),
+    "both links are down": ({f'standfast_link_connected{{{LINK}"{n}"}}': "0" for n in "01"}, 2, 9, []),
+    "a link flaps": ({f'standfast_link_downs_total{{{LINK}"1"}}': "12"}, 1, 0, ["LinkFlaps"]),
+}  # fmt: skip
+"""What is otherwise from minute 10 on, on how many nodes; after how many minutes which alerts are raised."""
+
+
+def promtool(*words: str | Path) -> str:
+    if shutil.which("promtool") is None:
+        pytest.skip("promtool is not there (package prometheus)")
+    done = subprocess.run(["promtool", *words], capture_output=True, check=False, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def series(changed: dict[str, str], nodes: int) -> list[dict[str, str]]:
+    found = []
+    for number in (1, 2):
+        for name, value in ({**WELL, **changed} if number <= nodes else WELL).items():
+            cluster = "" if name.startswith(("up", "standfast_daemon_")) else 'cluster="votus",'
+            before = f"{WELL[name]}x9" if name in WELL else "_ " * 10
+            found.append(
+                {
+                    "series": name.replace("{", f'{{job="any",instance="vapp{number}",{cluster}'),
+                    "values": f"{before} {value}{'' if value == GONE else 'x300'}",
+                }
+            )
+    return [*found, {"series": 'up{job="printers",instance="one"}', "values": "0x300"}]
+
+
+def raised(minute: int, alerts: list[str]) -> dict[str, object]:
+    return {
+        "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
+        "eval_time": f"{minute}m",
+        "exp_samples": [{"labels": f'{{alertname="Standfast{name}"}}', "value": 1} for name in alerts],
+    }
+
+
+def test_rules_are_sound() -> None:
+    assert f"SUCCESS: {len(ALERTS)} rules found" in promtool("check", "rules", "--lint-fatal", RULES)
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_fault_raises_its_alert_once_and_not_before_its_time(fault: str, tmp_path: Path) -> None:
+    changed, nodes, minutes, alerts = FAULTS[fault]
+    looks = [raised(9 + minutes, []), raised(10 + minutes, alerts), raised(17 + minutes, alerts)]
+    case = {"interval": "1m", "input_series": series(changed, nodes), "promql_expr_test": looks}
+    file = tmp_path / "test.yml"
+    file.write_text(json.dumps({"rule_files": [str(RULES)], "tests": [case]}))
+    promtool("test", "rules", file)
+
+
+def test_every_rule_has_a_fault_here_and_its_row_on_the_page() -> None:
+    assert {name for *_, alerts in FAULTS.values() for name in alerts} == set(ALERTS)
+    assert [name for name in ALERTS if f"`Standfast{name}`" not in PAGE.read_text()] == []
+
+
+def test_every_rule_says_what_to_run() -> None:
+    texts = re.findall(r'description: "(.*)"', RULES.read_text())
+    assert len(
+        [text for text in texts if re.search(r": (standfast|clusvcadm|journalctl|corosync-cfgtool) ", text)]
+    ) == len(ALERTS)
+
+
+def test_rules_and_board_ask_only_for_metrics_that_there_are() -> None:
+    assert set(re.findall(r"standfast_\w+", RULES.read_text() + BOARD.read_text())) - METRICS.keys() == set()
+
+
+def test_page_names_every_metric_and_no_other() -> None:
+    assert set(re.findall(r"`(standfast_\w+)", PAGE.read_text())) == METRICS.keys()

@@ -1,0 +1,181 @@
+"""Real daemons, watched by the real Prometheus and snmpd, and by their own alerts."""
+
+import json
+import signal
+import subprocess
+from contextlib import ExitStack
+from email import message_from_bytes, policy
+from functools import partial
+
+import pytest
+from tests.monitoring.watchers import (
+    FILES,
+    STANDFAST,
+    Chat,
+    get,
+    logged,
+    metrics_of,
+    prometheus,
+    running,
+    serving,
+    snmpd,
+)
+from tests.processes.daemon.town import Node, Town, eventually, town
+
+from standfast.console.tests.test_mail import MailServer
+from standfast.ids import ServiceName
+from standfast.wire.control import OperateService
+from standfast.wire.fencing import CheckFencing
+from standfast.wire.operations import Operation
+
+pytestmark = pytest.mark.lab
+
+PATIENT_MS = 120_000  # a daemon that a test stops is not missed by the cluster
+
+
+def start(cluster: Town) -> None:
+    """Two services, of which one waits for an operator; a node that is fenced stays off."""
+    conf = cluster.conf(cluster.service("web") + cluster.service("spare", attributes='autostart="0"'))
+    cluster.start(conf.replace('<device name="power"', '<device name="power" action="off"'))
+
+
+def board_queries() -> list[str]:
+    board = json.loads((FILES / "standfast.grafana.json").read_text())
+    found = [target["expr"] for panel in board["panels"] for target in panel["targets"]]
+    return [text.replace("$cluster", "town").replace("$window", "24h") for text in found]
+
+
+def test_prometheus_sees_a_takeover_and_every_panel_of_the_board_has_figures() -> None:
+    with town() as cluster, ExitStack() as stack:
+        start(cluster)
+        ports = [stack.enter_context(metrics_of(node)) for node in cluster.nodes]
+        query = stack.enter_context(prometheus(cluster.folder, *ports))
+        first = cluster.owner("web")
+        first.ask(CheckFencing())
+        eventually(lambda: query("count(standfast_fence_device_ok) == 4"), what="the devices' checks")
+        first.ask(OperateService(operation=Operation.RESTART, service=ServiceName("service:web")))
+
+        first.power_off()
+
+        def raised() -> set[str]:
+            return {alert["metric"]["alertname"] for alert in query("ALERTS")}
+
+        wanted = {"StandfastMetricsGone", "StandfastNodeAbsent", "StandfastNodeWasFenced"}
+        eventually(lambda: raised() >= wanted, what="the alerts")
+        moved = f'standfast_service_owner{{service="service:web",node="{cluster.other(first).name}"}}'
+        eventually(lambda: query(moved), what="the new owner")
+        eventually(lambda: query('standfast_service_interruptions{service="service:web",window="1h"} >= 2'))
+        for text in board_queries():
+            if "standfast_link_" in text:
+                query(text)  # only corosync has links
+            else:
+                eventually(partial(query, text), what=text)
+
+
+def test_metrics_and_snmp_say_when_the_daemon_hangs_or_is_dead() -> None:
+    with town("vapp1", token_ms=PATIENT_MS) as cluster, ExitStack() as stack:
+        start(cluster)
+        node = cluster.owner("web")
+        port, snmp = stack.enter_context(metrics_of(node)), stack.enter_context(snmpd(node))
+
+        def await_state(state: str) -> None:
+            line = f'\nstandfast_daemon_state{{state="{state}"}} 1\n'
+            eventually(lambda: line in get(port, "/metrics"), what=state)
+
+        await_state("running")
+        eventually(lambda: snmp("snmpwalk", "RedHatCluster").startswith(WALK), what="the whole tree")
+        node.daemon.send_signal(signal.SIGSTOP)
+        await_state("silent")
+        node.kill()
+        await_state("down")
+        stopped = 'rhcClusterStatusCode.0 = 32\nrhcClusterName.0 = ""\n'
+        eventually(lambda: snmp("snmpget", "rhcClusterStatusCode.0", "rhcClusterName.0") == stopped)
+
+
+WALK = """\
+rhcMIBVersion.0 = 1
+rhcClusterName.0 = "town"
+rhcClusterStatusCode.0 = 4
+rhcClusterStatusDesc.0 = "Some services not running"
+rhcClusterVotesNeededForQuorum.0 = 1
+rhcClusterVotes.0 = 1
+rhcClusterQuorate.0 = 1
+rhcClusterNodesNum.0 = 1
+rhcClusterNodesNames.0 = "vapp1"
+rhcClusterAvailNodesNum.0 = 1
+rhcClusterAvailNodesNames.0 = "vapp1"
+rhcClusterUnavailNodesNum.0 = 0
+rhcClusterUnavailNodesNames.0 = ""
+rhcClusterServicesNum.0 = 2
+rhcClusterServicesNames.0 = "spare, web"
+rhcClusterRunningServicesNum.0 = 1
+rhcClusterRunningServicesNames.0 = "web"
+rhcClusterStoppedServicesNum.0 = 1
+rhcClusterStoppedServicesNames.0 = "spare"
+rhcClusterFailedServicesNum.0 = 0
+rhcClusterFailedServicesNames.0 = ""
+rhcClusterConfigurationVersion.0 = 1
+rhcNodeName."vapp1" = "vapp1"
+rhcNodeStatusCode."vapp1" = 0
+rhcNodeStatusDesc."vapp1" = "Participating in cluster"
+rhcNodeRunningServicesNum."vapp1" = 1
+rhcNodeRunningServicesNames."vapp1" = "web"
+rhcServiceName."web" = "web"
+rhcServiceName."spare" = "spare"
+rhcServiceStatusCode."web" = 0
+rhcServiceStatusCode."spare" = 1
+rhcServiceStatusDesc."web" = "running"
+rhcServiceStatusDesc."spare" = "stopped"
+rhcServiceStartMode."web" = "automatic"
+rhcServiceStartMode."spare" = "manual"
+rhcServiceRunningOnNode."web" = "vapp1"
+rhcServiceRunningOnNode."spare" = ""
+"""
+
+
+def alerts_of(node: Node):
+    return running(node.root.with_name(f"{node.name}-alerts.log"), STANDFAST, "alerts", env=node.environment)
+
+
+def test_survivor_tells_of_a_takeover_though_the_chat_is_away_and_it_is_restarted() -> None:
+    mails: list[bytes] = []
+    with (
+        town() as cluster,
+        serving(Chat) as chat,
+        serving(type("Mail", (MailServer,), {"taken": mails})) as mail,
+    ):
+        start(cluster)
+        first = cluster.owner("web")
+        other = cluster.other(first)
+        other.conf.with_name("alerts.toml").write_text(
+            f'[mail]\nhost = "127.0.0.1"\nport = {mail.server_address[1]}\nprotection = "none"\n'
+            'sender = "town@example.com"\nrecipients = ["anna@example.com"]\n'
+            f'[[hook]]\nurl = "http://127.0.0.1:{chat.server_address[1]}/secret"\n'
+        )
+        test = subprocess.run(
+            [STANDFAST, "alerts", "--test"], env=other.environment, capture_output=True, check=True
+        )
+        assert (test.stdout, len(mails), len(chat.taken)) == (b"mail: taken\nhook 1: taken\n", 1, 1)
+        mails.clear()
+        chat.is_closed = True
+        log = other.root.with_name(f"{other.name}-alerts.log")
+        with alerts_of(other) as alerts:
+            first.power_off()
+            logged(log, f"alerts.news .*{first.name} was fenced")
+            logged(log, "alerts.failing .*status 503")
+            alerts.terminate()
+            assert (alerts.wait(), "secret" in log.read_text()) == (0, False)
+        chat.is_closed = False
+        wanted = (
+            f"{first.name} was fenced by {other.name}",
+            "service:web was interrupted for",
+            f"{first.name} is down",
+        )
+
+        def times_told() -> list[int]:
+            return [sum(words in news["text"] for news in chat.taken) for words in wanted]
+
+        with alerts_of(other):
+            eventually(lambda: all(times_told()) and mails, what="the news", within_s=120)
+        assert times_told() == [1, 1, 1]
+        assert first.name in message_from_bytes(mails[0], policy=policy.default).get_content()
