@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Generic, TypeVar
 
-from standfast.cli.ledger.ledger_files import BEFORE_MS, read_ledger
+from standfast.cli.ledger.ledger_files import read_with_states
 from standfast.wire.ledger import DAY_MS, LedgerLine, part_name, parts
 from standfast.wire.paths import paths_under
 
@@ -28,9 +28,9 @@ class LedgerDigest(Generic[T]):
     """The last result, and the thread that makes the next one."""
 
     def __init__(self, prefix: str, back_ms: int, reckon: Callable[[Sequence[LedgerLine], int], T]) -> None:
-        """`reckon` is about the last `back_ms`. It gets Unix time, and earlier lines too, which say what ran where."""
+        """`reckon` is about the last `back_ms`. It is told from when on; earlier lines say what ran where then."""
         self._prefix = prefix
-        self._back_ms = back_ms + BEFORE_MS
+        self._back_ms = back_ms
         self._reckon = reckon
         self._thread: threading.Thread | None = None
         self._rest_until_s = 0.0
@@ -59,24 +59,24 @@ class LedgerDigest(Generic[T]):
     def _sizes(self, now_ms: int) -> Sizes:
         folder = Path(paths_under(self._prefix).ledger)
         found = []
-        for day, number in parts((path.name for path in folder.iterdir()), now_ms - self._back_ms):
+        for day, number in parts((path.name for path in folder.iterdir()), now_ms - self._back_ms - DAY_MS):
             with suppress(FileNotFoundError):  # the daemon has made room
                 found.append((day, number, (folder / part_name(day, number)).stat().st_size))
         return tuple(found)
 
     def _read(self, sizes: Sizes, now_ms: int) -> None:
         began_s = time.thread_time()
-        lines, _ = read_ledger(self._prefix, first_day(sizes) * DAY_MS, now_ms + DAY_MS)
-        self._known = sizes, self._reckon(lines, now_ms)
+        since_ms, first_ms = now_ms - self._back_ms, first_day(sizes) * DAY_MS
+        lines, _ = read_with_states(self._prefix, max(first_ms, since_ms - DAY_MS), now_ms + DAY_MS)
+        self._known = sizes, self._reckon(lines, max(first_ms, since_ms))
         self._rest_until_s = time.monotonic() + REST_FACTOR * (time.thread_time() - began_s)
 
 
 def first_day(sizes: Sizes) -> int:
-    """Return the day from which on the files are read."""
-    first, total = (sizes[-1][0] if sizes else 0), 0
+    """Return the day from which on the files are not too much to be read whole; 0 where all can be."""
+    total = 0
     for day in sorted({day for day, _, _ in sizes}, reverse=True)[1:]:
         total += sum(size for other, _, size in sizes if other == day)
         if total > BYTES_MAX:
-            break
-        first = day
-    return first
+            return day + 1
+    return 0

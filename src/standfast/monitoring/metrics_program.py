@@ -51,7 +51,7 @@ def main(argv: Sequence[str], environ: Mapping[str, str], out: TextIO, err: Text
         err.write(f"{PROGRAM}: {fault}\n")
         return WRONG
     prefix = environ.get(PREFIX_VARIABLE, "")
-    ledger = LedgerDigest(prefix, max(WINDOWS_MS.values()), lambda lines, _: past_of(lines))
+    ledger = LedgerDigest(prefix, max(WINDOWS_MS.values()), past_of)
     page = partial(_page, daemon_of(environ), ledger)
     if "--print" in options:
         ledger.complete(now_ms())

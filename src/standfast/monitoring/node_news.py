@@ -89,9 +89,8 @@ def step(known: Knowledge, look: Look, events: Sequence[Alert], now_ms: int) -> 
     return known, [*news, *shared_news, *over]
 
 
-def events_in(lines: Sequence[LedgerLine], now_ms: int) -> tuple[Alert, ...]:
-    """Return the fencings of the last hour, and the interruptions that have ended and that no operator asked for."""
-    since_ms = now_ms - EVENTS_BACK_MS
+def events_in(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Alert, ...]:
+    """Return the fencings since then, and the interruptions that have ended and that no operator asked for."""
     found = [
         _event(line.id, sentence(line), line.at_ms - line.took_ms, line.at_ms)
         for line in lines
@@ -102,7 +101,7 @@ def events_in(lines: Sequence[LedgerLine], now_ms: int) -> tuple[Alert, ...]:
         causes = chain(one.first, lines)
         if causes[0].event not in _WANTED:
             text = (
-                f"{one.service} was interrupted for {one.ms(now_ms) / 1000:.1f} s, and runs on {one.target}"
+                f"{one.service} was interrupted for {one.ms(until_ms) / 1000:.1f} s, and runs on {one.target}"
             )
             key = f"{one.service} {one.lines[-1].id}"
             found.append(_event(key, f"{text}: {reason(causes)}", one.from_ms, until_ms))

@@ -16,7 +16,7 @@ from standfast.wire.ledger import DAY_MS, LedgerLine
 WINDOWS_MS = {"1h": DAY_MS // 24, "24h": DAY_MS, "30d": 30 * DAY_MS}
 
 PAST_METRICS = {
-    "standfast_ledger_begin_timestamp_seconds": "Unix time of the oldest line of the ledger that was read",
+    "standfast_ledger_begin_timestamp_seconds": "Unix time from which on the ledger was read",
     "standfast_service_interruptions": "how many interruptions began within the window",
     "standfast_service_interrupted_seconds": "for how much of the window the service was interrupted",
     "standfast_service_last_interruption_seconds": "how long its last interruption that is over took",
@@ -42,8 +42,8 @@ class Past(Struct, frozen=True, kw_only=True):
     stops_ms: Mapping[str, int]
 
 
-def past_of(lines: Sequence[LedgerLine]) -> Past:
-    """Return what is kept of these lines, which are in order."""
+def past_of(lines: Sequence[LedgerLine], since_ms: int = 0) -> Past:
+    """Return what is kept of these lines, which are in order, and complete from `since_ms` on."""
     spans: defaultdict[str, list[Span]] = defaultdict(list)
     for one in interruptions(lines):
         spans[one.service].append((one.from_ms, one.until_ms))
@@ -52,7 +52,7 @@ def past_of(lines: Sequence[LedgerLine]) -> Past:
         fencings[line.subject].append(line.at_ms)
     timed = [line for line in lines if line.took_ms]
     return Past(
-        begin_ms=lines[0].at_ms if lines else None,
+        begin_ms=max(since_ms, lines[0].at_ms) if lines else None,
         interruptions=dict(spans),
         fencings=dict(fencings),
         starts_ms={line.subject: line.took_ms for line in timed if line.event == "service.started"},

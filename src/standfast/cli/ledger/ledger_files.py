@@ -39,7 +39,12 @@ def read_ledger(environ_prefix: str, since_ms: int, until_ms: int) -> tuple[list
 
 def read_with_past(environ_prefix: str, since_ms: int, until_ms: int) -> tuple[list[LedgerLine], Gap | None]:
     """Return what happened in that time and in the month before, after how things stood when that month began."""
-    folder, from_ms = Path(paths_under(environ_prefix).ledger), since_ms - _BEFORE_MS
+    return read_with_states(environ_prefix, since_ms - _BEFORE_MS, until_ms)
+
+
+def read_with_states(environ_prefix: str, from_ms: int, until_ms: int) -> tuple[list[LedgerLine], Gap | None]:
+    """Return what happened in that time, after how things stood when it began."""
+    folder = Path(paths_under(environ_prefix).ledger)
     states: list[LedgerLine] = []
     for name in (STATES_FILE, *(part_name(*part) for part in parts(_names(folder), 0, from_ms))):
         states = last_states(states, _data(folder / name), from_ms)

@@ -5,6 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.console.api.metrics import render_metrics
 from standfast.console.cluster_view import picture_of
@@ -122,6 +123,18 @@ def test_ledger_that_is_unchanged_is_read_once(tmp_path: Path) -> None:
     (folder / part_name(START_MS // DAY_MS, 1)).write_bytes(b"".join(map(encode_line, night())))
     digest.complete(START_MS)
     assert [digest.latest(START_MS + 1000), *readings] == [len(night())] * 2
+
+
+def test_service_that_has_run_for_months_is_interrupted_from_the_death_of_its_node(tmp_path: Path) -> None:
+    folder = Path(paths_under(str(tmp_path)).ledger)
+    folder.mkdir(parents=True)
+    old = [replace(line, at_ms=line.at_ms - 90 * DAY_MS) for line in night()[:7]]
+    for lines in (old, night()[7:]):
+        (folder / part_name(lines[0].at_ms // DAY_MS, 1)).write_bytes(b"".join(map(encode_line, lines)))
+    digest, now_ms = LedgerDigest(str(tmp_path), 30 * DAY_MS, past_of), START_MS + 60_000
+    digest.complete(now_ms)
+    found = figures(render(look(*SERVICES), digest.latest(now_ms), now_ms))
+    assert found['standfast_service_interrupted_seconds{service="service:db",window="30d"}'] == 12
 
 
 def test_oldest_days_of_a_very_long_ledger_are_left_out() -> None:

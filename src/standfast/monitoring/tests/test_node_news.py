@@ -17,7 +17,7 @@ def told(*looks: tuple[int, Look], ledger=()) -> list[tuple[int, str]]:
     for now_s in range(looks[0][0], looks[-1][0] + 40):
         now_ms = START_MS + now_s * 1000
         seen = [one for at_s, one in looks if at_s <= now_s][-1]
-        events = events_in([line for line in ledger if line.at_ms <= now_ms], now_ms)
+        events = events_in([line for line in ledger if line.at_ms <= now_ms], 0)
         known, news = step(known, seen, events, now_ms)
         found += [(now_s, f"{'over: ' * one.is_over}{one.alert.text}") for one in news]
     return found
@@ -86,7 +86,7 @@ def test_fencing_and_short_interruptions_are_told_once_and_a_relocation_is_not()
 
 def test_node_that_came_back_by_itself_was_not_fenced() -> None:
     lines = [replace(line, text="member") for line in night() if line.event == "fence.done"]
-    assert events_in(lines, START_MS + 60_000) == ()
+    assert events_in(lines, 0) == ()
 
 
 def test_first_start_does_not_tell_what_is_long_past() -> None:
