@@ -12,7 +12,7 @@ if [ -z "${STANDFAST_INSIDE:-}" ]; then
   group=$home/standfast-$name-$$
   mkdir -p "$home"
   mount -t cgroup2 none "$home"
-  for old in "$home"/standfast-*; do # of runs that were killed
+  for old in "$home"/standfast-*-[0-9]*; do # of runs that were killed
     [ ! -d "$old" ] || [ -e "/proc/${old##*-}/exe" ] || find "$old" -depth -type d -exec rmdir {} +
   done
   mkdir "$group"
