@@ -11,6 +11,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 from msgspec import Struct
+from tests.monitoring.watchers import snmpd
 from tests.processes.daemon.town import Node, eventually, town
 from tests.processes.ricci.old_agent import OldAgent, old_agent
 from tests.processes.ricci.old_client import DECLARATION, OldClient, request, variable
@@ -219,8 +220,25 @@ def by_monitor(agent: OldAgent) -> View:
     return View(root.get("quorate") == "true", nodes, services)
 
 
+def by_snmp(ask: Callable[..., str]) -> View:
+    """Look with snmpwalk."""
+    walk = ask("snmpwalk", "RedHatCluster")
+
+    def column(name: str) -> dict[str, str]:
+        return dict(re.findall(rf'^{name}\."(.+)" = "?(\w*)"?$', walk, re.MULTILINE))
+
+    owners, codes = column("rhcServiceRunningOnNode"), column("rhcServiceStatusCode")
+    services = {name: (code == "0", code == "2", owners[name]) for name, code in codes.items()}
+    nodes = {name: code != "2" for name, code in column("rhcNodeStatusCode").items()}
+    return View("rhcClusterQuorate.0 = 1" in walk, nodes, services)
+
+
 def test_status_agrees_with_clustat_whatever_happens() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster, old_agent(node := cluster.nodes[0]) as agent:
+    with (
+        town("vapp1", "vapp2", "vapp3") as cluster,
+        old_agent(node := cluster.nodes[0]) as agent,
+        snmpd(node) as snmp,
+    ):
         with agent.client(port=agent.status_port) as stranger:
             stranger.say("GET")
             assert stranger.hear() == ""
@@ -229,8 +247,11 @@ def test_status_agrees_with_clustat_whatever_happens() -> None:
             cluster.start(cluster.conf(cluster.service("web") + bad))
 
             def agree(what: str, is_so: Callable[[View], bool]) -> None:
-                """Wait until it is so, and both say the same."""
-                eventually(lambda: is_so(seen := by_clustat(node)) and by_monitor(agent) == seen, what=what)
+                """Wait until it is so, and all three say the same."""
+                eventually(
+                    lambda: is_so(seen := by_clustat(node)) and by_monitor(agent) == seen == by_snmp(snmp),
+                    what=what,
+                )
 
             agree("both to run", lambda seen: all(runs for runs, _, _ in seen.services.values()))
             client.call("cluster", "stop_service", variable("servicename", "string", "bad"))
@@ -241,6 +262,7 @@ def test_status_agrees_with_clustat_whatever_happens() -> None:
             eventually(lambda: not by_clustat(node).quorate, what="the loss of quorum")
             seen = by_monitor(agent)
             assert (seen.quorate, seen.nodes) == (False, {"vapp1": True, "vapp2": False, "vapp3": False})
+            eventually(lambda: by_snmp(snmp) == seen, what="the same by SNMP")
 
 
 def version(client: OldClient) -> str | None:
