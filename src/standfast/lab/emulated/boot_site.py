@@ -206,9 +206,10 @@ class BootSite:
 
         Each question costs an emulated processor seconds, so it is not asked first.
         """
-        rows = [
-            line.split() for line in self.tell.run(self.nodes[on], "clustat", limit_s=WAIT_S).splitlines()
-        ]
+        said = self.tell.run(
+            self.nodes[on], "clustat", expect=None, limit_s=WAIT_S
+        )  # its daemon may begin anew
+        rows = [line.split() for line in said.splitlines()]
         if not set(names) <= {row[0] for row in rows if row[2:3] == ["Online,"] and row[-1] == "rgmanager"}:
             self.await_members(on, *names)
             self.tell.run(self.nodes[on], "clustat", limit_s=WAIT_S)
