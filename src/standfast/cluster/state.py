@@ -69,7 +69,7 @@ class Boot(Struct, frozen=True):
 class ConfigRequest(Struct, frozen=True, tag=True, kw_only=True):
     """A whole new configuration that an operator proposed.
 
-    `plan`: it is taken only while the cluster stands as this plan has found it (standing.standing_of); "" for no plan.
+    `plan`: it is taken only while the cluster stands as this plan has found it (plan_staleness.py); "" for no plan.
     `brought`: no operator did, the node `asked_by` started with it (brought_config.py).
     """
 

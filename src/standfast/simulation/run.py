@@ -14,7 +14,7 @@ from standfast.cluster.state import ClusterState
 from standfast.simulation.chronicle import Settled
 from standfast.simulation.fault_effects import ask_everywhere, end_faults, start, start_everything, strike
 from standfast.simulation.machine import Machine
-from standfast.simulation.rules.ending import Excuses, Standing, unfinished
+from standfast.simulation.rules.ending import Excuses, LastLook, unfinished
 from standfast.simulation.rules.fencing import before_deceit
 from standfast.simulation.rules.rules import verdicts
 from standfast.simulation.rules.verdict import Judgement, sentence
@@ -141,14 +141,14 @@ def _left_alone(world: World) -> list[str]:
         state = _ruling_state(world)
         if state is None and _could_begin(world):
             continue
-        if state is None or not unfinished(standings(world), _excuses(world)):
+        if state is None or not unfinished(last_looks(world), _excuses(world)):
             return []
         for machine in world.machines.values():
             if state.member(machine.nodeid) is None and state.fence.victim(machine.nodeid) is None:
                 start(world, machine)
     if _ruling_state(world) is None:
         return ["L1 those that are there could be quorate, and do not begin"]
-    return [f"L1 node {s.nodeid} was not brought back" for s in standings(world) if s.state is None]
+    return [f"L1 node {s.nodeid} was not brought back" for s in last_looks(world) if s.state is None]
 
 
 def _attended(world: World) -> list[str]:
@@ -164,7 +164,7 @@ def _attended(world: World) -> list[str]:
                 ask_everywhere(world)
         if not _advance_until(world, world.time.now_ms + LOOK_MS):
             return [_circles(world), *still]
-        still = unfinished(standings(world), _excuses(world))
+        still = unfinished(last_looks(world), _excuses(world))
     return still
 
 
@@ -187,10 +187,10 @@ def _ruling_state(world: World) -> ClusterState | None:
     return None
 
 
-def standings(world: World) -> tuple[Standing, ...]:
+def last_looks(world: World) -> tuple[LastLook, ...]:
     """Return how each machine stands."""
     return tuple(
-        Standing(nodeid=m.nodeid, state=_synced_state(m), services=m.services, offers=_offers(m))
+        LastLook(nodeid=m.nodeid, state=_synced_state(m), services=m.services, offers=_offers(m))
         for m in world.machines.values()
     )
 

@@ -10,7 +10,7 @@ from standfast.cli.ledger.ledger_files import read_back, read_ledger, read_with_
 from standfast.cli.ledger.report_text import lack
 from standfast.cli.ledger.times import shown, time_before
 from standfast.errors import UnreachableError
-from standfast.ledger.standing import nodes_of, services_of, standing
+from standfast.ledger.whereabouts import nodes_of, services_of, whereabouts
 from standfast.wire.control import Failure, GetStatus, Status
 from standfast.wire.ledger import DAY_MS, Gap, LedgerLine
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -63,7 +63,7 @@ def learn(ask: Ask, here: Here, service: str, at: str | None) -> Known:
     at_ms = now_ms if at is None else moment(at, now_ms)
 
     def is_enough(lines: Sequence[LedgerLine], since_ms: int) -> bool:
-        found = standing(lines, service)
+        found = whereabouts(lines, service)
         return found is not None and found.steps[0].at_ms > since_ms + DAY_MS  # its causes stand there, too
 
     lines, gap, since_ms = read_back(here.prefix, at_ms, is_enough)

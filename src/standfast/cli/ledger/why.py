@@ -26,7 +26,7 @@ from standfast.cli.services.service_state import full_service_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.ledger.sentences import sentence
-from standfast.ledger.standing import Standing, absence, because, freezer, nodes_of, standing
+from standfast.ledger.whereabouts import Whereabouts, absence, because, freezer, nodes_of, whereabouts
 from standfast.wire.control import (
     GetHistory,
     History,
@@ -143,15 +143,16 @@ def sentences(known: Known) -> dict[str, str]:
     """Return for each service where it is, or was, and why."""
     if known.status is not None and known.status.services is not None:
         return {
-            s.name: _present(s, _same(s, standing(known.lines, s.name)), known) for s in known.status.services
+            s.name: _present(s, _same(s, whereabouts(known.lines, s.name)), known)
+            for s in known.status.services
         }
-    stood = (standing(known.lines, name) for name in known.services)
+    stood = (whereabouts(known.lines, name) for name in known.services)
     return {then.service: _past(then, known.at_ms, known) for then in stood if then is not None}
 
 
 def explain(ask: Ask, known: Known, name: str) -> Explained:
     """Return the answer for one service. Raises QuestionError where this node does not know."""
-    then = standing(known.lines, name)
+    then = whereabouts(known.lines, name)
     status = known.status
     service = next((s for s in (status.services or () if status else ()) if s.name == name), None)
     if service is not None:
@@ -242,7 +243,7 @@ def _where(service: ServiceStatus) -> str:
     return f"{service.name} is {service.state}{where}{', frozen by an operator' if service.frozen else ''}"
 
 
-def _same(service: ServiceStatus, then: Standing | None) -> Standing | None:
+def _same(service: ServiceStatus, then: Whereabouts | None) -> Whereabouts | None:
     """Return what the ledger tells, None where what the service does now is older than the ledger, or too new for it."""
     if then is None or then.state != service.state:
         return None
@@ -250,7 +251,7 @@ def _same(service: ServiceStatus, then: Standing | None) -> Standing | None:
     return then if is_there else None
 
 
-def _present(service: ServiceStatus, then: Standing | None, known: Known) -> str:
+def _present(service: ServiceStatus, then: Whereabouts | None, known: Known) -> str:
     if then is None or then.lost is not None or service.state != "started":
         return render_standing(service)
     by = freezer(known.lines, service.name) or "an operator"
@@ -258,7 +259,7 @@ def _present(service: ServiceStatus, then: Standing | None, known: Known) -> str
     return f"{_where(replace(service, frozen=False))} since {shown(then.since_ms)}, because {because(then)}{frozen}"
 
 
-def _past(then: Standing, at_ms: int, known: Known) -> str:
+def _past(then: Whereabouts, at_ms: int, known: Known) -> str:
     where = f" on {then.node}" if then.node else ""
     if then.lost is None:
         return (
@@ -269,7 +270,7 @@ def _past(then: Standing, at_ms: int, known: Known) -> str:
     return f"{then.service} was {end}{where} at {shown(at_ms)}: {sentence(then.lost)}"
 
 
-def _steps(then: Standing) -> tuple[Step, ...]:
+def _steps(then: Whereabouts) -> tuple[Step, ...]:
     lines = then.steps if then.lost is None else (*then.steps, then.lost)
     return tuple(Step(line.at_ms, line.event, line.subject, _told(line)) for line in lines)
 
@@ -281,7 +282,7 @@ def _told(line: LedgerLine) -> str:
 
 
 def _places_now(
-    ask: Ask, service: ServiceStatus, known: Known, then: Standing | None
+    ask: Ask, service: ServiceStatus, known: Known, then: Whereabouts | None
 ) -> tuple[OtherPlace, ...]:
     answer = ask(GetOtherPlaces(ServiceName(service.name)), timeout_s=ANSWER_S_MAX)
     if isinstance(answer, OtherPlaces):
@@ -295,20 +296,20 @@ def _places_now(
     )
 
 
-def _and_then(place: OtherPlace, then: Standing | None) -> str:
+def _and_then(place: OtherPlace, then: Whereabouts | None) -> str:
     """Add why another node was chosen in the first place, where this one could have the service, too."""
     chosen = [one.because for one in then.passed if one.node == place.node] if then and place.could else []
     return f"{place.because}; when it started: {chosen[0]}" if chosen else place.because
 
 
-def _since_start(then: Standing, why: str) -> str:
+def _since_start(then: Whereabouts, why: str) -> str:
     if not why:
         return "the ledger does not tell why"
     is_choice = any(one.because == why for one in then.passed)
     return f"when it started, {shown(then.chosen_ms)}: {why}" if is_choice else why
 
 
-def _status_then(lines: Sequence[LedgerLine], then: Standing) -> ServiceStatus:
+def _status_then(lines: Sequence[LedgerLine], then: Whereabouts) -> ServiceStatus:
     """The service as the daemon would have told it, as far as the ledger knows."""
     ran = [line.node for line in lines if line.subject == then.service and line.event == "service.started"]
     before = ran[:-1] if then.state == "started" else ran

@@ -20,7 +20,7 @@ from standfast.cli.options import read_arguments
 from standfast.cli.services.clustat_text import printable
 from standfast.errors import UnreachableError
 from standfast.ledger.one_fencing import OneFencing, last_fencing
-from standfast.ledger.standing import nodes_of
+from standfast.ledger.whereabouts import nodes_of
 from standfast.wire.ledger import Gap, LedgerLine
 
 PROGRAM = "standfast why-fenced"

@@ -21,7 +21,7 @@ from standfast.engine.corosync.corosync_library import (
     Group,
     Reason,
 )
-from standfast.engine.corosync.corosync_liveness import BEATS_PER_TOKEN, Vigil
+from standfast.engine.corosync.corosync_liveness import BEATS_PER_TOKEN, CorosyncLiveness
 from standfast.engine.corosync.corosync_settings import joined_nodes, read_map
 from standfast.engine.corosync.corosync_uptime import peer_pid, running_s, settling_s
 from standfast.engine.corosync.formation import Formation, Gone, Seat
@@ -71,8 +71,8 @@ class CorosyncEngine:
             wall_ms=lambda: time.time_ns() // 1_000_000,
         )
         self._pulse: asyncio.TimerHandle | None = None
-        self._vigil = Vigil(name, self._loop.time())
-        self._answered_at = self._told_at = self._loop.time()  # noted by a thread, and told to the vigil
+        self._liveness = CorosyncLiveness(name, self._loop.time())
+        self._answered_at = self._told_at = self._loop.time()  # noted by a thread, and told to the liveness
         self._quorum = ViewQuorum(self._formation, look=self._look, tell=self._inbox.put)
         self._owed_cost = 0  # delivered to the daemon, and not taken
         self._unordered_cost = 0
@@ -142,7 +142,7 @@ class CorosyncEngine:
             lost=lambda failure: self._soon(lambda: self._end_with(failure_text.gone(self._name, failure))),
         )
         self._watch.start()
-        self._vigil = Vigil(self._name, self._loop.time())
+        self._liveness = CorosyncLiveness(self._name, self._loop.time())
         self._pulse = self._loop.call_later(self._beat_s, self._beat)
         await asyncio.wait([self._joined], timeout=CALL_S_MAX)
         if not self._joined.done():
@@ -261,18 +261,18 @@ class CorosyncEngine:
         if isinstance(event, View):
             self._admit()
             self._quorum.begin_view()
-            if self._vigil.is_full:
+            if self._liveness.is_full:
                 self._sender.put(Full(is_full=True))  # who was full in the last view is forgotten
-        if self._owed_cost > OWED_BYTES_MAX and not self._vigil.is_full and not self._is_leaving:
-            self._vigil.took(self._loop.time(), is_full=True)
+        if self._owed_cost > OWED_BYTES_MAX and not self._liveness.is_full and not self._is_leaving:
+            self._liveness.took(self._loop.time(), is_full=True)
             self._sender.put(Full(is_full=True))
 
     def _taken(self, event: EngineEvent) -> None:
         if isinstance(event, Message):
             self._owed_cost -= cost_of(event.payload)
-            if self._vigil.is_full:
-                self._vigil.took(self._loop.time(), is_full=self._owed_cost > OWED_BYTES_MAX // 2)
-                if not self._vigil.is_full:
+            if self._liveness.is_full:
+                self._liveness.took(self._loop.time(), is_full=self._owed_cost > OWED_BYTES_MAX // 2)
+                if not self._liveness.is_full:
                     self._sender.put(Full(is_full=False))
 
     def _look(self) -> int:
@@ -310,8 +310,10 @@ class CorosyncEngine:
         answered_at = self._answered_at
         if answered_at != self._told_at:
             self._told_at = answered_at
-            self._vigil.answered(answered_at)
-        found = self._vigil.look(self._loop.time(), self._token_ms, beats=self._formation.beats.is_under_way)
+            self._liveness.answered(answered_at)
+        found = self._liveness.look(
+            self._loop.time(), self._token_ms, beats=self._formation.beats.is_under_way
+        )
         if isinstance(found, EngineError):
             self._end_with(found)
             return False

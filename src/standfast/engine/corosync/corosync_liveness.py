@@ -14,7 +14,7 @@ RING_TOKENS = 6  # how many token times corosync may deliver nothing before that
 STUCK_TOKENS = 5  # how many token times a daemon may take nothing while the others wait for it
 
 
-class Vigil:
+class CorosyncLiveness:
     """What was seen last of corosync and of this daemon."""
 
     def __init__(self, name: str, now_s: float) -> None:

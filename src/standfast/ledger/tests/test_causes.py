@@ -3,8 +3,8 @@
 import pytest
 
 from standfast.ledger.causes import chain
-from standfast.ledger.standing import because, standing
 from standfast.ledger.tests.nights import started, told
+from standfast.ledger.whereabouts import because, whereabouts
 from standfast.wire.ledger import UNANSWERED, Cause, CauseKind
 
 WEB = "service:web"
@@ -79,7 +79,7 @@ def test_first_start_of_a_service_is_not_explained_by_its_being_the_first() -> N
     new = (0, "service.stopped", WEB, {"text": "it was never started"})
     chosen = "on vapp1: it is to run, and this is the best node"
     up = (1, "service.started", WEB, {"node": "vapp1", "text": chosen})
-    is_new, runs = standing(told(new), WEB), standing(told(new, up), WEB)
+    is_new, runs = whereabouts(told(new), WEB), whereabouts(told(new, up), WEB)
     assert is_new is not None
     assert runs is not None
     assert because(is_new) == "it was never started"
@@ -87,7 +87,7 @@ def test_first_start_of_a_service_is_not_explained_by_its_being_the_first() -> N
 
 
 def test_failed_start_is_told_beside_the_request() -> None:
-    found = standing(
+    found = whereabouts(
         told(
             REQUEST,
             (3, "service.starting", WEB, {"node": "vapp2", "cause": ASKED}),

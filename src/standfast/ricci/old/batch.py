@@ -14,7 +14,7 @@ from standfast.ricci.old.document import Tag
 MODULES_MAX = 100  # of one batch; luci sends seven
 
 
-class Standing(IntEnum):
+class Progress(IntEnum):
     """How a module or a batch stands."""
 
     DONE = 0
@@ -25,7 +25,7 @@ class Standing(IntEnum):
     REMOVED = 5  # an earlier one has failed
 
 
-UNDER_WAY = frozenset({Standing.SCHEDULED, Standing.IN_PROGRESS})
+UNDER_WAY = frozenset({Progress.SCHEDULED, Progress.IN_PROGRESS})
 _REBOOT = "reboot"
 _NOT_TWICE = frozenset(
     {
@@ -44,7 +44,7 @@ class Module(Struct, frozen=True, kw_only=True):
 
     name: str
     request: Tag | None
-    standing: Standing = Standing.SCHEDULED
+    progress: Progress = Progress.SCHEDULED
     response: Tag | None = None
     is_second_try: bool = False
 
@@ -55,12 +55,12 @@ class Batch(Struct, frozen=True, kw_only=True):
     batch_id: int
     asker: str
     modules: tuple[Module, ...]
-    standing: Standing = Standing.SCHEDULED
+    progress: Progress = Progress.SCHEDULED
 
     @property
     def is_over(self) -> bool:
         """Whether nothing more comes of it."""
-        return self.standing not in UNDER_WAY
+        return self.progress not in UNDER_WAY
 
 
 def read_batch(batch_id: int, asker: str, tag: Tag) -> Batch:
@@ -76,30 +76,30 @@ def begin_next(batch: Batch) -> tuple[Batch, Module | None]:
     """Return the batch with its next module in progress, and that module; None: the batch is over."""
     if batch.is_over:
         return batch, None
-    index = next((i for i, module in enumerate(batch.modules) if module.standing in UNDER_WAY), None)
+    index = next((i for i, module in enumerate(batch.modules) if module.progress in UNDER_WAY), None)
     if index is None:
-        return replace(batch, standing=Standing.DONE), None
-    module = replace(batch.modules[index], standing=Standing.IN_PROGRESS)
-    return replace(_with(batch, index, module), standing=Standing.IN_PROGRESS), module
+        return replace(batch, progress=Progress.DONE), None
+    module = replace(batch.modules[index], progress=Progress.IN_PROGRESS)
+    return replace(_with(batch, index, module), progress=Progress.IN_PROGRESS), module
 
 
-def end_module(batch: Batch, standing: Standing, response: Tag | None) -> Batch:
+def end_module(batch: Batch, progress: Progress, response: Tag | None) -> Batch:
     """Return the batch after its module in progress has ended. After a failure, the rest is removed."""
-    index = next(i for i, module in enumerate(batch.modules) if module.standing is Standing.IN_PROGRESS)
-    done = replace(batch.modules[index], standing=standing, request=None, response=response)
+    index = next(i for i, module in enumerate(batch.modules) if module.progress is Progress.IN_PROGRESS)
+    done = replace(batch.modules[index], progress=progress, request=None, response=response)
     batch = _with(batch, index, done)
-    if standing is Standing.DONE:
+    if progress is Progress.DONE:
         return batch
     rest = tuple(
-        replace(module, standing=Standing.REMOVED, request=None) for module in batch.modules[index + 1 :]
+        replace(module, progress=Progress.REMOVED, request=None) for module in batch.modules[index + 1 :]
     )
-    return replace(batch, modules=(*batch.modules[: index + 1], *rest), standing=Standing.FAILED)
+    return replace(batch, modules=(*batch.modules[: index + 1], *rest), progress=Progress.FAILED)
 
 
 def resume(batch: Batch) -> Batch:
     """Return the batch as it goes on when ricci starts again. The reboot that was in progress is done."""
     index = next(
-        (i for i, module in enumerate(batch.modules) if module.standing is Standing.IN_PROGRESS), None
+        (i for i, module in enumerate(batch.modules) if module.progress is Progress.IN_PROGRESS), None
     )
     request = None if index is None else batch.modules[index].request
     if index is None or request is None:
@@ -108,12 +108,12 @@ def resume(batch: Batch) -> Batch:
     call = request.first("function_call")
     name = "" if call is None else call.get("name")
     if module.name == _REBOOT:
-        return end_module(batch, Standing.DONE, success(request, name, ()))
+        return end_module(batch, Progress.DONE, success(request, name, ()))
     if (module.name, name) in _NOT_TWICE:
         text = f"ricci ended while {name} went on; see with clustat whether it was done, and repeat it if not"
-        return end_module(batch, Standing.FAILED, failure(request, name, text))
+        return end_module(batch, Progress.FAILED, failure(request, name, text))
     if module.is_second_try:
-        return end_module(batch, Standing.NOT_RUN, Tag("internal_error"))
+        return end_module(batch, Progress.NOT_RUN, Tag("internal_error"))
     return _with(batch, index, replace(module, is_second_try=True))
 
 
@@ -122,12 +122,12 @@ def report(batch: Batch) -> Tag:
     modules = tuple(
         Tag(
             "module",
-            {"name": module.name, "status": str(module.standing.value)},
+            {"name": module.name, "status": str(module.progress.value)},
             () if module.response is None else (module.response,),
         )
         for module in batch.modules
     )
-    return Tag("batch", {"batch_id": str(batch.batch_id), "status": str(batch.standing.value)}, modules)
+    return Tag("batch", {"batch_id": str(batch.batch_id), "status": str(batch.progress.value)}, modules)
 
 
 def _with(batch: Batch, index: int, module: Module) -> Batch:

@@ -14,7 +14,7 @@ from standfast.ricci.old.batch import (
     MODULES_MAX,
     Batch,
     Module,
-    Standing,
+    Progress,
     begin_next,
     end_module,
     read_batch,
@@ -116,13 +116,13 @@ class Batches:
         for number in over[: max(0, len(over) - OVER_MAX)]:
             self.forget(number)
 
-    async def _call(self, module: Module) -> tuple[Standing, Tag | None]:
+    async def _call(self, module: Module) -> tuple[Progress, Tag | None]:
         """Carry out one call; return how it ended and what its client gets."""
         functions = self.modules.get(module.name)
         if module.request is None:
-            return Standing.DONE, None
+            return Progress.DONE, None
         if functions is None:
-            return Standing.NOT_RUN, None
+            return Progress.NOT_RUN, None
         try:
             call = read_call(module.request)
             if call.function not in functions:
@@ -132,10 +132,10 @@ class Batches:
             try:
                 found = await functions[call.function](call.arguments)
             except (FunctionError, OSError) as error:
-                return Standing.FAILED, failure(module.request, call.function, _said(error))
+                return Progress.FAILED, failure(module.request, call.function, _said(error))
         except BadCallError as error:
-            return Standing.FAILED, api_error(str(error))
-        return Standing.DONE, success(module.request, call.function, found)
+            return Progress.FAILED, api_error(str(error))
+        return Progress.DONE, success(module.request, call.function, found)
 
     def _keep(self, batch: Batch) -> None:
         """Remember how it stands. A full disk costs what a restart would know, and not the batch."""

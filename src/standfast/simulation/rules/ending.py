@@ -17,7 +17,7 @@ from standfast.simulation.chronicle import Truth
 from standfast.wire.operations import Operation
 
 
-class Standing(Struct, frozen=True, kw_only=True):
+class LastLook(Struct, frozen=True, kw_only=True):
     """One machine at the end. `state` is None where the daemon is not there, or is not synced in its view."""
 
     nodeid: NodeId
@@ -33,10 +33,10 @@ class Excuses(Struct, frozen=True, kw_only=True):
     stuck: frozenset[ServiceName] = frozenset()
 
 
-def unfinished(standings: tuple[Standing, ...], excuses: Excuses) -> list[str]:
+def unfinished(last_looks: tuple[LastLook, ...], excuses: Excuses) -> list[str]:
     """Return what is still not as it must be, each as a sentence that begins with the rule's name."""
-    lines = [f"L2 node {s.nodeid} is not synced" for s in standings if s.state is None]
-    states = [s.state for s in standings if s.state is not None]
+    lines = [f"L2 node {s.nodeid} is not synced" for s in last_looks if s.state is None]
+    states = [s.state for s in last_looks if s.state is not None]
     if lines or not states:
         return lines or ["L2 there is no machine"]
     if len({digest(state) for state in states}) > 1:
@@ -49,23 +49,23 @@ def unfinished(standings: tuple[Standing, ...], excuses: Excuses) -> list[str]:
     )
     lines.extend(f"L2 node {v.nodeid} is still a victim" for v in state.fence.victims)
     lines.extend(f"L2 request {r.id} is still open" for r in state.requests)
-    lines.extend(f"L2 what node {s.nodeid} offers is still not judged" for s in standings if s.offers)
+    lines.extend(f"L2 what node {s.nodeid} offers is still not judged" for s in last_looks if s.offers)
     if state.rollout is not None:
         lines.append(f"L2 version {state.rollout.version} is still not written everywhere")
-    lines.extend(_services(state, standings, excuses))
+    lines.extend(_services(state, last_looks, excuses))
     return lines
 
 
-def _services(state: ClusterState, standings: tuple[Standing, ...], excuses: Excuses) -> list[str]:
+def _services(state: ClusterState, last_looks: tuple[LastLook, ...], excuses: Excuses) -> list[str]:
     around = situation(state, state.now_ms).around
     lines = [f"L1 {name} has no record" for name in around.services if state.service(name) is None]
     for record in state.services:
-        holders = tuple(s.nodeid for s in standings if record.name in s.services)
+        holders = tuple(s.nodeid for s in last_looks if record.name in s.services)
         astray = [n for n in holders if n != record.owner and n not in record.may_run_on]
         if astray:
             lines.append(f"L1 {record.name} is on node {astray[0]}, where nobody wants it")
         if record.state is ServiceState.STARTED:
-            owner = next((s for s in standings if s.nodeid == record.owner), None)
+            owner = next((s for s in last_looks if s.nodeid == record.owner), None)
             whole = owner is not None and owner.services.get(record.name) is Truth.WHOLE
             if not whole and not record.frozen:
                 lines.append(f"L1 {record.name} is started on node {record.owner} but does not run there")

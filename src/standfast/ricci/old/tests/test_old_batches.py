@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from standfast.ricci.old.batch import Standing, begin_next, end_module, read_batch, report, resume
+from standfast.ricci.old.batch import Progress, begin_next, end_module, read_batch, report, resume
 from standfast.ricci.old.batches import Batches, FullError
 from standfast.ricci.old.call import FunctionError
 from standfast.ricci.old.document import Tag, write
@@ -21,7 +21,7 @@ def batch_of(*modules):
     return Tag("batch", {}, modules)
 
 
-def standings(tag):
+def progresses(tag):
     return [child.get("status") for child in tag.children]
 
 
@@ -77,7 +77,7 @@ def test_a_failure_removes_the_rest(tmp_path) -> None:
     diary = Diary()
     batch = batch_of(entry("first"), module("diary", "refuse"), entry("third"))
     told = asyncio.run(in_batches(tmp_path, diary, lambda batches: carried_out(batches, batch)))
-    assert (told.get("status"), standings(told)) == ("4", ["0", "4", "5"])
+    assert (told.get("status"), progresses(told)) == ("4", ["0", "4", "5"])
     assert diary.entries == ["first"]
 
 
@@ -103,7 +103,7 @@ def test_a_report_has_the_bytes_that_clients_know(tmp_path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("call", "standing", "said"),
+    ("call", "progress", "said"),
     [
         (module("diary", "refuse"), "4", 'value="not &lt;today&gt;"'),
         (module("diary", "fall"), "4", 'value="/x: Permission denied"'),
@@ -114,9 +114,9 @@ def test_a_report_has_the_bytes_that_clients_know(tmp_path) -> None:
         (module("storage", "report"), "3", ""),
     ],
 )
-def test_what_cannot_be_done_is_told(tmp_path, call, standing, said) -> None:
+def test_what_cannot_be_done_is_told(tmp_path, call, progress, said) -> None:
     told = asyncio.run(in_batches(tmp_path, Diary(), lambda batches: carried_out(batches, batch_of(call))))
-    assert standings(told) == [standing]
+    assert progresses(told) == [progress]
     assert said in write(told).decode()
 
 
@@ -135,7 +135,7 @@ def test_a_restart_goes_on_where_the_batch_was(tmp_path) -> None:
 
     number = asyncio.run(in_batches(tmp_path, diary, begin))
     diary.gate = asyncio.Event()
-    assert standings(asyncio.run(in_batches(tmp_path, diary, finish))) == ["0", "0", "0"]
+    assert progresses(asyncio.run(in_batches(tmp_path, diary, finish))) == ["0", "0", "0"]
     assert diary.entries == ["first", "third"]
 
 
@@ -175,7 +175,7 @@ def resumed(name, function, times=1):
     batch, _ = begin_next(read_batch(1, "me", batch_of(module(name, function), entry("next"))))
     for _ in range(times):
         batch = resume(batch)
-    return standings(report(batch))
+    return progresses(report(batch))
 
 
 def test_a_reboot_that_was_in_progress_is_done() -> None:
@@ -193,8 +193,8 @@ def test_what_has_ended_ricci_twice_is_not_tried_again() -> None:
 
 def test_a_batch_without_modules_is_done() -> None:
     batch, following = begin_next(read_batch(1, "me", batch_of()))
-    assert (batch.standing, following) == (Standing.DONE, None)
+    assert (batch.progress, following) == (Progress.DONE, None)
     assert (
-        end_module(begin_next(read_batch(1, "me", batch_of(entry("x"))))[0], Standing.DONE, None).is_over
+        end_module(begin_next(read_batch(1, "me", batch_of(entry("x"))))[0], Progress.DONE, None).is_over
         is False
     )

@@ -23,7 +23,7 @@ _ABSENT = {
 }
 
 
-class Standing(Struct, frozen=True, kw_only=True):
+class Whereabouts(Struct, frozen=True, kw_only=True):
     """One service at one moment. `node` is "" where it ran nowhere; `state` is one of clustat's words.
 
     `steps` led there, the first cause first, the last change of its state last. `lost` is what has happened since to its
@@ -45,7 +45,7 @@ class Standing(Struct, frozen=True, kw_only=True):
         return self.steps[-1].at_ms
 
 
-def standing(lines: Sequence[LedgerLine], service: str) -> Standing | None:
+def whereabouts(lines: Sequence[LedgerLine], service: str) -> Whereabouts | None:
     """Return where the service is after these lines, which are in order; None where they do not tell."""
     own = [line for line in lines if line.subject == service and line.event in STATES]
     if not own:
@@ -54,7 +54,7 @@ def standing(lines: Sequence[LedgerLine], service: str) -> Standing | None:
     is_there = last.event in UP or last.event in _STILL_THERE
     node = last.node if is_there else ""
     choice = next((line for line in reversed(own) if line.event in _CHOSEN), None) if is_there else None
-    return Standing(
+    return Whereabouts(
         service=service,
         state=last.event.removeprefix("service."),
         node=node,
@@ -65,7 +65,7 @@ def standing(lines: Sequence[LedgerLine], service: str) -> Standing | None:
     )
 
 
-def because(found: Standing) -> str:
+def because(found: Whereabouts) -> str:
     """Return why it is so, in a few words: what an operator asked, what failed, or what a node did."""
     first, last = found.steps[0], found.steps[-1]
     if first.event == "operator.asked":
@@ -81,7 +81,7 @@ def because(found: Standing) -> str:
     return own
 
 
-def absence(lines: Sequence[LedgerLine], found: Standing, node: str) -> str:
+def absence(lines: Sequence[LedgerLine], found: Whereabouts, node: str) -> str:
     """Return why the service was not on this node, as far as the lines tell; "" where they do not."""
     if (absent := _away(lines, node)) is not None:
         return absent
