@@ -9,6 +9,8 @@ Loads little, as clustat does.
 
 from __future__ import annotations
 
+import os
+
 from standfast.cli.daemon_call import (
     LINE_BYTES_MAX,
     PREFIX_VARIABLE,
@@ -53,6 +55,8 @@ class EarlyProposal:
 def propose_early(path: str, environ: Mapping[str, str]) -> EarlyProposal | None:
     """Send the file to this node's daemon; None where the command itself has to look first, or to say what is wrong."""
     socket_path = control_socket(environ.get(PREFIX_VARIABLE, ""))
+    if not os.path.isfile(path):  # noqa: PTH113 - a pipe can be read only once
+        return None
     try:
         with open(path, "rb") as file:  # noqa: PTH123 - pathlib takes long to load
             document = file.read(LINE_BYTES_MAX).decode()

@@ -95,3 +95,12 @@ def test_file_with_disks_waits_for_all_checks(prefix: Path) -> None:
     with serving(prefix / "run/standfast/control.sock", daemon):
         assert propose_early(written(prefix, services=DISK), {"STANDFAST_PREFIX": str(prefix)}) is None
     assert daemon.calls == []
+
+
+def test_pipe_is_left_to_the_command(prefix: Path) -> None:
+    readable, writable = os.pipe()
+    os.write(writable, b"<cluster/>")
+    os.close(writable)
+    with os.fdopen(readable, "rb") as pipe:
+        assert propose_early(f"/dev/fd/{readable}", {"STANDFAST_PREFIX": str(prefix)}) is None
+        assert pipe.read() == b"<cluster/>"
