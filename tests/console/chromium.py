@@ -122,6 +122,10 @@ class Chromium:
               field.dispatchEvent(new Event("change", {{ bubbles: true }}));
             }})({field}, {json.dumps(value)})""")
 
+    def forget_cookies(self) -> None:
+        """Lose the session."""
+        self._call("Network.clearBrowserCookies")
+
     def picture(self, path: Path, *, is_whole: bool = True) -> None:
         """Keep what is seen as a PNG file."""
         answer = self._call("Page.captureScreenshot", format="png", captureBeyondViewport=is_whole)

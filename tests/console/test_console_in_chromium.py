@@ -256,3 +256,11 @@ def test_pages_are_for_everybody(page: Chromium, axe: str, width: int, is_dark: 
         if page.run("document.documentElement.scrollWidth > document.documentElement.clientWidth"):
             found.append((path, "wider than the screen", str(width)))
     assert found == []
+
+
+def test_tab_whose_session_has_ended_meanwhile_asks_for_a_login(page: Chromium) -> None:
+    """The last one here: nobody is signed in afterwards."""
+    page.open(page.run("location.origin"))
+    page.forget_cookies()
+    page.run("document.dispatchEvent(new Event('visibilitychange'))")
+    page.until("location.pathname === '/login'")

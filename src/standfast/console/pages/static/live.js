@@ -35,6 +35,10 @@ export function follow(main, lost) {
     source.addEventListener("page", showPage);
     source.addEventListener("beat", showBeat);
     source.addEventListener("gone", () => location.reload()); // it says why
+    // A session that has ended meanwhile leads to the login, which is no stream.
+    source.addEventListener("error", async ({ target }) => {
+      if (target.readyState === EventSource.CLOSED && (await fetch(location.href)).redirected) location.reload();
+    });
   };
   listen();
   // A browser opens six connections to one host at most: a tab that nobody sees keeps none from the others.
