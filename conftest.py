@@ -75,6 +75,7 @@ THOROUGH = (
     "test_storm_of_processes",
     "test_storm_of_releases",
     "test_storm_of_starts",
+    "test_storm_of_two_nodes",
     "test_two_nodes",
     "test_up_outdated",
     "test_upgrade",

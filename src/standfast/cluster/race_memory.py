@@ -48,6 +48,13 @@ def trying(memory: RaceMemory) -> RaceMemory:
     return replace(memory, now=replace(memory.now, tries=memory.before.tries + 1))
 
 
+def ending_in_order(memory: RaceMemory, state: ClusterState | None) -> RaceMemory:
+    """Return what a daemon leaves that ends by itself: its own try does not count, and none once the other is fenced."""
+    is_over = state is not None and not state.fence.victims
+    past = Past(router=memory.now.router) if is_over else memory.before
+    return RaceMemory(past, past)
+
+
 def with_router(memory: RaceMemory, router: str) -> RaceMemory:
     """Remember the address of a router that answers, "" for one that does not while the other node is heard."""
     return RaceMemory(replace(memory.now, router=router), replace(memory.before, router=router))

@@ -14,6 +14,7 @@ from standfast.ids import NodeId
 APART = 0.2  # of corosync's token: how much later than one node the other may miss it, since one of them holds the token
 LOOK_MS = 50  # how long a node that goes first looks around before
 UNASKED_MS = 3_000  # the other's lead where its device cannot be asked, and so nobody knows how slow it is
+ALIVE_MS = 3_000  # its lead where its machine answers: it is likely to fence, and a device may be slow to cut
 TRIES = 1  # how often a node fences another that it has not heard since, and is off itself soon after that
 TRIES_IN_SIGHT = 3  # the same, of a node that its router answers, or the other machine
 
@@ -61,10 +62,14 @@ class Stance(StrEnum):
 
 
 class Verdict(Struct, frozen=True):
-    """A stance, and why, as the end of a sentence that begins with the node's name."""
+    """A stance, and why, as the end of a sentence that begins with the node's name.
+
+    `lead_ms_min`: so long at least the one waits that goes second.
+    """
 
     stance: Stance
     because: str
+    lead_ms_min: int = 0
 
 
 def judge(
@@ -85,6 +90,8 @@ def judge(
         return Verdict(Stance.STAND_BACK, "was switched off itself when it last tried, so the other is alive")
     if preferred or has_delay:
         return Verdict(Stance.FENCE, "goes first")
+    if seen.other_answers:
+        return Verdict(Stance.FENCE_SECOND, "lets the other go first, whose machine answers", ALIVE_MS)
     return Verdict(Stance.FENCE_SECOND, "lets the other go first, should it be alive")
 
 

@@ -14,6 +14,7 @@ from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import AttemptId
 from standfast.fencing.listening_time import SECOND_S, listen_s
 from standfast.fencing.two_node_race import LOOK_MS, Stance, judge, lead_ms
+from standfast.ids import Incarnation, NodeId
 from standfast.simulation.agents import Feed
 from standfast.simulation.client_network import ClientNetwork
 from standfast.simulation.device_agents import DeviceAgents
@@ -48,6 +49,9 @@ class Races:
         self._links = links
         self._fencing = fencing
         self._feed = feed
+        self._stood_back: set[tuple[Incarnation, tuple[NodeId, int]]] = (
+            set()
+        )  # which daemon, before which victim
 
     def begin(self, machine: Machine, daemon: Daemon, attempt: AttemptId, victim: Machine) -> None:
         """Begin an attempt, where one of two nodes may make it."""
@@ -93,21 +97,22 @@ class Races:
         )
         verdict = judge(
             replace(seen, other_is_off=not victim.powered and self._clients.reaches_devices(machine.nodeid)),
-            preferred=_is_preferred(machine, state, victim, was_heard=was_heard),
+            preferred=_is_preferred(machine, state, victim),
             was_heard=was_heard,
             tries=machine.memory.before.tries,
         )
         self._counts[f"races: {verdict.stance.value}"] += 1
         self._time.say(f"{machine.name} {verdict.because}")
         if verdict.stance is Stance.STAND_BACK:
+            self._stood_back.add((daemon.incarnation, attempt[:2]))
             self._fail(machine, daemon, attempt, verdict.because)
             return
         if not self._clients.reaches_devices(machine.nodeid):
             self._fail(machine, daemon, attempt, "no route to the device")
             return
         is_second = verdict.stance is Stance.FENCE_SECOND
-        wait_ms = lead_ms(TOKEN_MS, ASK_MS) - LOOK_MS if is_second else 0
-        if not was_heard and victim.powered:
+        wait_ms = max(lead_ms(TOKEN_MS, ASK_MS), verdict.lead_ms_min) - LOOK_MS if is_second else 0
+        if victim.powered and (not was_heard or (daemon.incarnation, attempt[:2]) in self._stood_back):
             wait_ms = max(wait_ms, int((listen_s(TOKEN_MS) + (SECOND_S if is_second else 0.0)) * 1_000))
 
         def fence() -> None:
@@ -133,6 +138,6 @@ class Races:
         self._time.call_in(ms, due)
 
 
-def _is_preferred(machine: Machine, state: ClusterState, victim: Machine, *, was_heard: bool) -> bool:
-    before = None if was_heard else machine.memory.now.preferred
+def _is_preferred(machine: Machine, state: ClusterState, victim: Machine) -> bool:
+    before = machine.memory.now.preferred
     return goes_first(state, machine.nodeid, victim.nodeid) if before is None else before

@@ -83,3 +83,11 @@ def test_who_runs_more_goes_first_and_of_equals_the_lower_id() -> None:
 def test_nobody_waits_longer_than_the_device_and_the_token_ask_for() -> None:
     assert lead_ms(1_000, 60) == APART * 1_000 + LOOK_MS + 60
     assert lead_ms(1_000, None) == UNASKED_MS
+
+
+def test_other_whose_machine_answers_has_a_long_lead() -> None:
+    leads = [
+        judge(Outlook(other_answers=answers), preferred=False, was_heard=True).lead_ms_min
+        for answers in (True, False, None)
+    ]
+    assert leads == [3_000, 0, 0]

@@ -114,13 +114,15 @@ class Attempts:
     ) -> Done:
         missed_at = self._loop.time()
         verdict = await self._judge(victim, attempt[2], give_up)
-        if verdict is not None and verdict.stance is Stance.STAND_BACK:
-            return Done(ok=False, text=f"{others[0]} {verdict.because}, and leaves {victim.name} alone")
         listening, said = self._known_of(attempt)
+        if verdict is not None and verdict.stance is Stance.STAND_BACK:
+            if listening is not None:
+                listening.was_cut_off()
+            return Done(ok=False, text=f"{others[0]} {verdict.because}, and leaves {victim.name} alone")
         if listening is None:
             return await self._devices.fence(victim, others, give_up, off=off, said=said)
         is_second = verdict is not None and verdict.stance is Stance.FENCE_SECOND
-        listening.go_second(missed_at if is_second else None)
+        listening.go_second(missed_at if is_second else None, 0 if verdict is None else verdict.lead_ms_min)
         return await self._devices.fence(victim, others, give_up, off=off, listen=listening.listen, said=said)
 
     def _known_of(self, attempt: AttemptId) -> tuple[Listening | None, Said]:

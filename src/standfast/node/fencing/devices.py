@@ -99,6 +99,9 @@ class Devices:
     async def find_off(self, node: ClusterNode, give_up: asyncio.Future[None]) -> bool:
         """Whether each device of the node's first method says that it has no power; switches nothing."""
         for step in node.methods[0].steps if node.methods else ():
+            metadata = await self.book.metadata(step.agent, give_up)
+            if metadata is None or STATUS not in metadata.actions:
+                return False  # whatever it is asked, such an agent may fence
             task = DeviceTask(step=0, device=step, action="")
             if (await self.ask(task, STATUS, node.name, give_up)).exit_code != IS_OFF:
                 return False

@@ -30,12 +30,19 @@ class Listening:
         self._ask_ms = ask_ms
         self._loop = asyncio.get_running_loop()
         self._second_since: float | None = None
+        self._lead_ms_min = 0
         self._at_first = 0.0 if was_heard else None
         self._open_since: dict[str, float | None] = {}  # by device; None: it did not answer
 
-    def go_second(self, since: float | None) -> None:
+    def was_cut_off(self) -> None:
+        """This node has stood back: when its network is there again, the other one's may just have come, too."""
+        self._at_first = None
+        self._open_since.clear()
+
+    def go_second(self, since: float | None, lead_ms_min: int) -> None:
         """Let the victim fence this node first, should it be alive: it was missed at `since`. None: nobody waits."""
         self._second_since = since
+        self._lead_ms_min = lead_ms_min
 
     async def listen(
         self, cuts: tuple[DeviceTask, ...], victim: str, give_up: asyncio.Future[None]
@@ -70,7 +77,8 @@ class Listening:
 
     async def _let_go_first(self, ask_ms: int | None, give_up: asyncio.Future[None]) -> None:
         if self._second_since is not None:
-            rest_s = self._second_since + lead_ms(self._token_ms, ask_ms) / 1000 - self._loop.time()
+            lead_s = max(lead_ms(self._token_ms, ask_ms), self._lead_ms_min) / 1000
+            rest_s = self._second_since + lead_s - self._loop.time()
             await asyncio.wait((give_up,), timeout=max(0.0, rest_s))
 
 

@@ -12,7 +12,15 @@ from pathlib import Path
 
 from msgspec import json
 
-from standfast.cluster.race_memory import RaceMemory, follow, goes_first, other_of_two, trying, with_router
+from standfast.cluster.race_memory import (
+    RaceMemory,
+    ending_in_order,
+    follow,
+    goes_first,
+    other_of_two,
+    trying,
+    with_router,
+)
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.race import has_delay
 from standfast.conf.model import ClusterNode, ResourceElement
@@ -74,9 +82,18 @@ class Race:
             was_paired, self._has_met = self._has_met, self._is_paired(state)
             if self._has_met and not was_paired:
                 self._changed.set()  # the router is to be known before the two lose each other
+            if self._memory.now.tries and self._tried_at is None and not state.fence.victims:
+                self._tried_at = self._loop.time()  # a person has said that the other is off
 
     async def run(self) -> None:
         """Keep on the disk what is remembered, and ask the router now and then, until cancelled."""
+        try:
+            await self._watch()
+        finally:
+            self._remember(ending_in_order(self._memory, self._state()))
+            await self._keep()
+
+    async def _watch(self) -> None:
         was_silent, due_at = False, 0.0
         while True:
             await self._keep()
@@ -121,9 +138,8 @@ class Race:
         victim = record.nodeid
         self.follow(state)
         was_heard, past = record.incarnation is not None, self._memory.now
-        preferred = goes_first(state, self._me, victim)
-        if not was_heard and past.preferred is not None:
-            preferred = past.preferred
+        # As it was when the two lost each other: since then each has a state of its own.
+        preferred = goes_first(state, self._me, victim) if past.preferred is None else past.preferred
         # Who goes first in any case need not wait for the silence of the other one.
         others = () if was_heard and preferred else self._others(state, victim)
         seen = await self._look(state, others, give_up)

@@ -326,3 +326,47 @@ def test_one_of_two_nodes_that_cannot_serve_leaves_the_other_and_its_device_alon
     told = ended(bench.fence(state, judge=has_no_link))
     assert (told.fenced, told.text) == (False, "vapp1 has no link, and leaves vapp2 alone")
     assert (plugs.is_on("1"), plugs.asked) == (True, [])
+
+
+def test_agent_without_metadata_is_not_asked_whether_a_node_is_off(bench: Bench) -> None:
+    """It would fence."""
+
+    async def look() -> bool:
+        async with asyncio.timeout(WAIT_S_MAX), asyncio.TaskGroup() as tasks:
+            server = ForkServer(tuple(os.environ.items()), tasks)
+            agency = Agency(bench.folder / "agents", server)
+            devices = Devices(
+                agency, Gate(lambda: None), AgentBook(agency, agent_path(str(bench.folder)), "")
+            )
+            try:
+                return await devices.find_off(
+                    state_with(method("own", "good")).config.nodes[1], asyncio.Future()
+                )
+            finally:
+                await server.close()
+
+    assert (asyncio.run(look()), bench.asked) == (False, "")
+
+
+def test_one_of_two_nodes_that_has_stood_back_listens_before_it_cuts(bench: Bench) -> None:
+    plugs = Plugs(bench.folder, "1")
+    verdicts = [Verdict(Stance.FENCE, "goes first"), Verdict(Stance.STAND_BACK, "has no link")]
+
+    async def gets_its_link_back(victim: ClusterNode, number: int, give_up: asyncio.Future[None]) -> Verdict:
+        return verdicts.pop()
+
+    def is_heard_a_second_after_the_device(attempts: Attempts) -> None:
+        if "status 1" in plugs.asked:
+            asyncio.get_running_loop().call_later(1.0, attempts.cancel, ATTEMPT)
+        else:
+            asyncio.get_running_loop().call_later(0.02, is_heard_a_second_after_the_device, attempts)
+
+    state = state_with(method("power", "plugs"), cman=TWO_NODE)
+    heard = replace(state.fence.victims[0], incarnation=Incarnation("i"))
+    bench.fence(
+        replace(state, fence=replace(state.fence, victims=(heard,))),
+        judge=gets_its_link_back,
+        meanwhile=is_heard_a_second_after_the_device,
+        then=lambda attempts, number: attempts.begin(ATTEMPT) if number == 1 else None,
+    )
+    assert plugs.asked == ["status 1"]
