@@ -91,6 +91,12 @@ def test_service_goes_on_while_its_cluster_is_upgraded(
     eventually("the new release's token is in force", lambda: timers(machines) == ["3000", "3000"])
     assert [machine.unit("standfastd", "ActiveState") for machine in machines] == ["active", "active"]
 
+    found = f"service:site was started on {node.name}"  # by the older release, which kept no ledger
+    for machine in machines:
+        eventually(
+            "its place is known", lambda m=machine: found in m.run("standfast", "why", "--at", "0s").stdout
+        )
+
     node.must("clusvcadm", "-r", "site", "-m", other.name)
     assert both_see(other.name)
     assert starts() == 2

@@ -95,6 +95,26 @@ def first_lines(state: ClusterState, at_ms: int) -> tuple[LedgerLine, ...]:
     )
 
 
+def found_lines(state: ClusterState, me: str, at_ms: int) -> tuple[LedgerLine, ...]:
+    """Return where services run that a release without a ledger has started.
+
+    Every node gives them the same ids, so of several nodes' lines the first counts.
+    """
+    return tuple(
+        LedgerLine(
+            id=f"found-{record.name}",
+            at_ms=at_ms,
+            event="service.started",
+            subject=record.name,
+            node=state.name_of(record.owner),
+            text=f"on {state.name_of(record.owner)}: it ran there before this release, which keeps a ledger",
+            told_by=me,
+        )
+        for record in state.services
+        if record.state is ServiceState.STARTED and record.owner is not None
+    )
+
+
 def _requests(moment: Moment) -> list[LedgerLine]:
     """What an operator asks, and how that ended where it did not go as it was asked."""
     before, after = moment.before, moment.after

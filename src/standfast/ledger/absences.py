@@ -4,7 +4,7 @@ Pure.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import zip_longest
 from operator import attrgetter
 
@@ -60,6 +60,16 @@ def absences(
             away[node] = line.at_ms - line.took_ms, line
     found.extend(_absence(line, from_ms, None, lines) for from_ms, line in away.values())
     return tuple(_with_unwatched(sorted(found, key=attrgetter("from_ms")), lines, told, until_ms))
+
+
+def without_former_nodes(
+    lines: Sequence[LedgerLine], nodes: Collection[str], since_ms: int
+) -> list[LedgerLine]:
+    """Return the lines without the comings and goings of nodes that were taken out before that time: nobody misses them."""
+    own = [line for line in lines if line.event.startswith("member.") or line.event == DAEMON_STARTED]
+    present = {*nodes, *(line.subject for line in own if line.at_ms >= since_ms)}
+    gone = {line.id for line in own if line.subject not in present}
+    return [line for line in lines if line.id not in gone]
 
 
 def _absence(first: LedgerLine, from_ms: int, until_ms: int | None, lines: Sequence[LedgerLine]) -> Absence:

@@ -9,12 +9,23 @@ from standfast.ledger.service_state import STATES
 from standfast.wire.ledger import LedgerLine, in_order, read_lines
 
 _FORGOTTEN = "service.forgotten"
-_TURNS = STATES | {_FORGOTTEN, "member.online", "member.lost", "member.left"}
+_THERE = frozenset({"service.started", "member.online"})
+_TURNS = STATES | {"member.lost", "member.left"}
 
 
 def last_states(before: Sequence[LedgerLine], data: bytes, until_ms: int) -> list[LedgerLine]:
-    """Return the last line about the state of each, of those `before` and of a file's that are older than `until_ms`."""
+    """Return how each stands after the lines `before`, and those of a file that are older than `until_ms`.
+
+    That is the line by which it was last there; and where it is not any more, the first and the last one since.
+    """
     texts = (text for text in data.split(b"\n") if b'"service.' in text or b'"member.' in text)
     older = (line for line in read_lines(b"\n".join(texts)) if line.at_ms < until_ms)
-    last = {line.subject: line for line in in_order((*before, *older)) if line.event in _TURNS}
-    return in_order(line for line in last.values() if line.event != _FORGOTTEN)
+    kept: dict[str, tuple[LedgerLine, ...]] = {}
+    for line in in_order((*before, *older)):
+        if line.event == _FORGOTTEN:
+            kept.pop(line.subject, None)
+        elif line.event in _THERE:
+            kept[line.subject] = (line,)
+        elif line.event in _TURNS:
+            kept[line.subject] = (*kept.get(line.subject, ())[:2], line)
+    return in_order(line for lines in kept.values() for line in lines)

@@ -14,6 +14,7 @@ from standfast.cli.services.service_state import full_service_name
 from standfast.cli.services.snapshot import Snapshot, read_snapshot
 from standfast.cli.services.status import render_notes
 from standfast.errors import RefusedError, StandfastError
+from standfast.ledger.absences import without_former_nodes
 from standfast.ledger.report import Report, report
 from standfast.ledger.timeline_rows import node_rows, service_rows
 from standfast.wire.ledger import Gap, LedgerLine
@@ -112,8 +113,10 @@ def look_back(
     """Return what the ledger says of that time; it is as `read_with_past` has it. "" is every service."""
     lines, gap = ledger
     since_ms, until_ms = span_ms
-    page = report(lines, since_ms, until_ms, service)
     snapshot, trouble = _look(ask)
+    if snapshot is not None:
+        lines = without_former_nodes(lines, {member.name for member in snapshot.members}, since_ms)
+    page = report(lines, since_ms, until_ms, service)
     now = [trouble] if snapshot is None else [note for note in render_notes(snapshot).splitlines() if note]
     lacking = (lack(gap), _begins_late(first_ms(prefix), since_ms), *remarks(prefix, since_ms, until_ms))
     return Past(

@@ -18,14 +18,16 @@ UNWATCHED_MS = 10_000  # a service is not looked at more often
 
 
 class Clock:
-    """Times as short as they can be: without the day where all are of the last 24 hours."""
+    """Times as short as they can be: in a report of one day, only what began before that has its date."""
 
     def __init__(self, since_ms: int, until_ms: int) -> None:
-        self._form = "%H:%M:%S" if until_ms - since_ms <= DAY_MS else "%d %b %H:%M:%S"
+        self._day_before_ms = until_ms - DAY_MS
+        self._is_short = since_ms >= self._day_before_ms
 
     def __call__(self, at_ms: int) -> str:
         """Return the local time."""
-        return strftime(self._form, localtime(at_ms // 1000))
+        is_short = self._is_short and at_ms >= self._day_before_ms
+        return strftime("%H:%M:%S" if is_short else "%d %b %H:%M:%S", localtime(at_ms // 1000))
 
 
 def duration(ms: int) -> str:

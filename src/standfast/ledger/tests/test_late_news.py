@@ -1,5 +1,6 @@
 """What others hear late, or never: each case is one that a simulated cluster has shown."""
 
+from standfast.ledger.absences import without_former_nodes
 from standfast.ledger.interruptions import interruptions
 from standfast.ledger.report import report
 from standfast.ledger.tests.nights import START_MS, started, told
@@ -130,3 +131,11 @@ def test_report_names_the_services_that_nobody_watched_while_their_daemon_was_aw
     assert page.outages == ()
     alone = report(told(RUNS, back, online), START_MS, START_MS + 60_000).absences
     assert [(one.why, one.from_ms - START_MS) for one in alone] == [("its daemon did not run", 9500)]
+
+
+def test_node_that_was_taken_out_long_ago_is_not_missed() -> None:
+    lines = told(
+        (1.0, "member.left", "old", {}), (2.0, "member.left", "vapp2", {}), (9.0, "member.left", "new", {})
+    )
+    kept = without_former_nodes(lines, {"vapp2"}, START_MS + 5000)
+    assert [line.subject for line in kept] == ["vapp2", "new"]

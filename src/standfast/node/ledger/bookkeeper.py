@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from standfast.cluster.ledger_lines import Moment, first_lines, is_of_the_log, ledger_lines
+from standfast.cluster.ledger_lines import Moment, first_lines, found_lines, is_of_the_log, ledger_lines
 from standfast.cluster.own_ledger_lines import Absent, LastSign, UnheardNews, own_lines, started_line
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import Delivered, Event
@@ -20,6 +20,7 @@ from standfast.node.files.ledger import Ledger
 from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine
 
 AT_ONCE = Lateness(0, 0)  # the other engines see a connection end
+LEDGER_SINCE = 2  # the version of the protocol whose nodes keep a ledger, and tell each other
 TEXT_CHARS_MAX = 1000  # of what a program said; "…" ends what was cut
 
 
@@ -64,6 +65,10 @@ class Bookkeeper:
         if new is None or old is new or not isinstance(event, Delivered):
             return
         if old is None:
+            if (
+                new.protocol < LEDGER_SINCE and not self._ledger.last_shared_ms()
+            ):  # the cluster is being upgraded
+                self._ledger.add(found_lines(new, self._nodename, now_ms()))
             lines = first_lines(new, now_ms())
         else:
             lines = ledger_lines(Moment(old, new, event.sender, event.entry), now_ms(), late)

@@ -6,6 +6,7 @@ from standfast.ids import NodeId
 
 SKEW_MS = 1000  # clocks that differ by less count as equal
 HELD_UP_MS = 60_000  # a message may take so long, while the nodes agree who is there
+FRESH_MS = 300_000  # an older message tells nothing: the clock may have been set since
 HEARD_MAX = 8  # messages of one node that are compared
 
 
@@ -16,7 +17,9 @@ class ClockDifferences:
     """
 
     def __init__(self) -> None:
-        self._heard: dict[NodeId, deque[int]] = {}
+        self._heard: dict[
+            NodeId, deque[tuple[int, int]]
+        ] = {}  # when each was heard, and how long after it was sent
         self._least: dict[NodeId, int] = {}  # by so much this clock is ahead at least
 
     def ahead_ms(self, sender: NodeId, sent_ms: int, heard_ms: int, asked_ms: int | None = None) -> int:
@@ -25,10 +28,10 @@ class ClockDifferences:
         One that was held up changes nothing: unless an answer says more, only much is a difference.
         """
         heard = self._heard.setdefault(sender, deque(maxlen=HEARD_MAX))
-        heard.append(heard_ms - sent_ms)
+        heard.append((heard_ms, heard_ms - sent_ms))
         if asked_ms is not None:
             self._least[sender] = asked_ms - sent_ms
-        most = min(heard)
+        most = min(late_ms for at_ms, late_ms in heard if abs(heard_ms - at_ms) <= FRESH_MS)
         if most <= -SKEW_MS:
             return most
         least = self._least.get(sender, most if most >= HELD_UP_MS else 0)

@@ -15,13 +15,12 @@ from standfast.cluster.participant import Participant, permission
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.ids import NodeId
 from standfast.node.files.ledger import Ledger
-from standfast.node.ledger.bookkeeper import now_ms
+from standfast.node.ledger.bookkeeper import LEDGER_SINCE, now_ms
 from standfast.node.ledger.clock_difference import SKEW_MS, ClockDifferences
 from standfast.wire.ledger import Gap, LedgerLine, encode_line, read_lines
 
 PAGE_BYTES = 256 * 1024  # of lines, before they are compressed
 PAGE_BYTES_MAX = 8 * PAGE_BYTES  # longest page that is read
-SPOKEN_SINCE = 2  # the version of the protocol in which nodes tell each other what happened
 GATHER_S = 0.5  # what this node alone sees is told together
 ANSWER_S_MAX = 10.0  # longest wait for a page; then another node is asked
 UNTOLD_MAX = 2000  # lines that wait for others to be there; the oldest go first
@@ -64,6 +63,7 @@ class LedgerSharing:
         self._sources: list[NodeId] = []  # nodes that are still to be asked; the first one is
         self._patience: asyncio.TimerHandle | None = None
         self._has_begun = False
+        self._is_alone = False  # when it could first have asked
         # From here on this node lacks what the others know, and they what it alone saw since.
         own = [line for line in self._ledger.read(self._since_ms, now_ms()) if line.told_by]
         self._untold.extendleft(reversed(own[-UNTOLD_MAX:]))
@@ -82,10 +82,7 @@ class LedgerSharing:
         if state is None:
             return
         if not self._has_begun:
-            self._has_begun = True
-            self._until_ms = now_ms()
-            self._sources = _sources(state, self._nodeid)
-            self._ask()
+            self._begin(state)
         if self._untold and self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(GATHER_S, self._tell_all)
 
@@ -97,14 +94,28 @@ class LedgerSharing:
         elif sender != self._nodeid and entry.incarnation in ("", self._incarnation):
             self._tasks.create_task(self._take(sender, entry))
 
+    def _begin(self, state: ClusterState) -> None:
+        """Ask for what was missed. A node that is alone waits for one that may have gone on without it."""
+        sources = _sources(state, self._nodeid)
+        if self._is_alone and not any(_is_online(state, nodeid) for nodeid in sources):
+            return
+        if not sources and len(state.config.nodes) > 1:
+            self._is_alone = True
+            if not self._since_ms:  # nothing says that there was a cluster before
+                self._ledger.mark_gap(None)
+            return
+        self._has_begun = True
+        self._until_ms = now_ms()
+        self._sources = sources
+        self._ask()
+
     def _speaking(self) -> ClusterState | None:
         """The state, where this node takes part and all members can read what is told; else None."""
         node = self._participant()
         state = node.session.state
-        if state is None or state.protocol < SPOKEN_SINCE or not permission(node).may_act:
+        if state is None or state.protocol < LEDGER_SINCE or not permission(node).may_act:
             return None
-        member = state.member(self._nodeid)
-        return state if member is not None and member.status is MemberStatus.ONLINE else None
+        return state if _is_online(state, self._nodeid) else None
 
     def _tell_all(self) -> None:
         self._timer = None
@@ -198,6 +209,11 @@ class LedgerSharing:
 def _is_news(line: LedgerLine, known: LedgerLine | None) -> bool:
     """Whether this node lacks a line, or has heard of it late: it stood still then."""
     return known is None or line.at_ms < known.at_ms - SKEW_MS
+
+
+def _is_online(state: ClusterState, nodeid: NodeId) -> bool:
+    member = state.member(nodeid)
+    return member is not None and member.status is MemberStatus.ONLINE
 
 
 def _sources(state: ClusterState, me: NodeId) -> list[NodeId]:

@@ -1,4 +1,5 @@
 import io
+import re
 from pathlib import Path
 
 import pytest
@@ -57,6 +58,19 @@ def test_service_that_has_run_for_a_year_is_interrupted_when_its_node_dies(tmp_p
 
     _, out, _ = run(tmp_path, "--json")
     assert [(one["service"], one["ms"]) for one in json.decode(out)["outages"]] == [("service:db", 5000)]
+
+
+def test_service_that_has_been_down_for_months_is_interrupted_since_that_day(tmp_path: Path) -> None:
+    days_s = 40 * DAY_MS / 1000
+    stops = (-days_s, "service.stopping", "service:db", {"node": "vapp1"})
+    lines = told(
+        started(-2 * days_s, "service:db", "vapp1"), stops, (1 - days_s, "service.stopped", "service:db", {})
+    )
+    folder = Path(paths_under(str(keep(tmp_path, []))).ledger)
+    (folder / STATES_FILE).write_bytes(b"".join(map(encode_line, lines)))
+
+    _, out, _ = run(tmp_path)
+    assert re.search(r"interrupted once, 40 d, and down now\n +\d\d \w+ \d\d:", out), out
 
 
 def test_json_has_everything(node: Path) -> None:

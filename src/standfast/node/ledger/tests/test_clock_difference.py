@@ -28,3 +28,9 @@ def test_clock_that_is_an_hour_off_is_known_and_one_that_was_set_right_too() -> 
     for _ in range(HEARD_MAX):
         last = clocks.ahead_ms(NodeId(2), 2 * HOUR_MS, 2 * HOUR_MS + 7)
     assert last == 0
+
+
+def test_clock_that_was_ahead_long_ago_is_not_held_against_its_node() -> None:
+    clocks = ClockDifferences()
+    clocks.ahead_ms(NodeId(2), 2 * HOUR_MS, HOUR_MS)
+    assert clocks.ahead_ms(NodeId(2), 900 * HOUR_MS, 900 * HOUR_MS + 7) == 0

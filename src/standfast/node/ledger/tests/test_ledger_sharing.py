@@ -31,7 +31,9 @@ class Ring:
 
     def __init__(self, folder: Path, *commands: str) -> None:
         self.story = ClusterStory()
-        for command in commands if "begin" in commands else ("nodes 1 2 3", "begin", *commands):
+        for command in (
+            commands if any(c.startswith("begin") for c in commands) else ("nodes 1 2 3", "begin", *commands)
+        ):
             self.story.tell(command)
         self.ledgers = {node: Ledger(folder / str(node)) for node in (ONE, TWO, THREE)}
         self.nodes: dict[NodeId, LedgerSharing] = {}
@@ -182,6 +184,23 @@ def test_gap_of_an_earlier_daemon_is_filled_too(tmp_path: Path) -> None:
     assert ring.has(ONE) == ["1.1.1.0", "1.1.2.0"]
 
 
+def test_node_that_comes_up_alone_lacks_what_it_missed_until_another_has_told_it(tmp_path: Path) -> None:
+    ring = Ring(tmp_path, "nodes 1 2", "two_node", "begin 1", "time 60000")
+    ring.ledgers[ONE].add([line("1.0.1.0", 900 * HOUR_MS)])
+    ring.ledgers[TWO].add([line("1.1.1.0", 90 * HOUR_MS)])
+
+    async def act() -> None:
+        ring.start(ONE).look()
+        assert ring.ledgers[ONE].gap is not None
+        ring.story.tell("boots 2")
+        ring.start(TWO)
+        ring.nodes[ONE].look()
+        await until(lambda: ring.ledgers[ONE].gap is None)
+
+    ring.play(act)
+    assert ring.has(ONE) == ["1.0.1.0", "1.1.1.0"]
+
+
 def test_another_node_is_asked_where_one_does_not_answer(tmp_path: Path) -> None:
     ring = Ring(tmp_path)
     ring.ledgers[THREE].add([line("1.1.1.0", MINUTE_MS)])
@@ -314,7 +333,7 @@ def test_nothing_is_said_before_all_can_read_it_and_the_node_takes_part(tmp_path
     state = now.session.state
     assert state is not None
     joining = tuple(replace(m, status=MemberStatus.SYNCED) if m.nodeid == ONE else m for m in state.members)
-    for early in (replace(state, protocol=module.SPOKEN_SINCE - 1), replace(state, members=joining)):
+    for early in (replace(state, protocol=module.LEDGER_SINCE - 1), replace(state, members=joining)):
         ring.story.world.machines[ONE].daemon = replace(now, session=replace(now.session, state=early))
         ring.play(partial(_say, ring))
         assert ring.said == []
