@@ -1,6 +1,6 @@
 """Which resource type somebody may have meant who wrote one for which there is no agent.
 
-Pure. An OCF agent is named with its provider in cluster.conf, and people who look for `nginx` do not know that.
+Pure. An OCF agent is named with its provider in cluster.conf, and people who look for `dovecot` do not know that.
 """
 
 from collections.abc import Collection
@@ -8,10 +8,27 @@ from collections.abc import Collection
 from standfast.conf.spelling import nearest
 
 _OCF = "ocf."
+_CALLED = {  # what people call a server, and the agent of ours that runs it
+    **dict.fromkeys(("postgresql", "postgres", "pgsql", "psql"), "postgres-8"),
+    **dict.fromkeys(("valkey", "redis-server", "valkey-server"), "redis"),
+    **dict.fromkeys(("apache2", "httpd"), "apache"),
+    **dict.fromkeys(("bind", "bind9"), "named"),
+    **dict.fromkeys(("slapd", "ldap"), "openldap"),
+    **dict.fromkeys(("crontab", "cronjob"), "cron"),
+    "smbd": "samba",
+}
 
 
 def offered(kind: str, known: Collection[str]) -> str:
     """Return the end of a sentence that names the nearest of the known types, "" where none is near."""
+    called = _CALLED.get(kind.lower(), "")
+    if called in known:
+        hint = (
+            ' It runs every version, and "standfast adopt postgresql" writes it'
+            if called == "postgres-8"
+            else ""
+        )
+        return f"; did you mean <{called}>?{hint}"
     ocf = {
         name.rpartition(".")[2].lower(): name for name in sorted(known, reverse=True) if name.startswith(_OCF)
     }

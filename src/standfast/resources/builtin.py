@@ -13,6 +13,7 @@ from standfast.resources.agent import (
 from standfast.resources.builtin_programs import PROGRAMS
 from standfast.resources.builtin_servers import APPLICATIONS
 from standfast.resources.builtin_storage import STORAGE
+from standfast.resources.builtin_yielding import YIELDING
 
 SERVICE = AgentMetadata(
     type="service",
@@ -162,8 +163,11 @@ SCRIPT = AgentMetadata(
     ),
 )
 
-BUILTIN_AGENTS = agents_by_type((SERVICE, IP, SCRIPT, *STORAGE, *APPLICATIONS, *PROGRAMS))
+BUILTIN_AGENTS = agents_by_type((SERVICE, IP, SCRIPT, *STORAGE, *APPLICATIONS, *PROGRAMS, *YIELDING))
 """Our own agents, by type."""
+
+CERTAIN_AGENTS = {kind: agent for kind, agent in BUILTIN_AGENTS.items() if agent not in YIELDING}
+"""Those of them that run on every node, whatever an administrator has installed there."""
 
 
 def render_metadata(agent: AgentMetadata) -> str:

@@ -19,6 +19,7 @@ from standfast.resources.agent_call import (
     has_succeeded,
     time_limit_s,
 )
+from standfast.resources.builtin_yielding import YIELDING_TYPES
 from standfast.resources.checks import Schedule, begin_round, tolerate
 from standfast.resources.failure_reach import Subtree, independent_subtrees
 from standfast.resources.order import start_order, stop_order
@@ -201,9 +202,10 @@ def _proof_of(node: ResourceNode) -> RunAgent | None:
     """Return the check that knows whether a resource is gone.
 
     Of our own agents only `script` needs one, which passes on what the script says: the stops of the others fail only where
-    something is left, and their checks look for less than that.
+    something is left, and their checks look for less than that. An agent that gives way may be anybody's here; ours say
+    STILL_HERE where their stop fails.
     """
-    if node.type.lower() in SERVED_AGENTS and node.type.lower() != "script":
+    if node.type.lower() in SERVED_AGENTS and node.type.lower() not in {"script", *YIELDING_TYPES}:
         return None
     depths = [action.depth for action in node.actions if action.name == AgentOperation.STATUS]
     return _call_of(node, AgentOperation.STATUS, min(depths)) if depths else None

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from standfast.conf.model import ResourceElement, ResourceManager
 from standfast.ids import ServiceName
-from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.builtin import CERTAIN_AGENTS
 
 POLICY = frozenset({"domain", "autostart", "hardrecovery", "exclusive", "recovery", "priority"})
 """Attributes of a service or a vm whose change restarts nothing."""
@@ -56,7 +56,7 @@ class _Taken:
         """Whether the element is not left out; then it has its place from here on."""
         kind, reference = element.type.lower(), element.get("ref")
         if reference is not None:
-            agent = BUILTIN_AGENTS.get(kind)
+            agent = CERTAIN_AGENTS.get(kind)
             maxinstances = 1 if agent is None else agent.maxinstances
             self._references[kind, reference] += 1
             return not maxinstances or self._references[kind, reference] <= maxinstances
@@ -69,7 +69,7 @@ class _Taken:
 
 def _unique_values(element: ResourceElement) -> frozenset[tuple[str, str, str]]:
     kind = element.type.lower()
-    agent = BUILTIN_AGENTS.get(kind)
+    agent = CERTAIN_AGENTS.get(kind)
     names = {"name"} if agent is None else {p.name for p in agent.parameters if p.unique or p.primary}
     return frozenset((kind, name, value) for name, value in element.attributes if name in names)
 

@@ -13,7 +13,7 @@ from standfast.conf.document import Element, walk
 from standfast.errors import AgentError
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.agent_call import AGENT_PATH
-from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.builtin import CERTAIN_AGENTS
 from standfast.resources.metadata import METADATA_BYTES_MAX, parse_metadata
 from standfast.resources.ocf_agents import PREFIX, as_resource
 
@@ -67,7 +67,7 @@ def _files(kinds: set[str], folder: Path, ocf_root: Path) -> Iterator[tuple[str,
         if kind.startswith(PREFIX) and kind.count(".") >= 2:
             _, provider, name = kind.split(".", 2)
             yield kind, ocf_root / "resource.d" / provider / name
-        elif kind.lower() not in BUILTIN_AGENTS:
+        elif kind.lower() not in CERTAIN_AGENTS:
             yield from ((kind, folder / name) for name in (kind, f"{kind}.sh"))
 
 

@@ -69,9 +69,8 @@ def _fence_agent(agent: str, installed: Collection[str], environ: Mapping[str, s
 
 
 def _resource_agent(kind: str) -> AgentMetadata:
-    agent = BUILTIN_AGENTS.get(kind.lower()) or resource_agent_of_others(
-        kind, Path(AGENT_DIRECTORY), Path(OCF_ROOT)
-    )
+    theirs = resource_agent_of_others(kind, Path(AGENT_DIRECTORY), Path(OCF_ROOT))
+    agent = theirs or BUILTIN_AGENTS.get(kind.lower())
     if agent is None:
         text = f"there is no agent here for {kind}{did_you_mean(kind, BUILTIN_AGENTS)}"
         raise ConfError(text, code="edit-refused")

@@ -31,7 +31,8 @@ from standfast.decoding import UnreadableError, from_json
 from standfast.errors import AgentError
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.agent_call import AGENT_DIRECTORY
-from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.builtin import BUILTIN_AGENTS, CERTAIN_AGENTS
+from standfast.resources.builtin_yielding import YIELDING_TYPES
 from standfast.resources.initscript_knows_status import knows_status
 from standfast.resources.metadata import METADATA_BYTES_MAX, parse_metadata
 from standfast.resources.ocf_agents import PREFIX as OCF_PREFIX
@@ -77,7 +78,7 @@ def see_machine(
     named = () if root is None else _named_agents(root)
     described, endless = _described(named, environ)
     others = {} if root is None else resource_agents_of_others(root, Path(AGENT_DIRECTORY), Path(OCF_ROOT))
-    known_agents = {**others, **BUILTIN_AGENTS}
+    known_agents = {**BUILTIN_AGENTS, **others, **CERTAIN_AGENTS}
     return Machine(
         hostname=os.uname().nodename,
         agents=frozenset(
@@ -114,7 +115,11 @@ def see_machine(
             for kind, agent in known_agents.items()
         },
         required={
-            kind: tuple(one.name for one in agent.parameters if one.required and one is not agent.primary)
+            kind: tuple(
+                one.name
+                for one in agent.parameters
+                if (kind in YIELDING_TYPES if one is agent.primary else one.required)
+            )
             for kind, agent in known_agents.items()
         },
         forbidden={
@@ -126,7 +131,11 @@ def see_machine(
         shadowed=_shadowed(Path(AGENT_DIRECTORY)),
         instances={kind: agent.maxinstances for kind, agent in known_agents.items()},
         unique={
-            kind: frozenset(one.name for one in agent.parameters if one.unique and not one.primary)
+            kind: frozenset(
+                one.name
+                for one in agent.parameters
+                if one.unique and (kind in YIELDING_TYPES or not one.primary)
+            )
             for kind, agent in known_agents.items()
         },
         hints=frozenset(kind for kind, agent in others.items() if agent.hints),
@@ -224,7 +233,7 @@ def _shadowed(folder: Path) -> Mapping[str, str]:
     return {
         file.stem.lower(): str(file)
         for file in sorted(_programs(folder))
-        if file.stem.lower() in BUILTIN_AGENTS and file.name != "drbd.sh"  # of Debian's drbd-utils
+        if file.stem.lower() in CERTAIN_AGENTS and file.name != "drbd.sh"  # of Debian's drbd-utils
     }
 
 

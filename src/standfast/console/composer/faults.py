@@ -11,7 +11,7 @@ from standfast.conf.findings import Level
 from standfast.conf.model import ResourceElement, ResourceManager
 from standfast.conf.validate import Verdict, validate
 from standfast.resources.agent import AgentMetadata, Parameter
-from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.builtin import CERTAIN_AGENTS
 from standfast.resources.resource import Forest
 from standfast.resources.tree import build_trees
 
@@ -50,7 +50,7 @@ def _warnings(document: Document) -> Iterator[str]:
 def _forest(verdict: Verdict) -> Forest | None:
     if verdict.cluster is None:
         return None
-    return build_trees(verdict.cluster.rm, {**_others(verdict.cluster.rm), **BUILTIN_AGENTS})
+    return build_trees(verdict.cluster.rm, {**_others(verdict.cluster.rm), **CERTAIN_AGENTS})
 
 
 def _others(rm: ResourceManager) -> Mapping[str, AgentMetadata]:

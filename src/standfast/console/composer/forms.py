@@ -36,7 +36,7 @@ from standfast.console.composer.references import name_of
 from standfast.console.composer.resource_forms import reference_form, resource_form
 from standfast.console.composer.settings import Section, section_named, set_settings, settings_form
 from standfast.resources.agent import AgentMetadata
-from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.builtin import BUILTIN_AGENTS, CERTAIN_AGENTS
 
 SETTINGS = "settings"
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")  # of an element or attribute that is new
@@ -113,7 +113,7 @@ def question(subject: Subject) -> Question | None:
         return None
     is_resource = subject.section == "resources" or (subject.place or subject.into).startswith(_IN_TREE)
     return (
-        Question(subject.kind, False) if is_resource and subject.kind.lower() not in BUILTIN_AGENTS else None
+        Question(subject.kind, False) if is_resource and subject.kind.lower() not in CERTAIN_AGENTS else None
     )
 
 

@@ -11,7 +11,7 @@ from standfast.conf.fencing.fence_agent_quirks import PREFIX as FENCE_PREFIX
 from standfast.node.agents.metadata_query import Inquiry
 from standfast.resources.agent import AgentMetadata, agents_by_type
 from standfast.resources.agent_call import AGENT_DIRECTORY
-from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.builtin import BUILTIN_AGENTS, CERTAIN_AGENTS
 from standfast.resources.ocf_agents import PREFIX as OCF_PREFIX
 from standfast.resources.ocf_agents import ROOT as OCF_ROOT
 from standfast.resources.ocf_agents import as_resource, named_agents
@@ -41,14 +41,17 @@ class Agents(Struct, frozen=True, kw_only=True):
 
 
 def find_agents(folders: Iterable[Path], inquiry: Inquiry | None = None) -> Agents:
-    """Try every executable file in the folders. Of each type the first stays."""
-    programs = {kind: Program(kind, AGENT_DIRECTORY) for kind in BUILTIN_AGENTS}
-    return _with_files(dict(BUILTIN_AGENTS), programs, _ask_files(folders, inquiry or Inquiry()))
+    """Try every executable file in the folders. Of each type the first stays; those of ours that give way come last."""
+    programs = {kind: Program(kind, AGENT_DIRECTORY) for kind in CERTAIN_AGENTS}
+    return _with_ours(_with_files(dict(CERTAIN_AGENTS), programs, _ask_files(folders, inquiry or Inquiry())))
 
 
 def find_agents_first_in(folder: Path) -> Agents:
     """Return the agents of one folder, and our own for the types that it has not."""
-    found = _with_files({}, {}, _ask_files((folder,), Inquiry()))
+    return _with_ours(_with_files({}, {}, _ask_files((folder,), Inquiry())))
+
+
+def _with_ours(found: Agents) -> Agents:
     others = {kind: agent for kind, agent in BUILTIN_AGENTS.items() if kind not in found.programs}
     return Agents(
         metadata=agents_by_type((*found.metadata.values(), *others.values())),
@@ -102,7 +105,7 @@ def _with_files(
     found: Iterable[tuple[Path, AgentMetadata]],
 ) -> Agents:
     for file, agent in found:
-        if agent.type.lower() in BUILTIN_AGENTS and agent.type.lower() in programs:
+        if agent.type.lower() in CERTAIN_AGENTS and agent.type.lower() in programs:
             logger.warning(
                 "agent.not-used", extra={"file": str(file), "reason": f"{agent.type} is ours, too"}
             )

@@ -143,6 +143,8 @@ def named(name: str, *children: ResourceElement) -> Service:
         (SHARED, (), True),  # but not each define it
         (ResourceElement(type="lamp", attributes=(("ref", "red"),)), (), True),
         (ResourceElement(type="lamp", attributes=(("name", "red"),)), (), True),
+        # As a node of the first release reckons, which has no nginx: an administrator's agent may share its unit.
+        (ResourceElement(type="nginx", attributes=(("unit", "nginx"),)), (), False),
         (ResourceElement(type="lamp", attributes=(("colour", "red"),)), (), False),
     ],
 )

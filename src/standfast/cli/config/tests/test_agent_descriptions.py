@@ -8,7 +8,7 @@ from standfast.conf.parse import parse
 METADATA = """<resource-agent name="{}"><version>1.0</version><parameters>
 <parameter name="{}" required="1"/><parameter name="size"/></parameters><actions/></resource-agent>"""
 CONF = """<cluster><rm><service name="s"><ocf.our.Crane name="a"/><ocf.our.Gone name="b"/><winch name="c"/>
-<ip address="10.1.4.1"/><broken name="d"/></service></rm></cluster>"""
+<ip address="10.1.4.1"/><broken name="d"/><cron name="e"/><nginx name="f"/></service></rm></cluster>"""
 
 
 def put(file: Path, text: str) -> None:
@@ -27,12 +27,14 @@ def test_agents_that_the_file_names_say_what_they_take(tmp_path: Path) -> None:
         tmp_path / "cluster/winch.sh",
         described.format(tmp_path / "cluster", METADATA.format("winch", "name")),
     )
+    put(tmp_path / "cluster/cron.sh", described.format(tmp_path / "cluster", METADATA.format("cron", "name")))
     put(tmp_path / "cluster/broken", "exit 1")
     for other in ("ip.sh", "unnamed.sh"):  # ours, and one that the file has not
         put(tmp_path / "cluster" / other, f"touch {tmp_path}/asked")
     found = resource_agents_of_others(parse("f", CONF.encode()).root, tmp_path / "cluster", tmp_path / "ocf")
     assert {kind: [one.name for one in agent.parameters] for kind, agent in found.items()} == {
         "ocf.our.crane": ["name", "hook", "size"],
+        "cron": ["name", "size"],  # ours gives way
         "winch": ["name", "size"],
     }
     assert [kind for kind, agent in found.items() if agent.hints] == ["ocf.our.crane"]

@@ -93,6 +93,21 @@ def test_resource_without_what_its_agent_needs_is_told_to_be_left_out() -> None:
     assert "fs x has no mountpoint and no device, so its service does not start" in found[0]
 
 
+@pytest.mark.parametrize(
+    ("resources", "told"),
+    [
+        ('<postgresql name="db"/>', "did you mean <postgres-8>? It runs every version"),
+        ('<valkey name="db"/>', "did you mean <redis>?"),
+        ("<nginx/>", "has no name, so its service does not start"),
+        ('<cron name="c" command="/bin/true"/>', "cron c has no schedule"),
+        ('<redis name="r"/><redis name="r"/>', 'name="r"'),
+    ],
+)
+def test_server_by_another_name_or_without_its_own_is_told(resources: str, told: str) -> None:
+    text = CONF.replace("</cluster>", f'<rm><service name="s">{resources}</service></rm></cluster>')
+    assert told in "\n".join(load_here("f", text.encode(), {"PATH": "/usr/bin:/bin"}).lines)
+
+
 @pytest.mark.skipif(DISK is None, reason="this machine has no disk")
 def test_disk_is_known_under_another_name(tmp_path: Path) -> None:
     (tmp_path / "other").symlink_to(DISK or "")

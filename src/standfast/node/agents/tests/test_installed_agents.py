@@ -99,3 +99,13 @@ def test_daemon_that_begins_anew_waits_for_all_agents_together_and_knows_what_th
     assert time.monotonic() - began_s < GRACE_MS / 1000
     put(folder, "lamp.sh", f"#!/bin/sh\n# another program\nsleep 60\n{LAMP % 'lamp'}")
     assert "lamp" not in find_agents([folder], inquiry_at_start(notes)).programs
+
+
+@pytest.mark.parametrize("kind", ["nginx", "Redis", "cron"])
+def test_agent_of_an_administrator_goes_on_running_where_a_later_release_has_one_of_its_type(
+    tmp_path: Path, kind: str
+) -> None:
+    path = put(tmp_path, "mine.sh", LAMP % kind)
+    assert found(tmp_path) == {kind.lower(): str(path)}
+    agents = find_agents([tmp_path]).metadata
+    assert (agents.keys(), len(agents[kind.lower()].parameters)) == (BUILTIN_AGENTS.keys(), 1)

@@ -1,0 +1,126 @@
+"""The cron resource: a job that runs at its times where its service runs, and once, on whichever node that is."""
+
+import math
+import os
+import pwd
+import signal
+import sys
+import time
+from collections.abc import Mapping
+from typing import TextIO
+
+from msgspec.structs import replace
+
+from standfast.agents.contract import Exit, OperationError, instance, perform, run, say, warn, whole_number
+from standfast.agents.process_table import name_of
+from standfast.agents.program_output import output_path
+from standfast.agents.servers.cron_job import Job, Memory, job_of, recall, remember, shown
+from standfast.agents.servers.cron_runner import READY
+from standfast.agents.servers.server_agent import WAIT_S_MAX
+from standfast.agents.servers.server_process import (
+    Command,
+    check_server,
+    end_server,
+    main_process,
+    start_server,
+)
+
+START_S_MAX = 60.0
+AHEAD_S_MAX = 60  # by so much the clocks of two nodes may differ, and nothing is said
+
+
+def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
+    """Run one operation of the cron resource and return its exit code."""
+    return perform("cron", _OPERATIONS, operation, env, out)
+
+
+def _runnable(env: Mapping[str, str]) -> Job:
+    """Return the job where this node has all that it needs: nobody is to learn otherwise at two in the morning."""
+    job = job_of(env)
+    if not job.memory.parent.is_dir():
+        raise OperationError(
+            Exit.NOT_INSTALLED,
+            f'path "{job.memory.parent}" does not exist on this node; is its file system mounted?',
+        )
+    if not os.access(job.words[0], os.X_OK):
+        raise OperationError(Exit.NOT_INSTALLED, f"{job.words[0]} is no program on this node; install it")
+    try:
+        pwd.getpwnam(job.user)
+    except KeyError:
+        raise OperationError(
+            Exit.NOT_INSTALLED, f'there is no user "{job.user}" on this node; make it, or name another'
+        ) from None
+    return job
+
+
+def _start(env: Mapping[str, str], out: TextIO) -> None:
+    job = _runnable(env)
+    if main_process(env) is None:
+        _take_over(job, instance(env), out)
+
+    def is_ready() -> bool:
+        pid = main_process(env)
+        return pid is not None and name_of(pid).endswith(READY)
+
+    runner = Command(words=(sys.executable, "-m", "standfast.agents.servers.cron_runner"))
+    start_server(env, runner, out, is_ready, START_S_MAX)
+
+
+def _take_over(job: Job, name: str, out: TextIO) -> None:
+    """Go on from where the last node was. A new job, and a new schedule, have nothing to make up for."""
+    now_s = int(time.time())
+    memory = recall(job) or Memory(schedule=job.schedule, last_s=now_s)
+    if memory.is_open:
+        then = "it begins again" if job.repeats else 'it is left so, as interrupted="skip" says'
+        say(out, f"{name}: the run of {shown(job, memory.last_s)} was interrupted; {then}")
+        memory = replace(memory, is_open=job.repeats, is_skipped=not job.repeats)
+    if memory.schedule != job.schedule:
+        last_s = memory.last_s if memory.is_open else max(memory.last_s, now_s)
+        memory = replace(memory, schedule=job.schedule, last_s=last_s)
+    remember(job, memory)
+
+
+def _stop(env: Mapping[str, str], out: TextIO) -> None:
+    wait_s = 0
+    try:
+        wait_s = whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX)
+    except OperationError as error:
+        say(out, f"{error}; it has all the time of the stop")
+    end_server(env, out, wait_s=wait_s or math.inf, hurry=signal.SIGINT)
+
+
+def _status(env: Mapping[str, str], out: TextIO) -> None:
+    """A job that has failed is told, and is no failure of the service: on another node it would fail as well."""
+    check_server(env, "cron")
+    job = job_of(env)
+    memory = recall(job)
+    if memory is None:
+        raise OperationError(Exit.GENERIC, f"{job.memory} is gone; is its file system mounted?")
+    if memory.last_s > time.time() + AHEAD_S_MAX:
+        text = f"it does not run until {shown(job, memory.last_s)}, when it ran last by a node's clock"
+        warn(out, f"{instance(env)}: {text}; set the clocks, or remove {job.memory}")
+    elif memory.is_skipped:
+        warn(
+            out,
+            f"{instance(env)}: its last run was interrupted, and is not repeated; see to what it has left",
+        )
+    elif memory.status:
+        how = f"with status {memory.status}" if memory.status > 0 else f"by signal {-memory.status}"
+        warn(out, f"{instance(env)}: its last run ended {how}; see {output_path(env)} where it ran")
+
+
+def _validate(env: Mapping[str, str], _out: TextIO) -> None:
+    job_of(env)
+
+
+_OPERATIONS = {
+    "start": _start,
+    "stop": _stop,
+    "status": _status,
+    "monitor": _status,
+    "validate-all": _validate,
+}
+
+
+if __name__ == "__main__":
+    run(main)

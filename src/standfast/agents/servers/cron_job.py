@@ -1,0 +1,182 @@
+"""A job of the cron resource: what runs, when it is due, and its memory, which goes from node to node on the service's disk.
+
+Source: crontab(5) of Debian, whose times the library cronsim reckons.
+"""
+
+import os
+import pwd
+import shlex
+from collections.abc import Mapping
+from datetime import UTC, datetime, tzinfo
+from pathlib import Path
+from zoneinfo import ZoneInfo
+
+from cronsim import CronSim, CronSimError
+from msgspec import Struct, json
+
+from standfast.agents.contract import Exit, OperationError, absolute_path, parameter, required
+from standfast.decoding import UnreadableError, from_json
+from standfast.wire.paths import quoted
+
+MEMORY_BYTES = 512  # one sector: it is written whole or not at all, and in its place, so on a full disk, too
+SCHEDULE_CHARS_MAX = 300  # so that it has room there
+INTERRUPTED = ("again", "skip")
+
+_TIME_S_MAX = 2**37  # in the year 6325
+_WORDS = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+
+
+class Job(Struct, frozen=True, kw_only=True):
+    """What cluster.conf says. `repeats`: a run that was interrupted is begun again; `memory` is a file."""
+
+    schedule: str
+    zone: tzinfo
+    words: tuple[str, ...]
+    user: str
+    repeats: bool
+    memory: Path
+
+
+class Memory(Struct, frozen=True, kw_only=True):
+    """Nothing is due until after `last_s`, the time for which it ran last, in seconds since 1970.
+
+    `is_open`: that run has begun, and nobody has seen it end; `is_skipped`: nor will anybody.
+    `status`: how the last one ended; a signal is negative.
+    """
+
+    schedule: str
+    last_s: int
+    is_open: bool = False
+    is_skipped: bool = False
+    status: int = 0
+
+
+def job_of(env: Mapping[str, str]) -> Job:
+    """Read the resource's parameters; raises OperationError."""
+    text = required(env, "command", "/usr/local/bin/reports")
+    try:
+        words = tuple(shlex.split(text))
+    except ValueError as error:
+        raise OperationError(Exit.ARGUMENT, f"command cannot be read: {error}; mend its quotes") from None
+    if not words or not words[0].startswith("/"):
+        raise OperationError(
+            Exit.ARGUMENT, f'command "{text}" does not begin with an absolute path; write the program\'s'
+        )
+    interrupted = parameter(env, "interrupted") or INTERRUPTED[0]
+    if interrupted not in INTERRUPTED:
+        raise OperationError(Exit.ARGUMENT, f'interrupted "{interrupted}" is neither "again" nor "skip"')
+    folder = Path(absolute_path(env, "path", "/srv/shop"))
+    return Job(
+        schedule=_schedule(required(env, "schedule", "0 2 * * *")),
+        zone=_zone(parameter(env, "timezone")),
+        words=words,
+        user=parameter(env, "user") or pwd.getpwuid(os.geteuid()).pw_name,
+        repeats=interrupted == "again",
+        memory=folder / f".standfast-cron.{quoted(parameter(env, 'name') or 'one')}",
+    )
+
+
+def due_s(job: Job, memory: Memory, now_s: int) -> int | None:
+    """Return the time for which the job is to run now, None where there is none. Of times that were missed, the last."""
+    if memory.is_open and job.repeats:
+        return memory.last_s
+    coming_s = next_s(job, memory.last_s)
+    if coming_s is None or coming_s > now_s:
+        return None
+    # Where clocks are put back or forward, the last time before now may be reckoned as one to come.
+    before = CronSim(job.schedule, datetime.fromtimestamp(now_s + 1, job.zone), reverse=True)
+    return max(coming_s, next(s for s in (int(time.timestamp()) for time in before) if s <= now_s))
+
+
+def next_s(job: Job, after_s: int) -> int | None:
+    """Return the first time of the schedule after this one; None where it has none in fifty years."""
+    times = CronSim(job.schedule, datetime.fromtimestamp(after_s, job.zone))
+    return next((s for s in (int(time.timestamp()) for time in times) if s > after_s), None)
+
+
+def shown(job: Job, time_s: int) -> str:
+    """Return a time for people and for the job."""
+    return datetime.fromtimestamp(time_s, job.zone).isoformat()
+
+
+def recall(job: Job) -> Memory | None:
+    """Return what is remembered, None where the job is new. Raises OperationError."""
+    try:
+        with os.fdopen(_not_through_link(job.memory, os.O_RDONLY), "rb") as file:
+            found = from_json(file.read(MEMORY_BYTES + 1), Memory, bytes_max=MEMORY_BYTES)
+        if not 0 <= found.last_s <= _TIME_S_MAX:
+            raise UnreadableError(f"{found.last_s} is no time")
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise OperationError(Exit.GENERIC, f"{job.memory} cannot be read: {error.strerror}") from None
+    except UnreadableError as error:
+        raise OperationError(
+            Exit.NOT_CONFIGURED, f"{job.memory} is damaged: {error}; remove it, and the job begins anew"
+        ) from None
+    return found
+
+
+def remember(job: Job, memory: Memory) -> None:
+    """Put it on the disk. Raises OperationError."""
+    text = json.encode(memory).ljust(MEMORY_BYTES - 1) + b"\n"
+    is_new = not job.memory.exists()
+    file = job.memory.with_name(f"{job.memory.name}.new") if is_new else job.memory
+    try:
+        if is_new:
+            file.unlink(missing_ok=True)
+        flags = os.O_WRONLY | os.O_SYNC | (os.O_CREAT | os.O_EXCL if is_new else 0)
+        with os.fdopen(_not_through_link(file, flags), "wb") as stream:
+            stream.write(text)
+        if is_new:
+            file.replace(job.memory)
+            folder = os.open(job.memory.parent, os.O_RDONLY)
+            try:
+                os.fsync(folder)
+            finally:
+                os.close(folder)
+    except OSError as error:
+        raise OperationError(Exit.GENERIC, f"{job.memory} cannot be written: {error.strerror}") from None
+
+
+def _not_through_link(path: Path, flags: int) -> int:
+    """Open a file in a folder that may belong to a server's user, who could lead root elsewhere."""
+    return os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o644)
+
+
+def _schedule(text: str) -> str:
+    fields = " ".join(_WORDS.get(text.lower(), text).split())
+    try:
+        if len(fields) > SCHEDULE_CHARS_MAX or not fields.isascii():
+            raise CronSimError(f"more than {SCHEDULE_CHARS_MAX} characters, or strange ones")
+        CronSim(fields, datetime.now(UTC))
+    except (CronSimError, ValueError) as error:
+        raise OperationError(
+            Exit.ARGUMENT,
+            f'schedule "{text[:SCHEDULE_CHARS_MAX]}" cannot be read: {str(error).lower()}; write minute, hour, day, '
+            'month and weekday, such as "0 2 * * *"',
+        ) from None
+    return fields
+
+
+def _zone(name: str) -> tzinfo:
+    if name:
+        try:
+            return ZoneInfo(name)
+        except (KeyError, ValueError, OSError):
+            raise OperationError(
+                Exit.ARGUMENT, f'timezone "{name}" is not known; see: timedatectl list-timezones'
+            ) from None
+    try:
+        with Path("/etc/localtime").open("rb") as file:
+            return ZoneInfo.from_file(file)
+    except (OSError, ValueError):
+        return UTC  # as the C library takes it

@@ -1,0 +1,108 @@
+"""The process behind a cron resource: it waits until the job is due, notes that, runs it, and notes how it ended.
+
+SIGTERM: it ends when the job has. SIGINT: it tells the job to end, whose run then counts as interrupted.
+"""
+
+import os
+import pwd
+import signal
+import subprocess
+import sys
+import syslog
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from standfast.agents.contract import Exit, OperationError, instance, say
+from standfast.agents.servers.cron_job import Job, Memory, due_s, job_of, next_s, recall, remember, shown
+from standfast.wire.agents import DEADLINE_VARIABLE
+
+READY = "waits"  # the name of the process when it hears the signals
+LOOK_S_MAX = 30.0  # the clock may be set while it waits
+CANNOT_RUN = 127  # as a shell ends
+JOB_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+_ENDING = {signal.SIGTERM, signal.SIGINT}
+
+
+def serve(env: Mapping[str, str]) -> None:
+    """Run the job whenever it is due, until a signal comes. Raises OperationError."""
+    signal.pthread_sigmask(signal.SIG_BLOCK, {*_ENDING, signal.SIGCHLD})
+    job = job_of(env)
+    memory = recall(job)
+    if memory is None:
+        raise OperationError(Exit.GENERIC, f"{job.memory} is gone; is its file system mounted?")
+    with open("/proc/self/comm", "w", encoding="ascii") as name:  # noqa: PTH123
+        name.write(f"cron {READY}")
+    wait_s = 0.0
+    while signal.sigtimedwait(_ENDING, wait_s) is None:
+        time_s = due_s(job, memory, int(time.time()))
+        if time_s is not None:
+            is_again = memory.is_open and time_s == memory.last_s
+            memory = replace(memory, last_s=time_s, is_open=True, is_skipped=False)
+            remember(job, memory)
+            _tell(env, f"the run of {shown(job, time_s)} begins{' again' if is_again else ''}")
+            memory, goes_on = _run(job, memory, env, is_again=is_again)
+            remember(job, memory)
+            ending = "was interrupted" if memory.is_open else f"ended with status {memory.status}"
+            _tell(env, f"the run of {shown(job, time_s)} {ending}")
+            if not goes_on:
+                return
+        coming_s = next_s(job, memory.last_s)
+        wait_s = LOOK_S_MAX if coming_s is None else min(LOOK_S_MAX, max(0.0, coming_s - time.time()))
+
+
+def _run(job: Job, memory: Memory, env: Mapping[str, str], *, is_again: bool) -> tuple[Memory, bool]:
+    """Run the job to its end; returns what is to be remembered, and whether nobody has asked this process to end."""
+    try:
+        child = _begin(job, env, shown(job, memory.last_s), is_again=is_again)
+    except (OSError, KeyError, subprocess.SubprocessError) as error:
+        _tell(env, f"{job.words[0]} cannot be run as {job.user}: {error}")
+        return replace(memory, is_open=False, status=CANNOT_RUN), True
+    heard = set[int]()
+    while child.poll() is None:
+        number = signal.sigwait({*_ENDING, signal.SIGCHLD})
+        if number == signal.SIGINT:
+            with suppress(ProcessLookupError):
+                os.killpg(child.pid, signal.SIGTERM)
+        heard.add(number)
+    goes_on = heard.isdisjoint(_ENDING)
+    if signal.SIGINT in heard or (child.returncode < 0 and not goes_on):
+        return memory, False
+    return replace(memory, is_open=False, status=child.returncode), goes_on
+
+
+def _begin(job: Job, env: Mapping[str, str], due: str, *, is_again: bool) -> subprocess.Popen[bytes]:
+    """Start the job. It keeps the resource's name in its environment, by which a stop finds what it has left."""
+    user = pwd.getpwnam(job.user)
+    is_other = user.pw_uid != os.geteuid()
+    own = {"HOME": user.pw_dir, "LOGNAME": job.user, "USER": job.user, "PATH": JOB_PATH}
+    told = {"STANDFAST_DUE": due, "STANDFAST_AGAIN": str(int(is_again))}
+    return subprocess.Popen(
+        job.words,
+        stdin=subprocess.DEVNULL,
+        cwd=user.pw_dir if os.path.isdir(user.pw_dir) else "/",  # noqa: PTH112
+        env={**{name: text for name, text in env.items() if name != DEADLINE_VARIABLE}, **own, **told},
+        user=user.pw_uid if is_other else None,
+        group=user.pw_gid if is_other else None,
+        extra_groups=os.getgrouplist(job.user, user.pw_gid) if is_other else None,
+        process_group=0,
+        preexec_fn=lambda: signal.pthread_sigmask(signal.SIG_SETMASK, ()),  # noqa: PLW1509 - there is one thread
+    )
+
+
+def _tell(env: Mapping[str, str], text: str) -> None:
+    """Write a line beside the job's own, and where administrators look for those of cron."""
+    say(sys.stdout, text)
+    syslog.syslog(syslog.LOG_CRON | syslog.LOG_INFO, f"{instance(env)}: {text}")
+
+
+if __name__ == "__main__":
+    syslog.openlog("standfast-cron")
+    try:
+        serve(os.environ)
+    except OperationError as failure:
+        say(sys.stdout, str(failure))
+        sys.exit(failure.status)

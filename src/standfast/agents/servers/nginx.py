@@ -1,0 +1,100 @@
+"""The nginx resource: nginx on the administrator's own files, so that his reload and logrotate reach it.
+
+Source: nginx's documentation, "Controlling nginx" and "Command-line parameters".
+"""
+
+import shlex
+import signal
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import TextIO
+
+from standfast.agents.contract import Exit, OperationError, instance, parameter, run, say
+from standfast.agents.programs import call, said
+from standfast.agents.servers import systemd
+from standfast.agents.servers.listening import Exchange
+from standfast.agents.servers.nginx_conf import directives, passing_ports
+from standfast.agents.servers.server_agent import (
+    Application,
+    agent_of,
+    existing_file,
+    find_program,
+    own_folder,
+    write_own,
+)
+from standfast.agents.servers.server_process import Command, main_process
+
+PACKAGE = "nginx"
+PID_FILE = "/run/nginx.pid"  # where distributions have built it to write one
+
+# No site is asked, and no server behind it: nginx itself refuses this. Whatever it says, a worker has said it.
+_REFUSED = Exchange(says=b"HEAD * HTTP/1.0\r\n\r\n", answers=(b"",))
+
+
+def _words(env: Mapping[str, str]) -> tuple[str, ...]:
+    config = existing_file(env, "config_file")
+    try:
+        options = shlex.split(parameter(env, "nginx_options"))
+    except ValueError as error:
+        raise OperationError(Exit.ARGUMENT, f"nginx_options cannot be read: {error}") from None
+    return (find_program(PACKAGE, "nginx"), "-c", config, *options)
+
+
+def _command(env: Mapping[str, str], _out: TextIO) -> Command:
+    words, folder = _words(env), own_folder(env, "nginx")
+    if main_process(env) is not None:  # the files may be half edited, and it goes on with what it has read
+        return Command(words=words)
+    dumped = call((*words, "-T", "-q"), package=PACKAGE)
+    if dumped.returncode != 0:
+        raise OperationError(Exit.NOT_CONFIGURED, f"{words[2]} is not valid: {said(dumped)}")
+    main = {one.name: one.values[0] for one in directives(dumped.stdout) if not one.within and one.values}
+    if main.get("daemon") == "on" and not parameter(env, "unit"):
+        raise OperationError(Exit.NOT_CONFIGURED, f'{words[2]} says "daemon on;"; remove that line')
+    write_own(folder / "ports", " ".join(map(str, sorted(passing_ports(dumped.stdout)))))
+    write_own(folder / "pid_file", main.get("pid", PID_FILE))
+    foreground = () if "daemon" in main else ("-g", "daemon off;")  # it must not be told twice
+    # Workers outlive a killed master, and write their title over their environment: the folder tells whose they are.
+    return Command(words=(*words, *foreground), directory=str(folder), package=PACKAGE)
+
+
+def _noted(env: Mapping[str, str], name: str) -> str:
+    """Return what the start has learnt from the configuration."""
+    with suppress(OSError):
+        return (own_folder(env, "nginx") / name).read_text(errors="surrogateescape")
+    return ""
+
+
+_itself = agent_of(
+    Application(
+        type="nginx",
+        command=_command,
+        exchange=_REFUSED,
+        by_port=lambda env: {int(port): Exchange() for port in _noted(env, "ports").split()},
+        startup_wait_s=30,
+        signals=(signal.SIGQUIT, signal.SIGTERM),
+        lock=lambda env: Path(_noted(env, "pid_file") or PID_FILE),
+    )
+)
+
+
+def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
+    """Run one operation of the nginx resource and return its exit code; with `unit`, systemd starts and stops it."""
+    if not parameter(env, "unit") or operation not in {"start", "stop", "status", "monitor"}:
+        return _itself(operation, env, out)
+    if operation == "start" and (status := _itself("validate-all", env, out)):
+        return status
+    status = systemd.main(operation, env, out)
+    if operation == "stop":
+        return Exit.STILL_HERE if status == Exit.GENERIC else status
+    if status == Exit.SUCCESS and main_process(env) is None:
+        say(
+            out,
+            f"{instance(env)}: {parameter(env, 'unit')} has no main process; name the unit of nginx itself",
+        )
+        return Exit.GENERIC
+    return status or _itself("status", env, out)
+
+
+if __name__ == "__main__":
+    run(main)

@@ -1,0 +1,125 @@
+"""The redis resource: Redis or Valkey, which saves its data when it is stopped, and is not killed while it does.
+
+Source: Redis's documentation, "Redis signal handling" and SHUTDOWN; shutdown-on-sigterm in redis.conf of 7.0.
+"""
+
+import re
+import shlex
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TextIO
+
+from standfast.agents.contract import Exit, OperationError, instance, parameter, required, run, say, warn
+from standfast.agents.programs import call
+from standfast.agents.servers.listening import Exchange, endpoints, is_answered
+from standfast.agents.servers.server_agent import (
+    Application,
+    agent_of,
+    existing_file,
+    find_program,
+    run_folder,
+    service_addresses,
+)
+from standfast.agents.servers.server_process import Command, main_process
+from standfast.wire.agents import CHECKS
+from standfast.wire.paths import quoted
+
+PACKAGE = "redis-server"
+USUAL = "/etc/redis/redis.conf"  # only in its place another one is looked for
+
+_VERSION = re.compile(r" v=(\d+)\.")
+_YEAR_S = 31_536_000
+# Five bytes: as many as a port with TLS reads before it hangs up. Each answer counts, also that it wants a password.
+_PING = b"PING\n"
+
+
+def _config(env: Mapping[str, str]) -> str:
+    required(env, "config_file", USUAL)
+    return existing_file(env, "config_file", USUAL, "/etc/valkey/valkey.conf", "/etc/redis.conf")
+
+
+def _make(config: str) -> str:
+    """Return whose file it is: the name of its program, its user and its folders."""
+    return "valkey" if "valkey" in config else "redis"
+
+
+def _command(env: Mapping[str, str], _out: TextIO) -> Command:
+    config = _config(env)
+    make = _make(config)
+    try:
+        options = shlex.split(parameter(env, "redis_options"))
+    except ValueError as error:
+        raise OperationError(Exit.ARGUMENT, f"redis_options cannot be read: {error}") from None
+    given = parameter(env, "program")
+    usual = (f"{make}-server", "redis-server", "valkey-server")
+    program = find_program(f"{make}-server", *((given,) if given else usual))
+    user, data = parameter(env, "user") or make, parameter(env, "directory")
+    if data and not Path(data).is_dir():
+        raise OperationError(
+            Exit.NOT_INSTALLED, f'directory "{data}" does not exist on this node; is its file system mounted?'
+        )
+    run_folder(str(_lock(env).parent), user)
+    addresses = service_addresses(env)
+    words = (
+        *(program, config, "--daemonize", "no", "--supervised", "no", "--pidfile", str(_lock(env))),
+        *(("--bind", *addresses) if addresses else ()),
+        *(("--dir", data) if data else ()),
+        *_saving_at_end(program),
+        *options,
+    )
+    return Command(words=words, user=user, package=f"{make}-server")
+
+
+def _saving_at_end(program: str) -> tuple[str, ...]:
+    """Return the options with which it saves at its end, whatever its file says. Before 7, any save point does that."""
+    version = _VERSION.search(call((program, "--version"), package=PACKAGE).stdout)
+    if version is not None and int(version[1]) < 7:
+        return ("--save", str(_YEAR_S), "1")
+    return ("--shutdown-on-sigterm", "save")
+
+
+def _lock(env: Mapping[str, str]) -> Path:
+    return Path(f"/run/{_make(_config(env))}/{quoted(instance(env))}.pid")
+
+
+def _says(env: Mapping[str, str], answer: bytes) -> bool:
+    pid = main_process(env)
+    return pid is not None and is_answered(endpoints(pid), Exchange(says=_PING, answers=(answer,)))
+
+
+def _is_ready(env: Mapping[str, str]) -> bool:
+    """Tell whether it has read its data. One that wants a password does not tell, and makes its clients wait itself."""
+    return _says(env, b"") and not _says(env, b"-LOADING")
+
+
+_itself = agent_of(
+    Application(
+        type="redis",
+        command=_command,
+        exchange=Exchange(says=_PING, answers=(b"",)),
+        is_ready=_is_ready,
+        recovers=True,
+        lock=_lock,
+    )
+)
+
+
+def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
+    """Run one operation of the redis resource and return its exit code."""
+    status = _itself(operation, {**env, "OCF_RESKEY_kill": parameter(env, "kill") or "no"}, out)
+    if operation in CHECKS and status == Exit.SUCCESS and _says(env, b"-DENIED"):
+        warn(
+            out,
+            f"{instance(env)} refuses all clients, since it has no password; write requirepass into its file",
+        )
+    if operation == "stop" and status == Exit.STILL_HERE:
+        say(
+            out,
+            f"{instance(env)}: it does not end before its data are saved, and is not killed; see its log, make room on "
+            "its disk, then disable and enable the service",
+        )
+    return status
+
+
+if __name__ == "__main__":
+    run(main)
