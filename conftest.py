@@ -26,6 +26,7 @@ LONGEST = (
     "test_up_and_down",
     "test_emulated_machines",
     "test_booted_nodes",
+    "test_adopted_servers",
     "test_engine_contract",
     "test_changes",
     "test_up_outdated",
@@ -52,6 +53,7 @@ LONGEST = (
 """Files that take more than a minute, the longest first: begun last, one of them would keep a single process at work."""
 
 THOROUGH = (
+    "test_adopted_servers",
     "test_arbiters",
     "test_booted_nodes",
     "test_changes",

@@ -14,6 +14,7 @@ from tests.fuzz.reader import Reader, files_in, lines_of, made
 from tests.fuzz.reading import BOOT, from_file, from_server, plain
 from tests.fuzz.ricci_readers import RICCI_READERS
 
+from standfast.agents.adopt import adoption
 from standfast.agents.contract import OperationError
 from standfast.agents.fence.fence_agent import INPUT_BYTES_MAX, FenceError
 from standfast.agents.network.interfaces import Interface, Route, parse_interfaces, parse_routes
@@ -479,6 +480,15 @@ READERS = (
         read=from_file(lambda path: files.read_record(path, Batch)),
         refuses=(UnreadableError, OSError),
         covers=("ricci/old/batches.py:Batches.resume",),
+    ),
+    Reader(
+        name="what `standfast adopt --check` is given",
+        writer="`standfast adopt` on another machine",
+        bytes_max=adoption.BYTES_MAX,
+        sound=made(adoption.Adoption, format=adoption.FORMAT),
+        read=plain(adoption.read_adoption),
+        refuses=(UnreadableError,),
+        covers=("agents/adopt/adoption.py:read_adoption",),
     ),
     *RICCI_READERS,
     *BOOT_READERS,

@@ -35,6 +35,7 @@ usage: standfast <word> [<options>]
     apply <file>       Do just that
     config <word>      Show an example, or the versions of cluster.conf that were in force; go back to one
     place <file>       Show where each service of a cluster.conf would run, and why
+    adopt <server>     Print the service that keeps a server which runs here, and what other nodes need for it
     names <kind>       Print the names of the cluster's nodes, services, devices or domains, for scripts
     ports [<file>]     Show the ports that a cluster's firewalls must let through
     keygen [<file>]    Make the key that the nodes of a cluster share
@@ -202,7 +203,8 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
 
             return ports.main(rest, out, err)
         case (
-            "boot"
+            "adopt"
+            | "boot"
             | "claim-guests"
             | "console"
             | "lab"

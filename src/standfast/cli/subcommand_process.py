@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from typing import TextIO
 
 PROGRAMS = {
+    "adopt": "standfast.agents.adopt",
     "alerts": "standfast.monitoring.alerts_program",
     "boot": "standfast.boot",
     "claim-guests": "standfast.agents.guests.claim_guests",

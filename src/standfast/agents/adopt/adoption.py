@@ -1,0 +1,173 @@
+"""What `standfast adopt` has found: the service, the way to it, and what other nodes are compared with.
+
+Pure. As JSON it goes from the machine where the server runs to `standfast adopt --check` on the others.
+"""
+
+import shlex
+from collections.abc import Iterator
+from enum import StrEnum
+from textwrap import fill
+from xml.sax.saxutils import quoteattr
+
+from msgspec import Struct
+
+from standfast.decoding import UnreadableError, from_json
+
+FORMAT = 1
+BYTES_MAX = 4 * 1024 * 1024
+_WIDTH = 110
+
+
+class AdoptError(Exception):
+    """Something that keeps the command from its work; the text says what to do."""
+
+
+class Element(Struct, frozen=True):
+    """One element of cluster.conf; attributes without a value are left out."""
+
+    type: str
+    attributes: dict[str, str]
+    children: tuple["Element", ...] = ()
+
+
+class Where(StrEnum):
+    """On which machines something is done."""
+
+    HERE = "here"
+    EVERYWHERE = "everywhere"
+
+
+class Step(Struct, frozen=True, kw_only=True):
+    """Something to do. `commands` are lines for root's shell."""
+
+    where: Where
+    text: str
+    commands: tuple[str, ...] = ()
+
+
+class AccountKind(StrEnum):
+    """As the commands begin that make one."""
+
+    USER = "user"
+    GROUP = "group"
+
+
+class Account(Struct, frozen=True, order=True):
+    """A user or a group: a disk knows its number, not its name."""
+
+    kind: AccountKind
+    name: str
+    number: int
+
+
+class Disk(Struct, frozen=True):
+    """A file system that the cluster is to mount. `device` is "" where a node need not see one before the service starts."""
+
+    device: str
+    mountpoint: str
+
+
+class Needs(Struct, frozen=True, kw_only=True):
+    """What a node has to have.
+
+    `packages`: with their versions. `files`: the fingerprint of each at or below `places`, but for those below `shared`.
+    `idle_units` do not run and nothing starts them; the cluster starts `unit`.
+    """
+
+    packages: dict[str, str] = {}
+    accounts: tuple[Account, ...] = ()
+    places: tuple[str, ...] = ()
+    shared: tuple[str, ...] = ()
+    files: dict[str, str] = {}
+    idle_units: tuple[str, ...] = ()
+    unit: str = ""
+    disks: tuple[Disk, ...] = ()
+    address: str = ""
+
+
+class Adoption(Struct, frozen=True, kw_only=True):
+    """All of it. `server` is the unit that was looked at, `node` the machine; `service` is XML."""
+
+    format: int
+    server: str
+    node: str
+    name: str
+    service: str
+    notes: tuple[str, ...]
+    steps: tuple[Step, ...]
+    needs: Needs
+
+
+def read_adoption(data: bytes) -> Adoption:
+    """Read what --json has written; raises UnreadableError."""
+    found = from_json(data, Adoption, bytes_max=BYTES_MAX)
+    if found.format != FORMAT:
+        raise UnreadableError(f"it has format {found.format}, of another release")
+    return found
+
+
+def xml_of(element: Element) -> str:
+    """Return an element as it is written into cluster.conf."""
+    return "".join(f"{line}\n" for line in _lines(element))
+
+
+def render(adoption: Adoption, argv: tuple[str, ...]) -> str:
+    """Return it for a person; `argv` are the words with which he has asked."""
+    needs, file = adoption.needs, f"{adoption.name}.json"
+    same = (
+        ("packages", [f"{name} {version}" for name, version in needs.packages.items()]),
+        ("accounts", [f"{one.kind} {one.name} ({one.number})" for one in needs.accounts]),
+        ("files", needs.places),
+        ("disks", [disk.device for disk in needs.disks if disk.device]),
+    )
+    steps = (
+        Step(
+            where=Where.HERE,
+            text="keep what was found, while the server still runs",
+            commands=(f"standfast adopt {shlex.join(argv)} --json >{file}",),
+        ),
+        *adoption.steps,
+        Step(
+            where=Where.EVERYWHERE,
+            text="see what is still missing, with a copy of that file",
+            commands=(f"standfast adopt --check {file}",),
+        ),
+        Step(
+            where=Where.HERE,
+            text="write the service into <rm> of a copy of cluster.conf, raise its config_version, and",
+            commands=("standfast apply COPY",),
+        ),
+    )
+    lines = [f"This service keeps what {adoption.server} runs on {adoption.node}:", "", adoption.service]
+    if adoption.notes:
+        lines += ["To know first:", *(_wrapped("  - ", note) for note in adoption.notes), ""]
+    lines.append("The same on every node:")
+    lines += [_wrapped(f"  {what:<10}", ", ".join(items)) for what, items in same if items]
+    lines += ["", "What to do; nothing was changed:"]
+    for number, step in enumerate(steps, 1):
+        where = f"On {adoption.node}" if step.where is Where.HERE else "On every node"
+        lines.append(_wrapped(f"  {number}. ", f"{where}, {step.text}{':' if step.commands else '.'}"))
+        lines += [f"       {command}" for command in step.commands]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _wrapped(first: str, text: str) -> str:
+    rest = " " * len(first)
+    return fill(
+        text,
+        _WIDTH,
+        initial_indent=first,
+        subsequent_indent=rest,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+
+
+def _lines(element: Element) -> Iterator[str]:
+    attributes = "".join(f" {name}={quoteattr(value)}" for name, value in element.attributes.items() if value)
+    if not element.children:
+        yield f"<{element.type}{attributes}/>"
+        return
+    yield f"<{element.type}{attributes}>"
+    yield from (f"  {line}" for child in element.children for line in _lines(child))
+    yield f"</{element.type}>"

@@ -1,0 +1,191 @@
+"""What PostgreSQL, MariaDB, Redis and slapd tell of themselves. Each but slapd works in the folder of its data.
+
+Source: postgres(1), -C; pg_hba_file_rules; MariaDB's system variables; Redis's CONFIG GET; slapd(8), slapd-config(5).
+"""
+
+import re
+import shlex
+from contextlib import suppress
+from pathlib import Path
+
+from standfast.agents.adopt.adoption import AdoptError
+from standfast.agents.adopt.running_server import Running, Survey, take_option, written_folders
+from standfast.agents.adopt.units import exec_words
+from standfast.agents.programs import call, must
+from standfast.agents.servers.listening import endpoints
+
+_ASK_S = 10.0
+_LOST = "what it has acknowledged may be lost when its node dies"
+_FROM_OTHERS = (
+    "select count(*) from pg_hba_file_rules where type <> 'local' and auth_method <> 'reject' "
+    "and address not in ('127.0.0.1', '::1', 'localhost', 'samehost')"
+)
+_MARIADB_FOLDERS = ("datadir", "innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory")
+_MARIADB_KEYS = ("ssl_cert", "ssl_key", "ssl_ca")
+_REDIS_FILES = ("aclfile", "tls-cert-file", "tls-key-file", "tls-ca-cert-file")
+
+
+def postgresql(server: Running) -> Survey:
+    """Ask the program what it makes of its files."""
+
+    def setting(name: str) -> str:
+        return must((server.program, "-C", name, *server.arguments), package="postgresql").strip()
+
+    data, config = Path(server.folder), setting("config_file")
+    words = " \0".join(take_option(server.arguments, "-D")[1]).replace("-c \0", "-c").split(" \0")
+    options = [word for word in words if word and not re.match(r"(-c|--)config[_-]file=", word)]
+    files = ("hba_file", "ident_file", *(("ssl_cert_file", "ssl_key_file") if setting("ssl") == "on" else ()))
+    notes = [
+        f"It has {name} = off: {_LOST}." for name in ("fsync", "synchronous_commit") if setting(name) == "off"
+    ]
+    place = ("-h", setting("unix_socket_directories").partition(",")[0], "-p", setting("port"))
+    client = (
+        str(Path(server.program).with_name("psql")),
+        "-XAtw",
+        *place,
+        "-d",
+        "template1",
+        "-c",
+        _FROM_OTHERS,
+    )
+    as_its_user = ("setpriv", f"--reuid={server.user}", f"--regid={data.stat().st_gid}", "--clear-groups")
+    if call((*as_its_user, *client), package="util-linux", limit_s=_ASK_S).stdout.strip() == "0":
+        notes.append(f"{setting('hba_file')} lets in no other machine: add a line for your clients' network.")
+    return Survey(
+        type="postgres-8",
+        attributes={
+            "config_file": config,
+            "postmaster_user": "" if server.user == "postgres" else server.user,
+            "postmaster_options": shlex.join(("-D", str(data), *options)),
+        },
+        data=tuple(map(str, (data, data / "pg_wal", *data.glob("pg_tblspc/*")))),
+        same=(str(Path(config).parent), *(str(data / setting(name)) for name in files)),
+        notes=tuple(notes),
+    )
+
+
+def mariadb(server: Running) -> Survey:
+    """Ask it as root, whom Debian's lets in by its socket; else the kernel says where it writes."""
+    config, options = take_option(server.arguments, "--defaults-file")
+    options = take_option(take_option(options, "--user", "-u")[1], "--pid-file")[1]
+    socket = next((place.host for place in endpoints(server.pids[0]) if not place.port), "")
+    client = "mariadb" if "mariadb" in server.program else "mysql"
+    words = (client, "--protocol=socket", f"--socket={socket}", "-NBe", "show global variables")
+    asked = call(words, package="mariadb-client", limit_s=_ASK_S, environment={"HOME": "/root"})
+    known = dict(line.split("\t", 1) for line in asked.stdout.splitlines() if "\t" in line)
+    notes = [] if known else ["It does not let root in by its socket, so its settings were not asked for."]
+    if (
+        known.get("innodb_flush_log_at_trx_commit") == "0"
+        or known.get("innodb_flush_log_at_trx_commit") == "2"
+    ):
+        notes.append(
+            f"It has innodb_flush_log_at_trx_commit = {known['innodb_flush_log_at_trx_commit']}: {_LOST}."
+        )
+    if known.get("wsrep_on") == "ON":
+        raise AdoptError("it is a member of a Galera cluster, which keeps itself; leave it to that")
+    folders = [known.get(name, "") for name in _MARIADB_FOLDERS]
+    folders.append(known.get("log_bin_basename", "").rpartition("/")[0])
+    home = Path(server.folder)
+    return Survey(
+        type="mariadb" if client == "mariadb" else "mysql",
+        attributes={
+            "config_file": config or "/etc/mysql/my.cnf",
+            "mysqld_options": shlex.join(
+                (*(() if server.user == "mysql" else (f"--user={server.user}",)), *options)
+            ),
+        },
+        data=(*(str(home / folder) for folder in folders), *written_folders(server)),
+        same=("/etc/mysql", config, *(str(home / known[name]) for name in _MARIADB_KEYS if known.get(name))),
+        notes=tuple(notes),
+    )
+
+
+def redis(server: Running) -> Survey:
+    """Its title has taken the place of its words, so its unit tells them; its file has the password for asking it."""
+    program, *words = exec_words(server.unit) or [server.program]
+    if not words or not Path(words[0]).is_file():
+        raise AdoptError(f"{server.unit['Id']} names no file for {program}; keep it as its unit, with --unit")
+    config, options = words[0], take_option(take_option(words[1:], "--daemonize")[1], "--supervised")[1]
+    files = _with_included(config)
+    known = _settings_of_redis(server, program, files)
+    notes = (
+        [] if known else ["It does not answer CONFIG GET, so its settings are not known: see to appendonly."]
+    )
+    if known.get("appendonly") == "no":
+        notes.append(
+            "It has appendonly no: when it is killed or its node dies, all since its last snapshot is lost. Turn that on "
+            'while it runs, never in its file first, or it starts empty: "CONFIG SET appendonly yes", "CONFIG REWRITE".'
+        )
+    if known.get("appendfsync", "always") != "always" and known.get("appendonly") == "yes":
+        notes.append(f"It has appendfsync {known['appendfsync']}, not always: {_LOST}.")
+    if known.get("protected-mode") == "yes" and not known.get("requirepass") and not known.get("aclfile"):
+        notes.append("It has no password, and refuses other machines: set requirepass.")
+    make = "valkey" if "valkey" in config else "redis"
+    return Survey(
+        type="redis",
+        attributes={
+            "config_file": config,
+            "directory": server.folder,
+            "user": "" if server.user == make else server.user,
+            "program": "" if program == f"/usr/bin/{make}-server" else program,
+            "redis_options": shlex.join(options),
+        },
+        data=(server.folder,),
+        same=(*files, *(known.get(name, "") for name in _REDIS_FILES)),
+        notes=tuple(notes),
+    )
+
+
+def slapd(server: Running) -> Survey:
+    """A configuration that is a folder is changed through the server, like its data, and goes with them."""
+    urls, rest = take_option(server.arguments, "-h")
+    folder, rest = take_option(rest, "-F")
+    file, rest = take_option(rest, "-f")
+    if not (folder or file):
+        folder = "/etc/ldap/slapd.d"
+    if folder:
+        text = must(("slapcat", "-n", "0", "-F", folder, "-o", "ldif-wrap=no"), package="slapd")
+    else:
+        text = Path(file).read_text(errors="replace")
+    keys = re.findall(r"^(?:(?:olc)?TLS\w+File:?|include)\s+(/\S+)", text, re.MULTILINE)
+    return Survey(
+        type="openldap",
+        attributes={
+            "config_file": folder or file,
+            "url_list": urls,
+            "slapd_options": shlex.join(take_option(rest, "-d")[1]),
+        },
+        data=(folder, *written_folders(server)),
+        same=(file, *keys),
+    )
+
+
+def _with_included(config: str) -> list[str]:
+    files = [config]
+    for file in files:  # it grows
+        with suppress(OSError):
+            for pattern in re.findall(
+                r'^\s*include\s+"?/([^"\n]+)', Path(file).read_text(errors="replace"), re.MULTILINE
+            ):
+                files += [
+                    str(one) for one in sorted(Path("/").glob(pattern.strip())) if str(one) not in files
+                ]
+    return files
+
+
+def _settings_of_redis(server: Running, program: str, files: list[str]) -> dict[str, str]:
+    password: list[str] = []
+    for line in (line for file in files for line in Path(file).read_text(errors="replace").splitlines()):
+        if line.strip().startswith("requirepass "):
+            with suppress(ValueError):
+                password = shlex.split(line)[1:2]
+    environment = {"REDISCLI_AUTH": password[0]} if password else {}
+    client = "valkey-cli" if "valkey" in program else "redis-cli"
+    for place in sorted(endpoints(server.pids[0]), key=lambda place: place.port):
+        where = ("-h", place.host, "-p", str(place.port)) if place.port else ("-s", place.host)
+        words = (client, *where, "--raw", "CONFIG", "GET", "*")
+        lines = call(words, package="redis-tools", limit_s=_ASK_S, environment=environment).stdout.split("\n")
+        known = dict(zip(lines[::2], lines[1::2], strict=False))
+        if "appendonly" in known:
+            return known
+    return {}

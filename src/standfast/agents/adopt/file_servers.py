@@ -1,0 +1,214 @@
+"""What Apache, nginx, Tomcat, Samba and named tell of themselves, and any other unit.
+
+Source: httpd(8), DUMP_INCLUDES and DUMP_RUN_CFG; nginx -T; testparm(1), pdbedit(8); named-checkconf(1), -p; systemd.exec(5).
+"""
+
+import re
+import shlex
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from xml.etree import ElementTree
+
+from standfast.agents.adopt.running_server import (
+    PASSING,
+    Running,
+    Survey,
+    environment_of,
+    is_below,
+    take_option,
+    written_folders,
+)
+from standfast.agents.adopt.units import exec_words
+from standfast.agents.programs import must
+from standfast.agents.servers.nginx_conf import directives, files_of
+
+_UNCHANGING = ("/etc", "/usr")  # what is served from there comes with a package, or from the administrator
+_OF_APACHE = re.compile(
+    r'^\s*(DocumentRoot|Alias\s+\S+|SSL\w+File|AuthUserFile|AuthGroupFile)\s+(?:"([^"]+)"|(\S+))',
+    re.MULTILINE | re.IGNORECASE,
+)
+_FILES_OF_NGINX = re.compile(r"\w*ssl_\w*(certificate|key|dhparam|crl|file)|auth_basic_user_file")
+
+
+def apache(server: Running) -> Survey:
+    """Ask it which files it reads; only those know the folders of its sites."""
+    options = take_option(server.arguments, "-k")[1]
+    asking = (server.program, *options, "-t", "-D", "DUMP_INCLUDES", "-D", "DUMP_RUN_CFG")
+    environment = environment_of(server)
+    told = must(asking, package="apache2", environment=environment)
+    root = Path(told.partition('ServerRoot: "')[2].partition('"')[0])
+    files = re.findall(r"^\s*\((?:\*|\d+)\) (.+)$", told, re.MULTILINE)
+    known = environment | dict(re.findall(r"^Define: (\w+)=(.*)$", told, re.MULTILINE))
+    served, keys = list[str](), list[str]()
+    for word, quoted, plain in _OF_APACHE.findall(
+        "\n".join(Path(f).read_text(errors="replace") for f in files)
+    ):
+        path = re.sub(r"\$\{(\w+)\}", lambda name: known.get(name[1], name[0]), quoted or plain)
+        (keys if word.lower().endswith("file") else served).append(str(root / path))
+    data, same, notes = _sorted_out(served)
+    options = tuple(
+        word for word in take_option(take_option(options, "-d")[1], "-f")[1] if word != "-DFOREGROUND"
+    )
+    return Survey(
+        type="apache",
+        attributes={"server_root": str(root), "config_file": files[0], "httpd_options": shlex.join(options)},
+        data=data,
+        same=(str(root), *files, *keys, *same),
+        notes=notes,
+    )
+
+
+def nginx(server: Running) -> Survey:
+    """It stays with its unit: certbot and others reload it by systemctl."""
+    config = take_option(exec_words(server.unit)[1:], "-c")[0]
+    dump = must((server.program, *(("-c", config) if config else ()), "-T", "-q"), package="nginx")
+    files = list(files_of(dump))
+    home = Path(files[0]).parent
+    said = [one for one in directives(dump) if one.values]
+    data, same, notes = _sorted_out(one.values[0] for one in said if one.name in {"root", "alias"})
+    keys = (str(home / one.values[0]) for one in said if _FILES_OF_NGINX.fullmatch(one.name))
+    return Survey(
+        type="nginx",
+        attributes={"config_file": files[0], "unit": server.unit["Id"]},
+        data=data,
+        same=(*((str(home),) if home.name == "nginx" else ()), *files, *keys, *same),
+        notes=notes,
+        takes_address=False,
+    )
+
+
+def tomcat(server: Running) -> Survey:
+    """The Java machine was told its folder, whose server.xml has those of the applications."""
+    base = Path(take_option(server.arguments, "-Dcatalina.base")[0])
+    folders, keys = ["webapps"], list[str]()
+    with suppress(ElementTree.ParseError):
+        root = ElementTree.parse(base / "conf/server.xml").getroot()
+        folders = [host.get("appBase", "webapps") for host in root.iter("Host")]
+        keys = [value for one in root.iter() for name, value in one.items() if name.endswith("File")]
+    settings = f"/etc/default/{server.unit['Id'].removesuffix('.service')}"
+    return Survey(
+        type="tomcat",
+        attributes={"config_file": settings, "catalina_base": str(base), "tomcat_user": server.user},
+        data=tuple(str(base / folder) for folder in folders),
+        same=(settings, *(str((base / name).resolve()) for name in ("conf", "lib", *keys))),
+    )
+
+
+def samba(server: Running) -> Survey:
+    """Its users go with its shares. They belong to the server's name, which is the machine's unless it is told another."""
+    config, options = take_option(server.arguments, "-s", "--configfile")
+    config = config or "/etc/samba/smb.conf"
+
+    def setting(name: str) -> str:
+        return must(("testparm", "-s", f"--parameter-name={name}", config), package="samba").strip()
+
+    shares = re.split(r"^\[", must(("testparm", "-s", config), package="samba"), flags=re.MULTILINE)[1:]
+    paths = [
+        path
+        for share in shares
+        if "printable = Yes" not in share
+        for path in re.findall(r"^\tpath = (.+)", share, re.MULTILINE)
+    ]
+    data, same, notes = _sorted_out(paths)
+    if any(share.startswith("homes]") and "\tpath = " not in share for share in shares):
+        notes = (
+            *notes,
+            "The folders of [homes] stay on each node; give that share a path on the service's disk.",
+        )
+    if setting("security").lower() in {"ads", "domain"}:
+        notes = (*notes, "It is a member of a domain: winbind is not in the service.")
+    name = f"--option=netbios name={setting('netbios name')}"
+    options = tuple(
+        word for word in options if word not in {"--foreground", "-F", "--no-process-group", "-D"}
+    )
+    users = must(("pdbedit", "--list", f"--configfile={config}"), package="samba")
+    return Survey(
+        type="samba",
+        attributes={
+            "config_file": config,
+            "smbd_options": shlex.join((name, *options)),
+            "nmbd_options": shlex.quote(name),
+        },
+        data=(*data, setting("state directory"), setting("private dir")),
+        same=(
+            config,
+            *re.findall(r"^\t(?:include|username map) = (/.+)", "".join(shares), re.MULTILINE),
+            *same,
+        ),
+        users=tuple(line.partition(":")[0] for line in users.splitlines()),
+        units=("nmbd.service",),
+        notes=notes,
+    )
+
+
+def named(server: Running) -> Survey:
+    """It works in the folder of its transferred zones and keys. A zone that it may change is data wherever it lies."""
+    config, options = take_option(server.arguments, "-c")
+    config, home = config or "/etc/bind/named.conf", Path(server.folder)
+    told = must(("named-checkconf", "-p", config), package="bind9-utils")
+    data, same = [str(home)], [str(Path(config).parent) if config.startswith("/etc/bind/") else config]
+    for zone in re.split(r'^\s*zone "', told, flags=re.MULTILINE)[1:]:
+        for name in re.findall(r'^\s*file "([^"]+)";', zone, re.MULTILINE)[:1]:
+            if re.search(r"allow-update|update-policy|dnssec-policy|type (slave|secondary)", zone):
+                data.append(str((home / name).parent))
+            else:
+                same.append(str(home / name))
+    data += (
+        str(home / name)
+        for name in re.findall(r'^\s*(?:managed-keys|key)-directory "([^"]+)";', told, re.MULTILINE)
+    )
+    notes = []
+    with suppress(OSError):
+        if "(enforce)" in Path(f"/proc/{server.pids[0]}/attr/current").read_text():
+            notes.append("AppArmor has to let it read what its agent writes: docs/agents.md says how.")
+    return Survey(
+        type="named",
+        attributes={
+            "config_file": config,
+            "named_working_dir": str(home),
+            "named_options": shlex.join(word for word in options if word != "-f"),
+        },
+        data=tuple(data),
+        same=tuple(same),
+        notes=tuple(notes),
+    )
+
+
+def any_unit(server: Running) -> Survey:
+    """Take for its data what systemd keeps for it, and where it writes at this moment."""
+    unit = server.unit
+    kept = (f"/var/lib/{name.partition(':')[0]}" for name in unit.get("StateDirectory", "").split())
+    data = (*kept, *written_folders(server))
+    settings = (f"/etc/{name}" for name in unit.get("ConfigurationDirectory", "").split())
+    named_files = (word.rpartition("=")[2] for word in exec_words(unit))
+    seen = ", ".join(sorted(set(data))) or "here, none"
+    how = "Of such a unit, only its StateDirectory= and the folders where it has a file open for writing are known as data"
+    notes = [f"{how}: {seen}. Name others with --data."]
+    if unit.get("DynamicUser") == "yes":
+        notes.append("It has DynamicUser=yes, and another number on each node: give it a User= of its own.")
+    return Survey(
+        type="systemd",
+        attributes={"unit": unit["Id"]},
+        data=data,
+        same=(*settings, *(file for file in named_files if file.startswith("/") and Path(file).is_file())),
+        notes=tuple(notes),
+        takes_address=False,
+    )
+
+
+def _sorted_out(served: Iterable[str]) -> tuple[tuple[str, ...], tuple[str, ...], tuple[str, ...]]:
+    """Of the places that it serves, return the data, those that each node has, and notes about the rest."""
+    data, same, notes = list[str](), list[str](), list[str]()
+    for path in dict.fromkeys(served):
+        fixed = re.split(r"[$%]", path)[0]
+        folder = Path(fixed if fixed == path else fixed.rpartition("/")[0])
+        if not folder.is_absolute() or folder == Path("/"):
+            notes.append(
+                f"It serves {path}, which is left on each node; name the folder that is meant with --data."
+            )
+        elif is_below(str(folder), *_UNCHANGING) or folder.is_file():
+            same += () if is_below(str(folder), "/usr/share", "/usr/lib") else (str(folder),)
+        elif not is_below(str(folder), *PASSING):
+            data.append(str(folder))
+    return tuple(data), tuple(same), tuple(notes)

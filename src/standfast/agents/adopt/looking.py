@@ -1,0 +1,282 @@
+"""From the name of a server that runs here to its service: finding its unit, and putting together what is learnt."""
+
+import os
+import re
+import shlex
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from fnmatch import fnmatchcase
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface
+from pathlib import Path
+
+from msgspec import Struct, structs
+
+from standfast.agents.adopt import databases, file_servers, machine_facts, units
+from standfast.agents.adopt.adoption import FORMAT, AdoptError, Adoption, Element, Needs, Step, Where, xml_of
+from standfast.agents.adopt.placing import Placing, label_of, outermost, place
+from standfast.agents.adopt.running_server import (
+    PASSING,
+    Running,
+    Survey,
+    is_below,
+    listening,
+    modules_of,
+    running,
+    sees_as_we_do,
+    user_of,
+)
+from standfast.agents.network.interfaces import Interface, Wanted, choose_interface, holders, parse_address
+from standfast.agents.network.iproute import interfaces
+from standfast.agents.storage.disks import known_disk
+from standfast.agents.storage.mounts import mounts
+from standfast.conf.document import Document, walk
+from standfast.conf.parse import BYTES_MAX, read
+from standfast.wire.agents import unit_name
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+
+
+class Kind(Struct, frozen=True):
+    """One kind of server: what people call it, the first word naming its service; its units; how it is asked."""
+
+    words: tuple[str, ...]
+    units: tuple[str, ...]
+    survey: Callable[[Running], Survey]
+
+
+_OF_MACHINE = (
+    r"(standfast|corosync|systemd-|dbus).*|"
+    r".*\.(device|mount|scope|slice|swap)|(basic|graphical|multi-user)\.target"
+)
+
+KINDS = (
+    Kind(("postgresql", "postgres", "postgres-8"), ("postgresql@*",), databases.postgresql),
+    Kind(("mariadb", "mysql"), ("mariadb", "mariadb@*", "mysql"), databases.mariadb),
+    Kind(
+        ("redis", "valkey"),
+        ("redis-server", "redis-server@*", "valkey-server", "valkey-server@*"),
+        databases.redis,
+    ),
+    Kind(("slapd", "openldap"), ("slapd",), databases.slapd),
+    Kind(("apache", "httpd"), ("apache2", "apache2@*"), file_servers.apache),
+    Kind(("nginx",), ("nginx",), file_servers.nginx),
+    Kind(("tomcat",), ("tomcat[0-9]", "tomcat[0-9][0-9]"), file_servers.tomcat),
+    Kind(("samba",), ("smbd",), file_servers.samba),
+    Kind(("named", "bind"), ("named",), file_servers.named),
+)
+
+
+class Wish(Struct, frozen=True, kw_only=True):
+    """What the administrator has said. `data`: further folders that go with the service."""
+
+    server: str
+    name: str = ""
+    address: str = ""
+    data: tuple[str, ...] = ()
+    as_unit: bool = False
+
+
+def adopt(wish: Wish) -> Adoption:
+    """Look at a server; nothing is changed. Raises AdoptError, OperationError, OSError."""
+    server = _find(wish.server)
+    unit = server.unit["Id"]
+    kind = next(
+        (kind for kind in KINDS if any(fnmatchcase(unit, f"{one}.service") for one in kind.units)), None
+    )
+    if kind and not (server.pids and sees_as_we_do(server)):
+        if not wish.as_unit:
+            raise AdoptError(
+                f"{unit} has a root or mounts of its own; keep it with --unit, and name its --data"
+            )
+        kind = None
+    survey = kind.survey(server) if kind else file_servers.any_unit(server)
+    if wish.as_unit:
+        survey = structs.replace(
+            survey, type="systemd", attributes={"unit": unit}, units=(), takes_address=False
+        )
+    is_only = kind is not None and (wish.server in kind.words or "@" not in unit)
+    name = wish.name or (
+        kind.words[0] if kind and is_only else re.sub(r"[^\w-]+", "-", unit.rpartition(".")[0])[:40]
+    )
+    placing = _placing(name, (*survey.data, *wish.data))
+    address, address_notes, address_steps = _address(wish.address, server, survey)
+    needs = _needs(server, survey, placing, (*survey.data, *wish.data), address)
+    resources = (
+        *placing.elements,
+        *((Element("ip", {"address": address}),) if address else ()),
+        Element(survey.type, {"name": name, **survey.attributes}),
+    )
+    return Adoption(
+        format=FORMAT,
+        server=unit,
+        node=os.uname().nodename,
+        name=name,
+        service=xml_of(Element("service", {"name": name}, resources)),
+        notes=(*survey.notes, *address_notes, *placing.notes, *_of_unit(server.unit, needs)),
+        steps=(*_alike(needs), _disabling(needs), *address_steps, *placing.steps),
+        needs=needs,
+    )
+
+
+def _find(word: str) -> Running:
+    kind = next((kind for kind in KINDS if word in kind.words), None)
+    names = units.active(*(f"{one}.service" for one in kind.units)) if kind else [unit_name(word)]
+    if not names:
+        raise AdoptError(f"no {word} runs as a unit on this machine; start it, or ask where it runs")
+    if len(names) > 1:
+        raise AdoptError(f"{len(names)} of them run here; name one: {', '.join(names)}")
+    unit = units.show(names[0])
+    if unit.get("LoadState") == "not-found":
+        known = ", ".join(kind.words[0] for kind in KINDS)
+        raise AdoptError(f'there is no unit {names[0]}; name one of "systemctl list-units", or of: {known}')
+    if unit.get("ActiveState") not in {"active", "reloading"}:
+        raise AdoptError(f"{names[0]} is {unit.get('ActiveState')}; start it, or ask where it runs")
+    if re.fullmatch(_OF_MACHINE, unit["Id"]):
+        raise AdoptError(f"{unit['Id']} is a part of every node, and cannot go with a service; name a server")
+    if units.is_of_cluster(unit):
+        raise AdoptError(f'the cluster runs {names[0]} already; see "standfast status"')
+    pids = units.processes(unit)
+    if not pids and (parts := unit.get("ConsistsOf")):
+        raise AdoptError(
+            f"{names[0]} runs nothing itself, it only starts others; name one: {parts.replace(' ', ', ')}"
+        )
+    return running(unit, pids)
+
+
+def _folders(data: Iterable[str]) -> set[str]:
+    return {os.path.realpath(folder) for folder in data if folder and Path(folder).is_dir()}
+
+
+def _placing(name: str, data: Iterable[str]) -> Placing:
+    table = mounts()
+    labelled = known_disk(f"LABEL={label_of(name)}")
+    placing = place(name, _folders(data), table, machine_facts.volume_of, is_made=labelled is not None)
+    is_wanted = any(disk.device.startswith("LABEL=") for disk in placing.disks)
+    is_mounted = labelled is not None and any(mount.device == labelled.number for mount in table)
+    if is_wanted and (is_mounted or f"LABEL={label_of(name)}" in _devices_of_cluster()):
+        raise AdoptError(f'a disk with the label "{label_of(name)}" is in use already; choose another --name')
+    return placing
+
+
+def _devices_of_cluster() -> set[str | None]:
+    """Return the disks that cluster.conf names: another node may have them mounted."""
+    with suppress(FileNotFoundError):
+        with Path(paths_under(os.environ.get(PREFIX_VARIABLE, "")).cluster_conf).open("rb") as file:
+            document = read(file.read(BYTES_MAX + 1))
+        if isinstance(document, Document):
+            return {element.get("device") for element in walk(document.root)}
+    return set()
+
+
+def _address(given: str, server: Running, survey: Survey) -> tuple[str, list[str], list[Step]]:
+    """Return the service's address: the given one, or the one that the server has beside the machine's own."""
+    heard, here = listening(server), interfaces()
+    own = {address for interface in here for address in _own_addresses(interface)}
+    outer = sorted(filter(_is_reached_by_others, heard - {"*"}))
+    text = given or (outer[0] if len(outer) == 1 and outer[0] not in own else "")
+    if not text:
+        return "", ["It has no address that goes with it: name a free one with --address."] * bool(heard), []
+    address, prefix = parse_address(text, "")
+    if str(address) in own:
+        raise AdoptError(f"{address} is this machine's own address; name a free one of its network")
+    choose_interface(here, Wanted(address=address, prefix=prefix, interface=None, monitors_link=False))
+    notes = []
+    if survey.takes_address and heard and not outer and "*" not in heard:
+        notes.append(
+            f"Only this machine reaches it now. It will listen at {address}, for all who reach that."
+        )
+    elif survey.takes_address and heard - {str(address)}:
+        notes.append(
+            f"It will listen at {address} alone: clients have to ask there, those of this machine, too."
+        )
+    elif heard and heard.isdisjoint(("*", str(address))):
+        notes.append(
+            f"It listens at {', '.join(sorted(heard))} only: write {address} into its configuration."
+        )
+    if not survey.takes_address and (stuck := [one for one in outer if one != str(address)]):
+        notes.append(f"Other nodes do not have {', '.join(stuck)}: take that out of its configuration.")
+    steps = [
+        Step(
+            where=Where.HERE,
+            text=f"take {address} out of the network's configuration, and off {interface.name}",
+            commands=(
+                shlex.join(("ip", "address", "del", f"{address}/{held.prefix}", "dev", interface.name)),
+            ),
+        )
+        for interface, held in holders(here, address)
+    ]
+    return text, notes, steps
+
+
+def _own_addresses(interface: Interface) -> Iterator[str]:
+    """Yield the first address of each network: the others were added to it."""
+    networks: list[IPv4Network | IPv6Network] = []
+    for one in interface.addresses:
+        address = ip_interface(f"{one.local}/{one.prefix}")
+        if not any(address.ip in network for network in networks):
+            networks.append(address.network)
+            yield one.local
+
+
+def _is_reached_by_others(text: str) -> bool:
+    address = ip_address(text)
+    return not (address.is_loopback or address.is_link_local)
+
+
+def _needs(server: Running, survey: Survey, placing: Placing, data: Iterable[str], address: str) -> Needs:
+    installed = {server.program, *units.own_files(server.unit), *modules_of(server)} - {""}
+    brought = machine_facts.packages_of(installed)
+    files = {*(file for file in installed if file not in brought), *survey.same}
+    if survey.type == "systemd":
+        files |= {file for file in brought if file.startswith("/etc/")}
+    paths = {one for file in files if file and Path(file).exists() for one in (file, os.path.realpath(file))}
+    packaged = machine_facts.packages_of(
+        one for one in paths if not one.startswith("/etc/") and Path(one).is_file()
+    )
+    places = outermost(one for one in paths - packaged.keys() if not is_below(one, *placing.shared, *PASSING))
+    users = (*survey.users, *map(user_of, server.pids))
+    return Needs(
+        packages=machine_facts.versions_of({*brought.values(), *packaged.values()}),
+        accounts=machine_facts.accounts_of(users, _folders(data)),
+        places=places,
+        shared=placing.shared,
+        files=machine_facts.fingerprints(places, placing.shared),
+        idle_units=(
+            server.unit["Id"],
+            *(one for one in survey.units if units.show(one)["LoadState"] == "loaded"),
+        ),
+        unit=survey.attributes.get("unit", ""),
+        disks=placing.disks,
+        address=address,
+    )
+
+
+def _of_unit(unit: units.Unit, needs: Needs) -> Iterator[str]:
+    changes = [file for file in unit.get("DropInPaths", "").split() if file.startswith("/etc/")]
+    if changes and not needs.unit:
+        yield f"Its agent starts it without {unit['Id']}, so without {', '.join(changes)}; --unit keeps the unit."
+    if needs.unit and unit.get("Restart", "no") != "no":
+        yield (
+            f"Its unit has Restart={unit['Restart']}, and would start it while the cluster does: "
+            f'write Restart=no with "systemctl edit {unit["Id"]}", on every node.'
+        )
+
+
+def _alike(needs: Needs) -> Iterator[Step]:
+    if needs.packages:
+        command = shlex.join(("apt-get", "install", *needs.packages))
+        yield Step(where=Where.EVERYWHERE, text="install its packages", commands=(command,))
+    if needs.places:
+        command = shlex.join(("rsync", "-aRK", "--delete", *needs.places, "NODE:/"))
+        yield Step(where=Where.HERE, text="give its files to each other NODE", commands=(command,))
+
+
+def _disabling(needs: Needs) -> Step:
+    commands = [command for unit in needs.idle_units for command in units.disabling(unit)]
+    # What somebody has disabled here, the package enables on a node where it is new.
+    off = (unit for unit in needs.idle_units if units.show(unit).get("UnitFileState") == "disabled")
+    commands += (shlex.join(("systemctl", "disable", unit)) for unit in off)
+    return Step(
+        where=Where.EVERYWHERE,
+        text="leave starting it to the cluster. From here on it is down",
+        commands=(*commands, shlex.join(("systemctl", "stop", *needs.idle_units))),
+    )

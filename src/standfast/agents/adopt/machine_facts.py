@@ -1,0 +1,150 @@
+"""What a machine has of that which a server needs: packages, accounts, files, disks. Source: dpkg-query(1), findmnt(8)."""
+
+import grp
+import hashlib
+import os
+import pwd
+import re
+import shutil
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+
+from standfast.agents.adopt.adoption import Account, AccountKind, AdoptError
+from standfast.agents.adopt.placing import Volume
+from standfast.agents.adopt.running_server import is_below
+from standfast.agents.programs import call
+from standfast.agents.storage.mounts import Mount
+
+FILES_MAX = 10_000  # that are compared; and so many of the data are asked whose they are
+
+_OWN_TO_NODE = ("start.conf",)  # says whether Debian starts a cluster of PostgreSQL
+_DRBD = "147:"  # the major number of its devices
+
+
+def packages_of(files: Iterable[str]) -> dict[str, str]:
+    """Return the package of each file that one has brought. It may know /usr/lib as /lib."""
+    names = {name: file for file in files for name in (file, file.removeprefix("/usr"))}
+    if not names or not shutil.which("dpkg-query"):
+        return {}
+    told = call(("dpkg-query", "--search", "--", *names), package="dpkg").stdout
+    found = re.findall(r"^([\w.+-]+)(?::\w+)?: (/.+)$", told, re.MULTILINE)
+    return {names[file]: package for package, file in found if file in names}
+
+
+def versions_of(packages: Collection[str]) -> dict[str, str]:
+    """Return the versions of those of the packages that are installed."""
+    if not packages or not shutil.which("dpkg-query"):
+        return {}
+    asking = ("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package} ${Version}\\n", "--")
+    told = call((*asking, *sorted(packages)), package="dpkg").stdout
+    return dict(re.findall(r"^installed (\S+) (\S+)$", told, re.MULTILINE))
+
+
+def accounts_of(users: Iterable[str], data: Iterable[str]) -> tuple[Account, ...]:
+    """Return these users, and the users and groups that own the data; root is the same everywhere."""
+    uids, gids = set[int](), set[int]()
+    for user in users:
+        with suppress(KeyError):
+            uids.add(pwd.getpwnam(user).pw_uid)
+            gids.add(pwd.getpwnam(user).pw_gid)
+    for folder in data:
+        for path in islice(_all_below(folder), FILES_MAX):
+            with suppress(OSError):
+                status = os.lstat(path)
+                uids.add(status.st_uid)
+                gids.add(status.st_gid)
+    found = []
+    for uid in uids - {0}:
+        with suppress(KeyError):
+            found.append(Account(AccountKind.USER, pwd.getpwuid(uid).pw_name, uid))
+    for gid in gids - {0}:
+        with suppress(KeyError):
+            found.append(Account(AccountKind.GROUP, grp.getgrgid(gid).gr_name, gid))
+    return tuple(sorted(found, key=lambda account: (account.name, account.kind is not AccountKind.USER)))
+
+
+def number_of(account: Account) -> int | None:
+    """Return the number that an account's name has here, None where it has none."""
+    try:
+        return (
+            pwd.getpwnam(account.name).pw_uid
+            if account.kind is AccountKind.USER
+            else grp.getgrnam(account.name).gr_gid
+        )
+    except (KeyError, ValueError):
+        return None
+
+
+def fingerprints(places: Iterable[str], shared: Collection[str]) -> dict[str, str]:
+    """Return the owners, mode and digest of each file at or below the places. Raises AdoptError, OSError."""
+    found: dict[str, str] = {}
+    for seen, path in enumerate(Path(one) for place in places for one in _all_below(place)):
+        if seen > FILES_MAX:
+            raise AdoptError(
+                f"there are more than {FILES_MAX} files to compare, such as {path}; name data with --data"
+            )
+        if path.is_file() and path.name not in _OWN_TO_NODE and not is_below(str(path.resolve()), *shared):
+            with path.open("rb") as file:
+                digest = hashlib.file_digest(file, "sha256").hexdigest()
+            found[readable(str(path))] = f"{_owners(path)} {path.stat().st_mode & 0o7777:o} {digest}"
+    return found
+
+
+def volume_of(mount: Mount) -> Volume:
+    """Return what is known of the device below a mount."""
+    options = fstab_options(mount.point) or ""
+    if not mount.source.startswith("/dev/"):
+        return Volume(options=options)
+    if mount.device.startswith(_DRBD):
+        for link in sorted(Path("/dev/drbd/by-res").glob("*/*")):
+            if link.resolve() == Path(mount.source).resolve():
+                return Volume(device=str(link), options=options, drbd=link.parent.name)
+    mapped = Path(f"/sys/dev/block/{mount.device}/dm")
+    with suppress(OSError):
+        if (mapped / "uuid").read_text().startswith("LVM-"):
+            group, volume = lvm_names((mapped / "name").read_text().strip())
+            return Volume(device=f"/dev/{group}/{volume}", options=options, group=group)
+    uuid = call(
+        ("blkid", "-c", os.devnull, "-o", "value", "-s", "UUID", mount.source), package="util-linux"
+    ).stdout
+    return Volume(device=f"UUID={uuid.strip()}" if uuid.strip() else mount.source, options=options)
+
+
+def lvm_names(mapped: str) -> tuple[str, str]:
+    """Return the group and the volume from the device mapper's name, in which their own hyphens are doubled."""
+    group, _, volume = mapped.replace("--", "\0").partition("-")
+    return group.replace("\0", "-"), volume.replace("\0", "-")
+
+
+def fstab_options(point: str) -> str | None:
+    """Return the options with which /etc/fstab mounts something on a folder, None where it does not."""
+    words = (
+        "findmnt",
+        "--fstab",
+        "--first-only",
+        "--noheadings",
+        "--output=OPTIONS",
+        f"--mountpoint={point}",
+    )
+    ended = call(words, package="util-linux")
+    return ended.stdout.strip() if ended.returncode == 0 else None
+
+
+def readable(text: str) -> str:
+    """Return a name of the file system as JSON can have it."""
+    return os.fsencode(text).decode(errors="backslashreplace")
+
+
+def _owners(path: Path) -> str:
+    try:
+        return f"{path.owner()}:{path.group()}"
+    except KeyError:
+        return f"{path.stat().st_uid}:{path.stat().st_gid}"
+
+
+def _all_below(place: str) -> Iterator[str]:
+    yield place
+    for folder, folders, files in os.walk(place):
+        yield from (f"{folder}/{name}" for name in (*folders, *files))

@@ -1,0 +1,109 @@
+"""standfast adopt --check: what this node lacks to run a server that was looked at on another."""
+
+import shlex
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from standfast.agents.adopt import machine_facts, units
+from standfast.agents.adopt.adoption import Adoption, Needs
+from standfast.agents.contract import OperationError
+from standfast.agents.network.interfaces import Wanted, choose_interface, parse_address
+from standfast.agents.network.iproute import interfaces
+from standfast.agents.storage.disks import known_disk
+
+
+class Lack(Struct, frozen=True):
+    """One thing that is not as it has to be, and what mends it."""
+
+    text: str
+    cure: str
+
+
+def lacks(adoption: Adoption) -> tuple[Lack, ...]:
+    """Compare this machine; nothing is changed. Raises AdoptError, OperationError, OSError."""
+    needs, there = adoption.needs, adoption.node
+    return (
+        *_packages(needs, there),
+        *_accounts(needs, there),
+        *_files(needs, there),
+        *_units(needs),
+        *_disks(needs),
+        *_address(needs),
+    )
+
+
+def _packages(needs: Needs, there: str) -> Iterator[Lack]:
+    here = machine_facts.versions_of(needs.packages)
+    for name, version in needs.packages.items():
+        if name not in here:
+            yield Lack(f"the package {name} is not installed", shlex.join(("apt-get", "install", name)))
+        elif here[name] != version:
+            yield Lack(
+                f"the package {name} is {here[name]} here, and {version} on {there}", "upgrade the older one"
+            )
+
+
+def _accounts(needs: Needs, there: str) -> Iterator[Lack]:
+    for account in needs.accounts:
+        number, kind, name = machine_facts.number_of(account), account.kind, shlex.quote(account.name)
+        option = f"-{kind[0]} {account.number}"
+        if number is None:
+            yield Lack(f"there is no {kind} {account.name}", f"{kind}add {option} {name}")
+        elif number != account.number:
+            yield Lack(
+                f"the {kind} {account.name} has the number {number} here, and {account.number} on {there}",
+                f"{kind}mod {option} {name}, and give it its files again: find / -xdev -{kind[0]}id {number}",
+            )
+
+
+def _files(needs: Needs, there: str) -> Iterator[Lack]:
+    here = machine_facts.fingerprints(needs.places, needs.shared)
+    for file in sorted({*here, *needs.files}):
+        cure = shlex.join(("rsync", "-aRK", f"{there}:{file}", "/"))
+        if file not in here:
+            yield Lack(f"{file} is missing", cure)
+        elif file not in needs.files:
+            yield Lack(f"{file} is not on {there}", "remove it")
+        elif here[file].rpartition(" ")[2] != needs.files[file].rpartition(" ")[2]:
+            yield Lack(f"{file} is not as on {there}", cure)
+        elif here[file] != needs.files[file]:
+            ours, theirs = here[file].rpartition(" ")[0], needs.files[file].rpartition(" ")[0]
+            yield Lack(f"{file} has {ours} here, and {theirs} on {there}", cure)
+
+
+def _units(needs: Needs) -> Iterator[Lack]:
+    for name in needs.idle_units:
+        unit = units.show(name)
+        if name == needs.unit and unit.get("LoadState") != "loaded":
+            cure = (
+                f"systemctl unmask {name}"
+                if unit.get("LoadState") == "masked"
+                else "install it; systemctl daemon-reload"
+            )
+            yield Lack(f"{name} is {unit.get('LoadState')}", cure)
+        for command in units.disabling(name):
+            yield Lack(f"{name} is started without the cluster", command)
+        if unit.get("ActiveState") not in {"inactive", "failed"} and not units.is_of_cluster(unit):
+            yield Lack(f"{name} runs", shlex.join(("systemctl", "stop", name)))
+
+
+def _disks(needs: Needs) -> Iterator[Lack]:
+    for disk in needs.disks:
+        if disk.device and known_disk(disk.device) is None:
+            yield Lack(f"no disk here is {disk.device}", "make it, or connect this node to it; see: blkid")
+        options = machine_facts.fstab_options(disk.mountpoint)
+        if options is not None and "noauto" not in options.split(","):
+            yield Lack(f"/etc/fstab mounts {disk.mountpoint} at each boot", "take that line out")
+
+
+def _address(needs: Needs) -> Iterator[Lack]:
+    if needs.address:
+        try:
+            address, prefix = parse_address(needs.address, "")
+            choose_interface(
+                interfaces(), Wanted(address=address, prefix=prefix, interface=None, monitors_link=True)
+            )
+        except OperationError as error:
+            text, _, cure = str(error).partition("; ")
+            yield Lack(text, cure)

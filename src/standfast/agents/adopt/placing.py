@@ -1,0 +1,198 @@
+"""Where a server's data lie, and how they come to go with its service: on the disks that they have, or on a new one.
+
+Pure. What lies on a disk of the machine itself is copied to one that all nodes reach, and appears at its old place by a
+bind mount: so no file of the server has to change.
+"""
+
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from msgspec import Struct
+
+from standfast.agents.adopt.adoption import AdoptError, Disk, Element, Step, Where
+from standfast.agents.adopt.running_server import is_below
+from standfast.agents.storage.mounts import Mount
+
+NEW_DISK = "/dev/SHARED-DISK"  # stands for the device, which only the administrator knows
+LABEL_CHARS_MAX = 16  # of ext4
+
+_OF_MACHINE = ("/etc/cluster", "/usr/bin", "/var/lib/standfast", "/var/log", "/boot", "/root", "/tmp")
+_FOR_SEVERAL = ("gfs2", "ocfs2")
+_NFS = ("nfs", "nfs4")
+_OF_FSTAB = ("defaults", "auto", "noauto", "nofail", "_netdev", "rw")
+
+
+class Volume(Struct, frozen=True, kw_only=True):
+    """Below a mount: the `device` as every node calls it, its `options` in fstab, its volume `group` or `drbd` resource."""
+
+    device: str = ""
+    options: str = ""
+    group: str = ""
+    drbd: str = ""
+
+
+class Placing(Struct, frozen=True, kw_only=True):
+    """The resources that bring the data, and the way there. `shared`: the folders that all nodes will see alike."""
+
+    elements: tuple[Element, ...]
+    disks: tuple[Disk, ...]
+    shared: tuple[str, ...]
+    steps: tuple[Step, ...]
+    notes: tuple[str, ...]
+
+
+def label_of(name: str) -> str:
+    """Return the label of a service's new disk."""
+    if len(name) <= LABEL_CHARS_MAX:
+        return name
+    return name[-LABEL_CHARS_MAX - 1 :].partition("-")[2] or name[-LABEL_CHARS_MAX:]
+
+
+def outermost(paths: Iterable[str]) -> tuple[str, ...]:
+    """Return those of the paths that lie in no other, in order."""
+    found: list[str] = []
+    for path in sorted(set(paths)):
+        if not is_below(path, *found):
+            found.append(path)
+    return tuple(found)
+
+
+def place(
+    name: str,
+    data: Iterable[str],
+    table: Sequence[Mount],
+    volume_of: Callable[[Mount], Volume],
+    *,
+    is_made: bool,
+) -> Placing:
+    """Return how the folders go with the service `name`. `is_made`: there is a disk with its label. Raises AdoptError."""
+    folders = outermost(data)
+    for folder in folders:
+        if any(is_below(own, folder) for own in _OF_MACHINE):
+            raise AdoptError(
+                f"it keeps data in {folder}, which the machine needs; give it a folder of its own"
+            )
+    table = tuple({mount.point: mount for mount in table}.values())  # the last hides the others
+    own = [mount for mount in table if any(is_below(path, mount.point) for path in _OF_MACHINE)]
+
+    def may_move(mount: Mount) -> bool:
+        if any(mount.device == other.device for other in own):
+            return False
+        volume = volume_of(mount)
+        in_own_group = volume.group and volume.group in {volume_of(other).group for other in own}
+        return mount.kind in _NFS or bool(volume.device and not in_own_group)
+
+    copied = [folder for folder in folders if not may_move(_holder(folder, table))]
+    used = {_holder(folder, table) for folder in folders if folder not in copied}
+    used |= {mount for mount in table if is_below(mount.point, *folders) and may_move(mount)}
+    used |= {whole for mount in used if (whole := _whole(mount, table))}
+    kept = sorted(used, key=lambda mount: mount.point)
+    names = (f"{name}-{number}" if number > 1 else name for number in range(1, 2 + len(kept) + len(copied)))
+    elements = list(_below(name, [volume_of(mount) for mount in kept]))
+    disks = [Disk("" if (v := volume_of(m)).drbd or v.group else v.device, m.point) for m in kept]
+    steps = []
+    if copied:
+        home, device = f"/srv/{name}", f"LABEL={label_of(name)}"
+        while is_below(home, *folders, *(mount.point for mount in kept)) or any(
+            is_below(f, home) for f in folders
+        ):
+            home = f"/mnt/{name}" if home.startswith("/srv/") else f"/{name}-{home[1:].replace('/', '-')}"
+        elements.append(_unmounted("fs", name=next(names), device=device, mountpoint=home, fstype="ext4"))
+        disks.append(Disk(device, home))
+        steps.append(_copying(copied, device, home, is_made=is_made))
+    elements += (
+        _element(next(names), m, table, volume_of(m)) for m in kept if not is_below(m.point, *copied)
+    )
+    for folder in copied:
+        inside = tuple(
+            _element(next(names), m, table, volume_of(m)) for m in kept if is_below(m.point, folder)
+        )
+        bound = _unmounted(
+            "bind-mount", name=next(names), source=disks[-1].mountpoint + folder, mountpoint=folder
+        )
+        elements.append(Element(bound.type, bound.attributes, inside))
+    notes = [
+        f"All of {mount.point} goes with the service, and whoever else uses it is ended at each stop."
+        for mount in kept
+        if not is_below(mount.point, *folders)
+    ]
+    if kept:
+        points = [mount.point for mount in reversed(kept)]
+        text = f"leave {' and '.join(points)} to the cluster: take it out of /etc/fstab on every node, and unmount it"
+        steps.append(Step(where=Where.HERE, text=text, commands=(shlex.join(("umount", *points)),)))
+    return Placing(
+        elements=tuple(elements),
+        disks=tuple(disks),
+        shared=outermost((*folders, *(mount.point for mount in kept))),
+        steps=tuple(steps),
+        notes=tuple(notes),
+    )
+
+
+def _holder(folder: str, table: Sequence[Mount]) -> Mount:
+    return max(
+        (mount for mount in table if is_below(folder, mount.point)), key=lambda mount: len(mount.point)
+    )
+
+
+def _whole(mount: Mount, table: Sequence[Mount]) -> Mount | None:
+    """Return the mount of which this one shows a part, None where it is none of those."""
+    wider = (one for one in table if one.device == mount.device and len(one.root) < len(mount.root))
+    return min(
+        (one for one in wider if is_below(mount.root, one.root)), key=lambda one: one.root, default=None
+    )
+
+
+def _below(name: str, volumes: Sequence[Volume]) -> Iterator[Element]:
+    for resource in dict.fromkeys(volume.drbd for volume in volumes if volume.drbd):
+        yield Element("drbd", {"name": f"{name}-{resource}", "resource": resource})
+    for group in dict.fromkeys(volume.group for volume in volumes if volume.group):
+        yield Element("lvm", {"name": f"{name}-{group}", "vg_name": group})
+
+
+def _element(name: str, mount: Mount, table: Sequence[Mount], volume: Volume) -> Element:
+    options = [
+        one for one in volume.options.split(",") if one and one not in _OF_FSTAB and not one.startswith("x-")
+    ]
+    if whole := _whole(mount, table):
+        source = f"{whole.point}/{mount.root.removeprefix(whole.root).lstrip('/')}"
+        return _unmounted("bind-mount", name=name, source=source, mountpoint=mount.point)
+    usual = {"name": name, "mountpoint": mount.point, "fstype": mount.kind}
+    if mount.kind in _NFS:
+        host, _, export = mount.source.partition(":/")
+        # Without options the agent would mount it soft, and a database lose what it writes.
+        return _unmounted(
+            "netfs", **usual, host=host, export=f"/{export}", options=",".join(options) or "hard"
+        )
+    if mount.root != "/" and mount.kind != "btrfs":
+        raise AdoptError(
+            f"{mount.point} shows a part of {mount.source} only; mount all of that, too, and ask again"
+        )
+    if mount.root != "/" and not any(one.startswith("subvol") for one in options):
+        options.append(f"subvol={mount.root}")
+    kind = "clusterfs" if mount.kind in _FOR_SEVERAL else "fs"
+    return _unmounted(kind, **usual, device=volume.device, options=",".join(options))
+
+
+def _unmounted(kind: str, **attributes: str) -> Element:
+    return Element(kind, {**attributes, "force_unmount": "1"})
+
+
+def _copying(folders: Sequence[str], device: str, home: str, *, is_made: bool) -> Step:
+    disk = (
+        f"the disk {device}, which no node may have mounted"
+        if is_made
+        else f"an empty disk that all nodes reach, in place of {NEW_DISK}"
+    )
+    making = ("mkfs.ext4", "-q", "-L", device.removeprefix("LABEL="), NEW_DISK)
+    # One line: without the disk, nothing is to be copied into the folder below it.
+    copying = (("mount", device, home), ("cp", "-ax", "--parents", *folders, home), ("umount", home))
+    return Step(
+        where=Where.HERE,
+        text=f"copy its data, which only this machine has, to {disk}. What stays here is old from then on",
+        commands=(
+            *(() if is_made else (shlex.join(making),)),
+            shlex.join(("mkdir", "-p", home)),
+            " && ".join(map(shlex.join, copying)),
+        ),
+    )

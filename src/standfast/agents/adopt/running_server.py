@@ -1,0 +1,152 @@
+"""A server that runs, as the kernel shows it; and what is learnt of it.
+
+Source: proc_pid(5), proc_pid_fdinfo(5), ss(8).
+"""
+
+import os
+import pwd
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec import Struct
+
+from standfast.agents.adopt.units import Unit
+from standfast.agents.programs import must
+
+PASSING = ("/dev", "/proc", "/run", "/sys", "/tmp", "/var/lock", "/var/log", "/var/run", "/var/tmp")
+"""What a server writes there stays on the node."""
+
+
+class Running(Struct, frozen=True, kw_only=True):
+    """The processes of a unit, and what the first of them is."""
+
+    unit: Unit
+    pids: tuple[int, ...]
+    program: str = ""
+    arguments: tuple[str, ...] = ()
+    user: str = ""
+    folder: str = "/"
+
+
+class Survey(Struct, frozen=True, kw_only=True):
+    """What one kind of server tells of itself.
+
+    `type` and `attributes` are its resource. `data`: folders that go with the service; `same`: files and folders that each
+    node has for itself. `units` belong to it, too. `takes_address`: its agent makes it listen at the service's address.
+    """
+
+    type: str
+    attributes: dict[str, str]
+    data: tuple[str, ...] = ()
+    same: tuple[str, ...] = ()
+    users: tuple[str, ...] = ()
+    units: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    takes_address: bool = True
+
+
+def running(unit: Unit, pids: tuple[int, ...]) -> Running:
+    """Look at the first of a unit's processes. Raises OSError."""
+    if not pids:
+        return Running(unit=unit, pids=())
+    process = Path(f"/proc/{pids[0]}")
+    words = os.fsdecode((process / "cmdline").read_bytes()).rstrip("\0").split("\0")
+    return Running(
+        unit=unit,
+        pids=pids,
+        program=_target(pids[0], "exe").removesuffix(" (deleted)"),
+        arguments=tuple(words[1:]),
+        user=user_of(pids[0]),
+        folder=_target(pids[0], "cwd"),
+    )
+
+
+def sees_as_we_do(server: Running) -> bool:
+    """Tell whether its paths mean here what they mean to it: not where it has a root or mounts of its own."""
+    process = Path(f"/proc/{server.pids[0]}")
+    with suppress(OSError):
+        return (process / "root").samefile("/") and (process / "cwd").samefile(server.folder)
+    return False
+
+
+def user_of(pid: int) -> str:
+    """Return as whom a process runs, "" where that has no name or the process has ended."""
+    with suppress(OSError, KeyError):
+        status = Path(f"/proc/{pid}/status").read_text(errors="replace")
+        return pwd.getpwuid(int(status.partition("\nUid:")[2].split()[1])).pw_name
+    return ""
+
+
+def environment_of(server: Running) -> dict[str, str]:
+    """Return the variables with which it was started."""
+    text = os.fsdecode(Path(f"/proc/{server.pids[0]}/environ").read_bytes())
+    return dict(entry.split("=", 1) for entry in text.split("\0") if "=" in entry)
+
+
+def written_folders(server: Running) -> tuple[str, ...]:
+    """Return the folders of the files that it has open for writing."""
+    found = set[str]()
+    for pid in server.pids:
+        for link in Path(f"/proc/{pid}/fd").glob("*"):
+            with suppress(OSError):
+                flags = Path(f"/proc/{pid}/fdinfo/{link.name}").read_text().partition("flags:")[2].split()[0]
+                file = Path(_target(pid, f"fd/{link.name}"))
+                if int(flags, 8) & os.O_ACCMODE and file.is_absolute() and file.is_file():
+                    found.add(str(file.parent))
+    return tuple(sorted(folder for folder in found if not is_below(folder, *PASSING)))
+
+
+def modules_of(server: Running) -> set[str]:
+    """Return the libraries that it has loaded from other folders than the system's: its modules."""
+    with suppress(OSError, IndexError):
+        maps = Path(f"/proc/{server.pids[0]}/maps").read_text(errors="replace")
+        named = re.findall(r" (/\S+\.so)(?: \(deleted\))?$", maps, re.MULTILINE)
+        files = (_as_here(server.pids[0], name) for name in set(named))
+        return {file for file in files if "-linux-" not in file and not is_below(file, *PASSING)}
+    return set()
+
+
+def listening(server: Running) -> set[str]:
+    """Return the addresses at which it waits for clients; "*" stands for all of the machine."""
+    found = set[str]()
+    for line in must(("ss", "--no-header", "-ltunp"), package="iproute2").splitlines():
+        if not {int(pid) for pid in re.findall(r"pid=(\d+)", line)}.isdisjoint(server.pids):
+            host = line.split()[4].rpartition(":")[0].partition("%")[0].strip("[]").removeprefix("::ffff:")
+            found.add("*" if host in {"0.0.0.0", "::"} else host)
+    return found
+
+
+def take_option(words: Sequence[str], *names: str) -> tuple[str, tuple[str, ...]]:
+    """Return the last value of an option, "" without it, and the other words. -x takes -xV and -x V, --x also --x=V."""
+    value, rest = "", list[str]()
+    coming = iter(words)
+    for word in coming:
+        joined = next((start for start in _starts(names) if word.startswith(start)), "")
+        if word in names:
+            value = next(coming, "")
+        elif joined:
+            value = word.removeprefix(joined)
+        else:
+            rest.append(word)
+    return value, tuple(rest)
+
+
+def is_below(path: str, *folders: str) -> bool:
+    """Tell whether a path is one of these folders, or lies in one."""
+    return any(f"{path}/".startswith(f"{folder.rstrip('/')}/") for folder in folders)
+
+
+def _target(pid: int, link: str) -> str:
+    return _as_here(pid, str(Path(f"/proc/{pid}/{link}").readlink()))
+
+
+def _as_here(pid: int, path: str) -> str:
+    """Of a unit with mounts of its own the kernel names the whole way, also where this machine's root lies below another."""
+    root = Path(f"/proc/{pid}/root")
+    return (path.removeprefix(str(root.readlink()).rstrip("/")) or "/") if root.samefile("/") else path
+
+
+def _starts(names: Sequence[str]) -> Iterator[str]:
+    return (f"{name}=" if len(name) > 2 else name for name in names)

@@ -1,0 +1,101 @@
+"""What systemd says of its units: which run, with which processes, and what starts them. Source: systemctl(1)."""
+
+import shlex
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from standfast.agents.adopt.adoption import AdoptError
+from standfast.agents.process_table import other_pids, stat_fields
+from standfast.agents.programs import must
+from standfast.agents.systemd_ordering import UNITS
+
+Unit = dict[str, str]
+"""The properties of a unit, by systemd's names."""
+
+_STARTERS = ("WantedBy", "RequiredBy", "UpheldBy", "TriggeredBy")
+_WRAPPER = "postgresql.service"  # Debian's, which starts every cluster whose start.conf says auto
+
+
+def show(name: str) -> Unit:
+    """Return what systemd knows of a unit, also of one that there is not. Raises AdoptError, OperationError."""
+    found: Unit = {}
+    for line in _systemctl("show", "--", name).splitlines():
+        key, _, value = line.partition("=")
+        found[key] = f"{found[key]}\n{value}" if key in found else value
+    return found
+
+
+def active(*patterns: str) -> list[str]:
+    """Return the names of the units that run and fit one of the patterns."""
+    listed = _systemctl(
+        "list-units", "--state=active,reloading", "--plain", "--no-legend", "--full", "--", *patterns
+    )
+    return sorted(line.split()[0] for line in listed.splitlines() if line.strip())
+
+
+def processes(unit: Unit) -> tuple[int, ...]:
+    """Return a unit's processes, the main one first; the oldest, where systemd knows of none."""
+    group, ages = unit.get("ControlGroup"), {}
+    for pid in other_pids() if group else ():
+        with suppress(OSError):
+            groups = [line.split(":", 2)[2] for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines()]
+            fields = stat_fields(pid)
+            if fields and fields[0] not in "ZX" and any(f"{one}/".startswith(f"{group}/") for one in groups):
+                ages[pid] = (str(pid) != unit.get("MainPID"), int(fields[19]), pid)
+    return tuple(sorted(ages, key=ages.__getitem__))
+
+
+def exec_words(unit: Unit) -> list[str]:
+    """Return the words with which a unit starts its program; systemd does not show where a word has a blank."""
+    return unit.get("ExecStart", "").partition("argv[]=")[2].partition(" ; ")[0].split()
+
+
+def own_files(unit: Unit) -> Iterator[str]:
+    """Yield the files that make a unit, but for those that last until the next boot."""
+    settings = (line.rpartition(" (")[0] for line in unit.get("EnvironmentFiles", "").splitlines())
+    files = (
+        unit.get("FragmentPath"),
+        unit.get("SourcePath"),
+        *unit.get("DropInPaths", "").split(),
+        *settings,
+    )
+    yield from (file for file in files if file and not file.startswith("/run/"))
+
+
+def is_of_cluster(unit: Unit) -> bool:
+    """Tell whether an agent has started a unit: it leaves a drop-in for as long."""
+    return any((UNITS / f"{unit['Id']}.d").glob("*standfast*.conf"))
+
+
+def disabling(name: str) -> tuple[str, ...]:
+    """Return the commands after which nothing starts a unit any more; none where nothing does."""
+    commands = []
+    for starter in sorted(_starters(name, set())):
+        version, _, cluster = name.removeprefix("postgresql@").removesuffix(".service").partition("-")
+        if starter == _WRAPPER != name and len(list(Path("/etc/postgresql").glob("*/*/postgresql.conf"))) > 1:
+            file = shlex.quote(f"/etc/postgresql/{version}/{cluster}/start.conf")
+            commands.append(f"echo manual >{file} && systemctl daemon-reload")
+        else:
+            commands.append(f"systemctl disable --now {shlex.quote(starter)}")
+    return tuple(commands)
+
+
+def _starters(name: str, seen: set[str]) -> set[str]:
+    """Return the units that the boot starts and that lead to this one; it may be one itself."""
+    seen.add(name)
+    unit, found = show(name), set[str]()
+    for other in (other for key in _STARTERS for other in unit.get(key, "").split()):
+        if other.endswith(".target"):
+            found.add(name)
+        elif other not in seen:
+            found |= _starters(other, seen)
+    return found
+
+
+def _systemctl(*words: str) -> str:
+    if not UNITS.is_dir():
+        raise AdoptError(
+            "systemd does not run this machine, and knows no server here; write the service by docs/agents.md"
+        )
+    return must(("systemctl", *words), package="systemd")
