@@ -2,7 +2,6 @@
 
 import subprocess
 import threading
-from collections.abc import Callable
 
 from msgspec import Struct
 
@@ -49,12 +48,12 @@ class Server(Struct, frozen=True, kw_only=True):
     """`word` is said to adopt, and names the service. `before` it starts and `after`, the first machine runs these scripts.
 
     `write` and `read` are a client's commands, with `{at}` for the address; a record is `r{n}`.
-    `main` finds its main process, as options of pgrep.
+    `process`: the name of its processes.
     """
 
     word: str
     unit: str
-    main: str
+    process: str
     before: str = ""
     after: str = ""
     write: str
@@ -68,14 +67,14 @@ def _file(path: str, text: str) -> str:
 _PSQL = "psql -XAtq 'host={at} user=shop dbname=shop connect_timeout=2' -c"
 _MARIADB = "mariadb --no-defaults -h {at} -u shop -psecret --connect-timeout=2 -NB shop -e"
 _REDIS = "redis-cli -e --no-auth-warning -h {at} -a secret"
-_SMB = "smbclient //{at}/files -U alice%secret -t 2 -c"
+_SMB = "smbclient //{at}/files -U alice%secret -t 10 -c"
 _CURL = "curl -fsS --noproxy '*' --connect-timeout 2"
 
 SERVERS = (
     Server(
         word="postgresql",
         unit="postgresql",
-        main="-x postgres",
+        process="postgres",
         before="sed -i \"s/^#listen_addresses.*/listen_addresses = '*'/\" /etc/postgresql/15/main/postgresql.conf\n"
         + _file("/etc/postgresql/15/main/pg_hba.conf", "host shop shop 10.77.0.0/24 trust\n"),
         after="cd /; runuser -u postgres -- psql -qc 'create user shop' -c 'create database shop owner shop' "
@@ -86,7 +85,7 @@ SERVERS = (
     Server(
         word="mariadb",
         unit="mariadb",
-        main="-x mariadbd",
+        process="mariadbd",
         before=_file(
             "/etc/mysql/mariadb.conf.d/90-shop.cnf", "[mysqld]\nskip-name-resolve\ninnodb_log_file_size=8M\n"
         ),
@@ -98,7 +97,7 @@ SERVERS = (
     Server(
         word="redis",
         unit="redis-server",
-        main="-x redis-server",
+        process="redis-server",
         # These machines' root is a chroot, in which the kernel makes no user namespace.
         before="mkdir /etc/systemd/system/redis-server.service.d\n"
         + _file("/etc/systemd/system/redis-server.service.d/chroot.conf", "[Service]\nPrivateUsers=no\n")
@@ -109,7 +108,7 @@ SERVERS = (
     Server(
         word="slapd",
         unit="slapd",
-        main="-x slapd",
+        process="slapd",
         before="rm /var/lib/ldap/*",
         after=f"ldapmodify -QY EXTERNAL -H ldapi:/// <<'END'\n{DIRECTORY}END\n"
         "printf 'dn: dc=shop\\nobjectClass: domain\\n' | ldapadd " + LDAP.format(at="127.0.0.1"),
@@ -119,7 +118,7 @@ SERVERS = (
     Server(
         word="apache",
         unit="apache2",
-        main="-x apache2",
+        process="apache2",
         before="install -d -o www-data /srv/uploads; a2enmod -q dav_fs; echo Listen 8081 >/etc/apache2/ports.conf\n"
         + _file("/etc/apache2/sites-enabled/uploads.conf", DAV),
         write=f"{_CURL} -X PUT -d x http://{{at}}:8081/r{{n}}",
@@ -128,7 +127,7 @@ SERVERS = (
     Server(
         word="nginx",
         unit="nginx",
-        main="-x nginx",
+        process="nginx",
         before="install -d -o www-data /srv/drop; rm /etc/nginx/sites-enabled/default\n"
         + _file("/etc/nginx/sites-enabled/drop", SITE),
         write=f"{_CURL} -X PUT -d x http://{{at}}:8082/r{{n}}",
@@ -137,7 +136,7 @@ SERVERS = (
     Server(
         word="tomcat",
         unit="tomcat10",
-        main="-x java",
+        process="java",
         before="sed -i '0,/<init-param>$/{/^ *<init-param>$/s##<init-param><param-name>readonly</param-name>"
         "<param-value>false</param-value></init-param>&#}; /<param-name>listings/{n;s/false/true/}' /etc/tomcat10/web.xml\n"
         "install -d -o tomcat /var/lib/tomcat10/webapps/drop\n"
@@ -148,7 +147,7 @@ SERVERS = (
     Server(
         word="samba",
         unit="smbd",
-        main="-x smbd",
+        process="smbd",
         before="useradd -u 4321 alice; install -d -o alice /srv/files\n"
         "printf 'secret\\nsecret\\n' | smbpasswd -sa alice\n"
         + _file("/etc/samba/smb.conf", "[files]\npath = /srv/files\nread only = no\n"),
@@ -158,7 +157,7 @@ SERVERS = (
     Server(
         word="named",
         unit="named",
-        main="-x named",
+        process="named",
         before=_file("/var/lib/bind/shop", ZONE)
         + "echo 'options { directory \"/var/cache/bind\"; recursion no; dnssec-validation no; notify no; };' "
         ">/etc/bind/named.conf.options\n"
@@ -172,7 +171,7 @@ SERVERS = (
     Server(
         word="ledger",
         unit="ledger",
-        main="-x ledger",
+        process="ledger",
         before="mkdir -p /var/lib/ledger\n"
         + _file("/usr/local/bin/ledger", LEDGER)
         + _file("/etc/systemd/system/ledger.service", LEDGER_UNIT)
@@ -190,15 +189,7 @@ class Client:
         """`network`: the words before a command that is to run in the machines' network."""
         self.acknowledged: list[int] = []
         self.last_words = ""
-        self._run: Callable[[str, int], subprocess.CompletedProcess[str]] = lambda command, number: (
-            subprocess.run(
-                (*network, "timeout", "10", "sh", "-c", command.format(at=address, n=number)),
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                check=False,
-            )
-        )
+        self._address, self._network = address, network
         self._server = server
         self._number = 0
         self._is_over = threading.Event()
@@ -215,9 +206,13 @@ class Client:
         self._thread.join()
 
     def read(self) -> str:
-        """Return all that the server has."""
+        """Return all that the server has, "" where it does not answer."""
         ended = self._run(self._server.read, 0)
-        return ended.stdout + ended.stderr
+        return "" if ended.returncode else ended.stdout
+
+    def _run(self, command: str, number: int) -> subprocess.CompletedProcess[str]:
+        words = (*self._network, "timeout", "20", "sh", "-c", command.format(at=self._address, n=number))
+        return subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
 
     def _write(self) -> None:
         while True:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.corosync import waiting
 from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
 from tests.corosync.debian_servers import SERVERS, Client, Server
 
@@ -20,6 +21,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 WAIT_S = 240.0
 DISK_BYTES = 400 * 1024 * 1024  # of each service; the file is sparse
+PATIENT = CONF.replace('token="1000"', 'token="8000"')  # ten servers that start keep the processors busy
 JOB = '<cron name="tick" schedule="* * * * * *" path="/srv/ledger" command="/usr/local/bin/tick"/>'
 TICK = '#!/bin/sh\necho "$STANDFAST_DUE $STANDFAST_AGAIN $(hostname)" >>/srv/ledger/ticks\n'
 each = pytest.mark.parametrize("server", SERVERS, ids=lambda server: server.word)
@@ -60,7 +62,17 @@ class Shop:
     def missing(self, word: str) -> set[int]:
         """The records that were acknowledged, and that the server does not have."""
         client = self.clients[word]
-        return set(client.acknowledged) - {int(number) for number in re.findall(r"\br(\d+)", client.read())}
+        text = waiting.eventually(client.read, what=f"{word} tells its records", within_s=WAIT_S)
+        return set(client.acknowledged) - {int(number) for number in re.findall(r"\br(\d+)", text)}
+
+    def move(self, word: str, machine: BootedMachine) -> None:
+        """See that a service runs on a machine, and takes records there."""
+        if (
+            waiting.eventually(lambda: self.owner(word), what=f"{word} starts", within_s=WAIT_S)
+            is not machine
+        ):
+            machine.must("clusvcadm", "-r", word, "-m", machine.name, timeout_s=WAIT_S)
+        self.await_records(word)
 
 
 def address_of(server: Server) -> str:
@@ -93,7 +105,7 @@ def partitions(image: Path) -> Iterator[dict[str, tuple[str, str]]]:
 
 
 def boot(shop: Shop, machine: BootedMachine) -> None:
-    machine.install()
+    machine.install(conf=PATIENT)
     machine.put("/usr/local/bin/tick", TICK, 0o755)
     machine.power_on()
     shell(machine, "\n".join(f"mknod {path} b {numbers}" for path, numbers in shop.disks.values()))
@@ -122,7 +134,7 @@ def set_up(shop: Shop) -> None:
         shop.first,
         "systemctl start postgresql@15-main slapd\n" + "\n".join(server.after for server in SERVERS),
     )
-    eventually("Tomcat listens", lambda: ":8080" in shop.first.must("ss", "-ltn"), WAIT_S)
+    eventually("Tomcat has started", lambda: shop.first.run("curl", "-fs", "127.0.0.1:8080").stdout, WAIT_S)
 
 
 def take_in(shop: Shop) -> None:
@@ -176,7 +188,7 @@ def _shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
         services = "".join(found["service"] for found in shop.found.values())
         services = services.replace('<systemd name="ledger"', f'{JOB}<systemd name="ledger"')
         shop.first.write(
-            "/root/new.conf", CONF.format(services=services).replace('version="1"', 'version="2"')
+            "/root/new.conf", PATIENT.format(services=services).replace('version="1"', 'version="2"')
         )
         for server in SERVERS:
             shop.lacked[f"after {server.word}"] = shop.second.run(
@@ -244,24 +256,18 @@ def test_check_has_nothing_against_the_services(shop: Shop) -> None:
 
 @each
 def test_server_is_moved_and_killed_and_has_all_that_it_acknowledged(shop: Shop, server: Server) -> None:
+    def processes(machine: BootedMachine) -> set[str]:
+        return set(machine.run("pgrep", "-x", server.process).stdout.split())
+
     with shop.clients[server.word]:
         shop.await_records(server.word)
-        eventually("it is started", lambda: shop.owner(server.word), WAIT_S)
-        if shop.owner(server.word) is shop.first:  # so each has run on both, and all end on one
-            shop.first.must("clusvcadm", "-r", server.word, "-m", shop.second.name, timeout_s=WAIT_S)
-            shop.await_records(server.word)
-        shop.first.must("clusvcadm", "-r", server.word, "-m", shop.first.name, timeout_s=WAIT_S)
+        shop.move(server.word, shop.second)
+        shop.move(server.word, shop.first)
+        old = processes(shop.first)
+        shop.first.must("kill", "-9", min(old, key=int))
+        eventually("its workers are gone", lambda: old.isdisjoint(processes(shop.first)), WAIT_S)
         shop.await_records(server.word)
-        killed = shell(shop.first, f"pid=$(pgrep -o {server.main}); kill -9 $pid; echo $pid").strip()
-        eventually("it runs anew", lambda: has_come_back(shop, server, killed), WAIT_S)
-        shop.await_records(server.word)
-    assert shop.missing(server.word) == set()
-    assert shop.second.run("pgrep", *server.main.split()).stdout == ""
-
-
-def has_come_back(shop: Shop, server: Server, killed: str) -> bool:
-    found = shop.first.run("pgrep", *server.main.split()).stdout.split()
-    return bool(found) and min(map(int, found)) > int(killed) and shop.owner(server.word) is shop.first
+    assert (shop.missing(server.word), processes(shop.second)) == (set(), set())
 
 
 def test_nginx_is_reloaded_by_systemctl_and_its_logs_are_rotated(shop: Shop) -> None:
@@ -285,23 +291,28 @@ def test_disk_of_another_service_is_not_offered_for_a_copy(shop: Shop) -> None:
     assert (ended.returncode, 'the label "redis" is in use already' in ended.stderr) == (2, True)
 
 
+def await_job(machine: BootedMachine) -> None:
+    last = ("tail", "-1", "/srv/ledger/ticks")
+    eventually("the job runs there", lambda: machine.name in machine.run(*last).stdout, WAIT_S)
+
+
 def test_node_dies_and_nothing_that_was_acknowledged_is_missing_and_no_job_ran_twice(shop: Shop) -> None:
     with ExitStack() as stack:
-        for word, client in shop.clients.items():
+        for client in shop.clients.values():
             stack.enter_context(client)
-            shop.await_records(word)
+        for word in shop.clients:
+            shop.move(word, shop.first)
+        await_job(shop.first)
         shop.first.close()
         eventually(
             "it is known to be off",
             lambda: shop.second.run(f"{sys.prefix}/bin/fence_ack_manual", "-O", "vapp1").returncode == 0,
+            WAIT_S,
         )
         for word in shop.clients:
             shop.await_records(word)
     assert {word: shop.missing(word) for word in shop.clients} == {word: set() for word in shop.clients}
-    eventually(
-        "the job runs on", lambda: shop.second.must("tail", "-1", "/srv/ledger/ticks").endswith("vapp2\n")
-    )
+    await_job(shop.second)
     runs = [line.split() for line in shop.second.must("cat", "/srv/ledger/ticks").splitlines()]
     firsts = [due for due, again, _ in runs if again == "0"]
     assert firsts == sorted(set(firsts))
-    assert {node for _, _, node in runs} == {"vapp1", "vapp2"}
