@@ -63,6 +63,7 @@ class Surroundings(Struct, frozen=True, kw_only=True):
     narrow: tuple[Narrow, ...] = ()
     starters: tuple[Starter, ...] = ()
     scripts: tuple[tuple[str, str], ...] = ()  # file of a script resource that cannot be run, and why
+    samba: tuple[tuple[str, str], ...] = ()  # what keeps its users from moving with it, and the cure
     mount_points: tuple[str, ...] = ()  # that are not there yet
     devices: tuple[Device, ...] = ()
     files: tuple[SecretFile, ...] = ()
@@ -78,6 +79,7 @@ def check_surroundings(seen: Surroundings) -> Iterator[Finding]:
         _check_packets,
         _check_starters,
         _check_scripts,
+        _check_samba,
         _check_mounts,
         _check_devices,
         _check_files,
@@ -124,6 +126,11 @@ def _check_scripts(seen: Surroundings) -> Iterator[Finding]:
     for file, reason in seen.scripts:
         cure = "install its package on every node that may run the service, or mend the path"
         yield Finding(Grade.ERROR, "scripts", f"{file}: {reason}", cure)
+
+
+def _check_samba(seen: Surroundings) -> Iterator[Finding]:
+    for what, cure in seen.samba:
+        yield Finding(Grade.WARNING, "samba", what, cure)
 
 
 def _check_mounts(seen: Surroundings) -> Iterator[Finding]:

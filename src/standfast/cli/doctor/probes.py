@@ -7,7 +7,7 @@ import shutil
 import stat
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from fnmatch import fnmatch
 from glob import escape
@@ -19,6 +19,7 @@ from msgspec import DecodeError, json
 from standfast.cli.config.machine import own_networks, search_path
 from standfast.cli.doctor.fence_probe import look_at_devices
 from standfast.cli.doctor.machine_checks import Named, Narrow, SecretFile, Starter, Surroundings
+from standfast.cli.doctor.samba_users import samba_faults
 from standfast.conf.document import Document, Element, walk
 from standfast.conf.messaging_build import fence_devices
 from standfast.conf.model import Cluster
@@ -69,7 +70,8 @@ def see_surroundings(
         ),
         starters=tuple(starter for element in resources for starter in find_starters(element)),
         narrow=() if own is None else _narrow_ways(path, own.nodeid),
-        scripts=tuple(fault for element in resources for fault in _script_faults(element)),
+        scripts=tuple(script_faults(resources)),
+        samba=tuple(samba_faults(resources)),
         mount_points=tuple(
             point
             for element in resources
@@ -165,13 +167,17 @@ def _fstab_lines(point: str, table: Path) -> Iterator[Starter]:
             )
 
 
-def _script_faults(element: Element) -> Iterator[tuple[str, str]]:
-    file = element.get("file") or ""
-    if element.name == "script" and file:
-        if not Path(file).exists():
-            yield file, "no such file"
-        elif not os.access(file, os.X_OK):
+def script_faults(resources: Sequence[Element]) -> Iterator[tuple[str, str]]:
+    """Yield the scripts that cannot be run, and why; one on a service's disk is judged only where that is mounted."""
+    points = (Path(point) for element in resources if (point := element.get("mountpoint")))
+    absent = [os.path.realpath(point) for point in points if not os.path.ismount(point)]
+    for file in (element.get("file") or "" for element in resources if element.name == "script"):
+        if not file or os.access(file, os.X_OK):
+            continue
+        if Path(file).exists():
             yield file, "it is not executable"
+        elif not any(Path(os.path.realpath(file)).is_relative_to(point) for point in absent):
+            yield file, "no such file"
 
 
 def _narrow_ways(path: str, nodeid: int) -> tuple[Narrow, ...]:

@@ -1,0 +1,56 @@
+"""Whether Samba's users go with its service. Samba is asked for its settings; nothing is changed.
+
+Source: smb.conf(5), testparm(1).
+"""
+
+import subprocess
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
+
+from standfast.conf.document import Element
+
+USUAL = "/etc/samba/smb.conf"
+ANSWER_S_MAX = 10.0
+USERS_BYTES_MAX = 4 * 1024 * 1024  # how much of the file with the users is searched for one
+
+
+def samba_faults(resources: Sequence[Element]) -> Iterator[tuple[str, str]]:
+    """Yield what is wrong and its cure, for each Samba whose configuration is on this node."""
+    points = [point for element in resources if (point := element.get("mountpoint"))]
+    sambas = (element for element in resources if element.name == "samba" and element.get("ref") is None)
+    for config in sorted({element.get("config_file") or USUAL for element in sambas}):
+        if points and Path(config).is_file():
+            yield from _faults(config, points)
+
+
+def _faults(config: str, points: Collection[str]) -> Iterator[tuple[str, str]]:
+    settings = _settings(config)
+    backend, _, named = settings.get("passdb backend", "").partition(":")
+    if backend != "tdbsam":
+        return
+    users = Path(named or f"{settings.get('private dir')}/passdb.tdb").resolve()
+    if not any(users.is_relative_to(point) for point in points) and _has_users(users):
+        cure = f"copy {users.parent} to the service's disk, and name it as the private dir in {config}"
+        yield f"Samba's users are in {users}, which stays on this node when the service moves", cure
+
+
+def _settings(config: str) -> dict[str, str]:
+    """Return all its settings; none where Samba does not tell."""
+    words = ("testparm", "--suppress-prompt", "--section-name=global", "--verbose", "--", config)
+    try:
+        told = subprocess.run(
+            words, capture_output=True, check=False, stdin=subprocess.DEVNULL, timeout=ANSWER_S_MAX
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return {}
+    pairs = (line.partition("=") for line in told.stdout.decode(errors="replace").splitlines())
+    return {name.strip(): value.strip() for name, _, value in pairs}
+
+
+def _has_users(file: Path) -> bool:
+    """Each has a key that begins so. pdbedit would know better, and would make the files that it misses."""
+    try:
+        with file.open("rb") as stream:
+            return b"USER_" in stream.read(USERS_BYTES_MAX)
+    except OSError:
+        return False
