@@ -13,6 +13,10 @@ from pathlib import Path
 
 from tests.processes.daemon.town import Node, Town, eventually, town
 
+from standfast.ids import ServiceName
+from standfast.node.services.restart_pause import FREE_FAILURES
+from standfast.wire.control import OperateService
+from standfast.wire.operations import Operation
 from standfast.wire.paths import paths_under
 
 RUNS = 20
@@ -52,7 +56,9 @@ def measure(kind: str) -> dict[str, float]:
     with town("vapp1") as made:
         made.start(made.conf(service_of(made, kind), rm='status_poll_interval="36000"'))
         node = made.owner("nap")
-        for _ in range(RUNS):
+        for run in range(RUNS):
+            if run % FREE_FAILURES == 0:  # else the service would have to wait, as one that always fails
+                node.ask(OperateService(operation=Operation.RESTART, service=ServiceName("service:nap")))
             pid = eventually(lambda: noted_process(node, kind))
             time.sleep(0.2)
             began = datetime.now()  # noqa: DTZ005 - as the daemon's log has it

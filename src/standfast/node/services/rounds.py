@@ -9,6 +9,7 @@ from standfast.cluster.participant_events import CheckFailed, PartStopped
 from standfast.ids import ServiceName
 from standfast.node.services.endwatch import EndWatch
 from standfast.node.services.partial_recovery import Mender
+from standfast.node.services.restart_pause import RestartPause
 from standfast.node.services.room_wait import RoomWait
 from standfast.node.services.runner_context import Shared
 from standfast.node.services.walker import Walked
@@ -52,6 +53,7 @@ class Rounds:
         self, service: ServiceName, around: Shared, checked: Checked, mender: Mender, room_wait: RoomWait
     ) -> None:
         self.is_under_way = False
+        self.pause = RestartPause(service, around.note)
         self._is_reduced = False  # as the cluster was told
         self._room_wait = room_wait
         self._service = service
@@ -70,6 +72,7 @@ class Rounds:
         """Check the service from now on."""
         self._schedule = begin_schedule(root, self._now_ms(), round_ms=self._around.round_ms)
         self._at_once = set()
+        self.pause.started()
         self._around.units.begin(root)
         self._arm()
         # Only here: a check that lets a dead process pass must not lead to the next one at once.
@@ -144,6 +147,7 @@ class Rounds:
         if text:
             ailing = {failure.key for failure in walked.failures}
             since_ms = unseen_ms(schedule, ailing, now_ms, self._now_ms())
+            self.pause.failed()
             self._around.tell(CheckFailed(self._service, text, since_ms))
             return
         reduced = "; ".join(filter(None, (self._mender.reduced, self._room_wait.text)))

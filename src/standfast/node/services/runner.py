@@ -219,6 +219,8 @@ class Runner:
     async def _carry_out(self, work: Callable[[], Awaitable[tuple[bool, str]]]) -> None:
         await self._around.breath.taken()
         await self._rounds.end()
+        if work == self._start:
+            await self._rounds.pause.wait(self._give_up)
         began_ms = self._now_ms()
         ok, text = await work()
         self._work = None

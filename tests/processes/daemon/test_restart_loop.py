@@ -1,0 +1,34 @@
+"""A program that ends as soon as it is started is not started ten times a second for ever."""
+
+import pytest
+from tests.processes.daemon.town import eventually, town
+
+from standfast.ids import ServiceName
+from standfast.node.services.restart_pause import EVENT, pause_s
+from standfast.wire.control import Operated, OperateService
+from standfast.wire.operations import Operation
+
+
+def test_pause_begins_after_five_failures_and_grows_to_half_a_minute() -> None:
+    assert [pause_s(n) for n in (0, 5, 6, 7, 10, 11, 10**6)] == [0, 0, 1, 2, 16, 30, 30]
+
+
+@pytest.mark.lab
+def test_pauses_between_restarts_grow_are_told_and_end_with_the_service() -> None:
+    with town("vapp1") as cluster:
+        service = '<service name="crane"><process name="crane" command="/bin/sleep 0.3"/></service>'
+        cluster.start(cluster.conf(service))
+        (node,) = cluster.nodes
+
+        def pauses() -> list[str]:
+            return [line.text for line in node.history() if line.event == EVENT]
+
+        eventually(lambda: len(pauses()) >= 2)
+        assert all("times in a row as soon as it was started, and waits" in text for text in pauses())
+        assert isinstance(
+            node.ask(OperateService(operation=Operation.DISABLE, service=ServiceName("service:crane"))),
+            Operated,
+        )
+        found = node.service("crane")
+        assert found is not None
+        assert found.state == "disabled"
