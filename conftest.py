@@ -58,6 +58,7 @@ THOROUGH = (
     "test_booted_nodes",
     "test_changes",
     "test_console_journey",
+    "test_distribution_units",
     "test_emulated_machines",
     "test_end_of_machines",
     "test_engine_churn",

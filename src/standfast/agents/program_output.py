@@ -1,51 +1,157 @@
 """Where a program that an agent starts writes to: a file of the resource, never the daemon's pipe.
 
-A server that is left running keeps its output open, and a pipe that nobody reads any more would kill it.
+A server that is left running keeps its output open, and a pipe that nobody reads any more would kill it. The file is on a
+disk, as /run is memory that all services need; a link below /run leads to it.
 """
 
 import os
-import re
-from collections.abc import Mapping
+import shutil
+import stat
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, TextIO
 
 from standfast.agents.contract import instance, say
+from standfast.agents.failure_reason import reason_in
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
-OUTPUT_BYTES_MAX = 1024 * 1024  # a longer output file is emptied before the next operation
+OUTPUT_BYTES_MAX = 1024 * 1024  # a longer file below /run is emptied
+LOG_BYTES_MAX = 8 * 1024 * 1024  # a longer one on the disk is emptied, and so much of it is kept beside it
 REPORT_BYTES_MAX = 4096  # how much of a failed program's output the daemon is told, from its end
+REASON_BYTES_MAX = 64 * 1024  # how much of it is searched for the reason
+LOGS = "/var/log/cluster/resources"
 
-_FRAME = re.compile(r"\t+(at |\.\.\. )")  # of Java's stack traces, which end with where, not why
+_APPEND = os.O_RDWR | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
 def output_path(env: Mapping[str, str]) -> Path:
     """Return the file that takes what the resource's programs print."""
-    return Path(paths_under(env.get(PREFIX_VARIABLE, "")).run_dir, "output", quoted(instance(env)))
+    try:
+        return _link(env).readlink()
+    except OSError:
+        return _link(env)
+
+
+def own_outputs(env: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the same as the kernel names it, where nothing but the resource writes there."""
+    path = output_path(env)
+    return (os.path.realpath(path),) if path in {_link(env), _log(env)} and path.exists() else ()
+
+
+def place_output(env: Mapping[str, str], usual: str = "", owner: tuple[int, int] = (-1, -1)) -> None:
+    """Choose the file for a program that is about to start: the distribution's (`usual`), ours, or else one below /run.
+
+    `owner`: the user and group of the distribution's file, where it has to be made.
+    """
+    link = _link(env)
+    for path in (*((Path(usual),) if usual else ()), _log(env)):
+        with suppress(OSError):
+            link.parent.mkdir(parents=True, exist_ok=True)
+            if path == _log(env):
+                path.parent.mkdir(parents=True, exist_ok=True)
+                _make(path, 0o600, (-1, -1))
+            else:
+                _make(path, 0o640, owner)
+            if shutil.disk_usage(path).free >= OUTPUT_BYTES_MAX:
+                link.unlink(missing_ok=True)
+                link.symlink_to(path)
+                return
+    with suppress(OSError):
+        if link.is_symlink():
+            link.unlink()
 
 
 def open_output(path: Path, out: TextIO) -> BinaryIO:
     """Open an output file to append to it; where that is impossible, the null device."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
-        output = os.fdopen(descriptor, "a+b", buffering=0)
-        if output.seek(0, os.SEEK_END) > OUTPUT_BYTES_MAX:
-            output.truncate(0)
+        output = os.fdopen(os.open(path, _APPEND | os.O_CREAT, 0o600), "a+b", buffering=0)
+        _cut(path, output)
     except OSError as error:
         say(out, f"{path}: {error.strerror}; the output of the program is lost")
         return Path(os.devnull).open("a+b", buffering=0)
     return output
 
 
-def report(output: BinaryIO, begins_at: int, out: TextIO) -> str:
-    """Say what was printed from `begins_at` on, or the end of it; returns the line that says why, "" where there is none."""
-    try:
-        output.seek(max(begins_at, output.seek(0, os.SEEK_END) - REPORT_BYTES_MAX))
-        text = output.read(REPORT_BYTES_MAX)
-    except OSError:  # the null device cannot seek
-        return ""
-    lines = [line for line in text.decode(errors="replace").splitlines() if line.strip()]
-    for line in lines:
+def bound_output(env: Mapping[str, str]) -> None:
+    """Cut the file of a program that runs, where it has grown too long."""
+    path = output_path(env)
+    with suppress(OSError), os.fdopen(os.open(path, _APPEND), "a+b", buffering=0) as output:
+        _cut(path, output)
+
+
+def lengths(patterns: Iterable[str]) -> dict[Path, int]:
+    """Return how long the logs are that a program writes itself; a pattern is a file, or a folder of such."""
+    found = {}
+    for pattern in map(Path, patterns):
+        with suppress(OSError):
+            for path in sorted(pattern.iterdir()) if pattern.is_dir() else (pattern,):
+                if stat.S_ISREG((status := path.lstat()).st_mode):
+                    found[path] = status.st_size
+    return found
+
+
+def written_since(patterns: Iterable[str], before: Mapping[Path, int]) -> list[str]:
+    """Return the lines that these logs have got since their lengths were taken."""
+    lines: list[str] = []
+    for path, length in lengths(patterns).items():
+        if length != (begins_at := before.get(path, 0)):
+            with suppress(OSError), os.fdopen(os.open(path, _APPEND), "rb") as log:
+                lines += _lines(log, begins_at if begins_at < length else 0, REASON_BYTES_MAX)
+    return lines
+
+
+def report(output: BinaryIO, begins_at: int, out: TextIO, logged: Iterable[str] = ()) -> str:
+    """Say what was printed from `begins_at` on, or the end of it; returns the line that says why, "" where there is none.
+
+    `logged`: what the program has written into logs of its own meanwhile.
+    """
+    for line in _lines(output, begins_at, REPORT_BYTES_MAX):
         say(out, line)
-    reasons = [line.strip() for line in lines if not _FRAME.match(line)]
-    return reasons[-1] if reasons else ""
+    return reason_in([*_lines(output, begins_at, REASON_BYTES_MAX), *logged])
+
+
+def _lines(file: BinaryIO, begins_at: int, bytes_max: int) -> list[str]:
+    try:
+        file.seek(max(begins_at, file.seek(0, os.SEEK_END) - bytes_max))
+        text = file.read(bytes_max)
+    except OSError:  # the null device cannot seek
+        return []
+    return [line for line in text.decode(errors="replace").splitlines() if line.strip()]
+
+
+def _cut(path: Path, output: BinaryIO) -> None:
+    """Empty a long file of ours, as logrotate's copytruncate does; the distribution's own is left to its logrotate."""
+    length = output.seek(0, os.SEEK_END)
+    if str(path.parent).endswith(LOGS):
+        if length > LOG_BYTES_MAX:
+            flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
+            with suppress(OSError), os.fdopen(os.open(f"{path}.1", flags, 0o600), "wb") as kept:
+                kept.write(os.pread(output.fileno(), LOG_BYTES_MAX, length - LOG_BYTES_MAX))
+            output.truncate(0)
+    elif length > OUTPUT_BYTES_MAX and str(path.parents[1]).endswith(paths_under("").run_dir):
+        output.truncate(0)
+
+
+def _make(path: Path, mode: int, owner: tuple[int, int]) -> None:
+    """See to it that a plain file is there; its folder may be another user's. Raises OSError."""
+    try:
+        descriptor = os.open(path, _APPEND | os.O_CREAT | os.O_EXCL, mode)
+    except FileExistsError:
+        if not stat.S_ISREG(path.lstat().st_mode):
+            raise
+        return
+    try:
+        os.fchown(descriptor, *owner)
+    finally:
+        os.close(descriptor)
+
+
+def _link(env: Mapping[str, str]) -> Path:
+    return Path(paths_under(env.get(PREFIX_VARIABLE, "")).run_dir, "output", quoted(instance(env)))
+
+
+def _log(env: Mapping[str, str]) -> Path:
+    name = quoted(instance(env)).replace("%3A", ":")
+    return Path(f"{env.get(PREFIX_VARIABLE, '').rstrip('/')}{LOGS}", f"{name}.log")

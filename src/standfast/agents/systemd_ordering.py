@@ -27,7 +27,7 @@ def stop_after_daemon(unit: str, units: Path = UNITS) -> None:
         file.write_text(TEXT)
     except OSError:
         return
-    _reload()
+    reload_units()
 
 
 def free_to_stop(unit: str, units: Path = UNITS) -> None:
@@ -36,7 +36,7 @@ def free_to_stop(unit: str, units: Path = UNITS) -> None:
         (units / f"{unit}.d" / DROP_IN).unlink()
     except OSError:
         return  # it has none
-    _reload()
+    reload_units()
 
 
 def unit_of_script(script: Path, units: Path = UNITS) -> str:
@@ -51,6 +51,7 @@ def unit_of_script(script: Path, units: Path = UNITS) -> str:
     return unit
 
 
-def _reload() -> None:
+def reload_units() -> None:
+    """Have systemd read its drop-ins anew."""
     with suppress(OperationError):  # no reason not to start or stop a service
         must(("systemctl", "daemon-reload"), package="systemd")

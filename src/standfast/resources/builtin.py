@@ -10,6 +10,7 @@ from standfast.resources.agent import (
     Parameter,
     agents_by_type,
 )
+from standfast.resources.builtin_actions import KILL, SHUTDOWN_WAIT
 from standfast.resources.builtin_programs import PROGRAMS
 from standfast.resources.builtin_servers import APPLICATIONS
 from standfast.resources.builtin_storage import STORAGE
@@ -151,6 +152,8 @@ SCRIPT = AgentMetadata(
             required=True,
             shortdesc="The absolute path of a script that knows start, stop and status",
         ),
+        SHUTDOWN_WAIT,
+        KILL,
         Parameter(name="service_name", inherit="service%name", shortdesc="The service's name"),
     ),
     actions=(

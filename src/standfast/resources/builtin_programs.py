@@ -43,6 +43,8 @@ SYSTEMD = AgentMetadata(
             required=True,
             shortdesc="The unit, such as nginx.service; keep it disabled",
         ),
+        SHUTDOWN_WAIT,
+        KILL,
     ),
     actions=actions(0, 0, (0, 10, 30)),
     maxinstances=1,

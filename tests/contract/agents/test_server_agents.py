@@ -90,9 +90,7 @@ def test_nothing_works_on_the_data_of_a_database_that_is_stopped(
     assert eventually(lambda: bench.agent("postgres-8", "status", **postgres)[0] == 7)
     assert bench.agent("postgres-8", "validate-all", **postgres) == (0, "")
     assert lock.exists()  # by it the program sees the worker, and does not start
-    status, text = bench.agent("postgres-8", "stop", **postgres)
-    told = f"postgres (process {worker}) is told to end: it still works on the data of a service that stops\n"
-    assert (status, text) == (0, told)
+    assert bench.agent("postgres-8", "stop", **postgres) == (0, "")
     assert not Path(f"/proc/{worker}/exe").exists()
     assert bench.agent("postgres-8", "validate-all", **postgres)[0] == 0
     assert not lock.exists()

@@ -1,6 +1,8 @@
 """The apache resource: Apache httpd, which listens at the service's own addresses."""
 
+import re
 import shlex
+import signal
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TextIO
@@ -16,11 +18,15 @@ from standfast.agents.servers.server_agent import (
     own_folder,
     run_folder,
     service_addresses,
-    write_own,
+    write_checked,
 )
 from standfast.agents.servers.server_process import Command
+from standfast.agents.servers.usual_places import link
 
 PACKAGE = "apache2"
+UNITS = {"/etc/apache2": ("apache2.service",), "/etc/httpd": ("httpd.service",)}
+
+_PLACE = re.compile(r'^(PidFile|Main ErrorLog): "(/.*)"$', re.MULTILINE)
 
 
 def _root(env: Mapping[str, str]) -> Path:
@@ -77,6 +83,7 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
             lambda name: _included(root, name),
             addresses=service_addresses(env),
             pid_file=f"{folder}/pid",
+            root=str(root),
         )
     except TooDeepError:
         raise OperationError(
@@ -85,7 +92,6 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
     except OSError as error:
         raise OperationError(Exit.NOT_CONFIGURED, f"{error.filename}: {error.strerror}") from None
     own = folder / "httpd.conf"
-    write_own(own, text)
     for path in ("/run/apache2", "/run/lock/apache2", "/run/httpd"):
         run_folder(path, "root")
     try:
@@ -94,11 +100,26 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
         raise OperationError(Exit.ARGUMENT, f"httpd_options cannot be read: {error}") from None
     environment = _environment(root)
     name = parameter(env, "name")
-    words = (program, "-d", str(root), "-f", str(own), *(("-D", name) if name else ()), *options)
-    checked = call((*words, "-t"), package=PACKAGE, environment=dict(environment))
-    if checked.returncode != 0:
-        raise OperationError(Exit.NOT_CONFIGURED, f"{config} is not valid: {said(checked)}")
-    return Command(words=(*words, "-D", "FOREGROUND"), environment=environment, package=PACKAGE)
+
+    def words(file: Path) -> tuple[str, ...]:
+        return (program, "-d", str(root), "-f", str(file), *(("-D", name) if name else ()), *options)
+
+    def check(file: Path) -> None:
+        checked = call((*words(file), "-t"), package=PACKAGE, environment=dict(environment))
+        if checked.returncode != 0:
+            raise OperationError(Exit.NOT_CONFIGURED, f"{config} is not valid: {said(checked)}")
+
+    write_checked(own, text, check)
+    told = call((*words(config), "-t", "-D", "DUMP_RUN_CFG"), package=PACKAGE, environment=dict(environment))
+    places = dict(_PLACE.findall(told.stdout))
+    if "PidFile" in places:  # by it apachectl finds the server
+        link(env, Path(places["PidFile"]), folder / "pid")
+    return Command(
+        words=(*words(own), "-D", "FOREGROUND"),
+        environment=environment,
+        package=PACKAGE,
+        logs=(places["Main ErrorLog"],) if "Main ErrorLog" in places else (),
+    )
 
 
 main = agent_of(
@@ -107,6 +128,8 @@ main = agent_of(
         command=_command,
         exchange=Exchange(says=b"HEAD / HTTP/1.0\r\n\r\n", answers=(b"HTTP/",)),
         startup_wait_s=30,
+        reload_signal=signal.SIGUSR1,
+        units=lambda env: UNITS.get(str(_root(env)), ()),
     )
 )
 

@@ -1,11 +1,13 @@
-"""Apache's configuration for one service: everything in one file, with the service's own addresses to listen at.
+"""Apache's configuration for one service: a copy with the service's own addresses to listen at.
 
+Of included files only those are copied that say where to listen; Apache reads the others itself, at each reload.
 Pure but for the files it is given to read. Source: httpd's core directives.
 """
 
 import re
 from collections.abc import Callable, Iterator, Sequence
 from ipaddress import ip_address
+from pathlib import PurePath
 
 DEPTH_MAX = 20  # of files that include files
 
@@ -19,13 +21,13 @@ class TooDeepError(Exception):
     """Files include each other without end."""
 
 
-def configure(text: str, read: Read, *, addresses: Sequence[str], pid_file: str) -> str:
-    """Return the whole configuration; without addresses it listens where it did."""
-    lines = [*_flatten(text, read, tuple(addresses), 0), f'PidFile "{pid_file}"']
+def configure(text: str, read: Read, *, addresses: Sequence[str], pid_file: str, root: str = "") -> str:
+    """Return the whole configuration; without addresses it listens where it did. `read` names files from `root`."""
+    lines = [*_flatten(text, read, tuple(addresses), root, 0), f'PidFile "{pid_file}"']
     return "\n".join(lines) + "\n"
 
 
-def _flatten(text: str, read: Read, addresses: tuple[str, ...], depth: int) -> Iterator[str]:
+def _flatten(text: str, read: Read, addresses: tuple[str, ...], root: str, depth: int) -> Iterator[str]:
     if depth > DEPTH_MAX:
         raise TooDeepError
     for line in text.splitlines():
@@ -39,12 +41,29 @@ def _flatten(text: str, read: Read, addresses: tuple[str, ...], depth: int) -> I
             if "${" in name:  # only Apache itself knows what that is
                 yield line
                 continue
-            for included in read(name):
-                yield from _flatten(included, read, addresses, depth + 1)
+            texts = read(name)
+            if any(_needs_change(included, read, depth + 1) for included in texts):
+                for included in texts:
+                    yield from _flatten(included, read, addresses, root, depth + 1)
+            else:
+                yield f'IncludeOptional "{PurePath(root, name)}"'
         elif word == "listen" and addresses:
             yield from _listen(argument, addresses)
         elif word == "listen":
             yield line
+
+
+def _needs_change(text: str, read: Read, depth: int) -> bool:
+    """Tell whether a file, or one that it includes, says where to listen or names the pid file."""
+    if depth > DEPTH_MAX:
+        raise TooDeepError
+    for found in filter(None, map(_DIRECTIVE.fullmatch, text.splitlines())):
+        name = found[2].strip("\"'")
+        if not found[1].lower().startswith("include"):
+            return True
+        if "${" not in name and any(_needs_change(inner, read, depth + 1) for inner in read(name)):
+            return True
+    return False
 
 
 def _listen(argument: str, addresses: tuple[str, ...]) -> Iterator[str]:

@@ -15,6 +15,7 @@ from msgspec import Struct, json
 
 from standfast.agents.contract import instance
 from standfast.agents.process_table import Process, name_of, other_pids, stat_fields
+from standfast.agents.servers.control_group import FOLDER
 from standfast.decoding import UnreadableError, from_json
 from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under, quoted
 
@@ -99,9 +100,10 @@ def _is_of_cluster(pid: int) -> bool:
 
 
 def _is_unit(pid: int) -> bool:
-    """Tell whether systemd has started a process as a service, and not a person."""
+    """Tell whether systemd or the cluster has started a process as a service, and not a person."""
     with suppress(OSError):
-        return ".service" in Path(f"/proc/{pid}/cgroup").read_text(errors="replace").rpartition("/")[2]
+        groups = Path(f"/proc/{pid}/cgroup").read_text(errors="replace")
+        return ".service" in groups.rpartition("/")[2] or f"/{FOLDER}/" in groups
     return False
 
 

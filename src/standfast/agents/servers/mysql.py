@@ -1,8 +1,9 @@
 """The mysql resource: MariaDB or MySQL.
 
-Source: mariadbd(8); bind_address in both manuals.
+Source: mariadbd(8); bind_address, log_error and --print-defaults in both manuals.
 """
 
+import os
 import re
 import shlex
 from collections.abc import Mapping
@@ -21,10 +22,14 @@ from standfast.agents.servers.server_agent import (
     service_addresses,
 )
 from standfast.agents.servers.server_process import Command
+from standfast.agents.servers.usual_places import SOCKET_BYTES_MAX, link, take
 from standfast.wire.paths import quoted
 
 PACKAGE = "mariadb-server"
 USER = "mysql"
+DATA = "/var/lib/mysql"
+SOCKET_OF_DEBIAN = "/run/mysqld/mysqld.sock"
+SOCKET_OF_RED_HAT = "/var/lib/mysql/mysql.sock"
 SEVERAL_SINCE = {"MariaDB": (10, 11), "": (8, 0, 13)}  # versions that listen at more than one address
 
 _VERSION = re.compile(r"Ver (\d+)\.(\d+)\.(\d+)-?(MariaDB)?")
@@ -51,6 +56,7 @@ def _command(env: Mapping[str, str], out: TextIO) -> Command:
         text = f"this version of {program} listens at one address only, {first} and not {others}"
         say(out, f"{text}; listen_address chooses another")
         addresses = first
+    settings = _settings(program, config, options)
     words = (
         program,
         f"--defaults-file={config}",
@@ -58,8 +64,47 @@ def _command(env: Mapping[str, str], out: TextIO) -> Command:
         f"--pid-file={_lock(env)}",
         *((f"--bind-address={addresses}",) if addresses else ()),
         *(option for option in options if not option.startswith("--user=")),
+        *_socket(env, program, settings, out),
     )
-    return Command(words=words, package=PACKAGE)
+    return Command(words=words, package=PACKAGE, logs=_logs(settings))
+
+
+def _settings(program: str, config: str, options: list[str]) -> dict[str, str]:
+    """Ask the program what its files say, with all that they include; the last word counts, and that is the options'."""
+    told = call((program, f"--defaults-file={config}", "--print-defaults"), package=PACKAGE).stdout
+    words = [
+        *f" {told.partition(':')[2].strip()}".split(" --"),
+        *(word.removeprefix("--") for word in options),
+    ]
+    pairs = (word.strip().partition("=") for word in words)
+    return {name.replace("_", "-"): value for name, _, value in pairs}
+
+
+def _socket(
+    env: Mapping[str, str], program: str, settings: Mapping[str, str], out: TextIO
+) -> tuple[str, ...]:
+    """Return the option for a socket of its own, where another server has the usual one; else its own leads there."""
+    built_in = SOCKET_OF_RED_HAT if program.startswith("/usr/libexec/") else SOCKET_OF_DEBIAN
+    usual = Path(settings.get("socket") or built_in)
+    own = usual.with_name(f"{quoted(instance(env).replace(':', '-'))}.sock")
+    if not usual.is_absolute() or len(bytes(own)) > SOCKET_BYTES_MAX:
+        return ()
+    if take(env, usual):
+        link(env, own, usual)
+        return ()
+    say(out, f"another server has {usual}; this one is at {own}")
+    return (f"--socket={own}",)
+
+
+def _logs(settings: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the file with its errors, where it does not print them: without an ending, that is .err."""
+    if "log-error" not in settings:
+        return ()
+    log = Path(
+        settings.get("datadir") or DATA,
+        settings["log-error"] or f"{os.uname().nodename.partition('.')[0]}.err",
+    )
+    return (str(log if log.suffix else log.with_suffix(".err")),)
 
 
 def _lock(env: Mapping[str, str]) -> Path:

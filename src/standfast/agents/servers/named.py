@@ -1,6 +1,7 @@
 """The named resource: the name server BIND, which listens at the service's addresses."""
 
 import shlex
+import signal
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TextIO
@@ -17,11 +18,12 @@ from standfast.agents.servers.server_agent import (
     own_folder,
     run_folder,
     service_addresses,
-    write_own,
+    write_checked,
 )
 from standfast.agents.servers.server_process import Command
 
 PACKAGE = "bind9"
+USUAL = ("/etc/named.conf", "/etc/bind/named.conf")
 
 _QUESTION = bytes.fromhex(
     "0011 5374 0000 0001 0000 0000 0000 00 0002 0001"
@@ -30,7 +32,7 @@ _LENGTHS = tuple(bytes([high]) for high in range(16))  # an answer begins with i
 
 
 def _command(env: Mapping[str, str], _out: TextIO) -> Command:
-    config = Path(existing_file(env, "config_file", "/etc/named.conf", "/etc/bind/named.conf"))
+    config = Path(existing_file(env, "config_file", *USUAL))
     directory = parameter(env, "named_working_dir")
     base = Path(directory) if Path(directory).is_dir() else config.parent
     try:
@@ -53,10 +55,13 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
         word[2:] or "".join(options[at : at + 1]) for at, word in enumerate(options, 1) if word[:2] == "-u"
     ]
     own = own_folder(env, "named") / "named.conf"
-    write_own(own, text, users[-1] if users else "")
-    checked = call(("named-checkconf", str(own)), package="bind9-utils")
-    if checked.returncode != 0:
-        raise OperationError(Exit.NOT_CONFIGURED, f"{config} is not valid: {said(checked)}")
+
+    def check(file: Path) -> None:
+        checked = call(("named-checkconf", str(file)), package="bind9-utils")
+        if checked.returncode != 0:
+            raise OperationError(Exit.NOT_CONFIGURED, f"{config} is not valid: {said(checked)}")
+
+    write_checked(own, text, check, users[-1] if users else "")
     run_folder("/run/named", "bind")
     program = find_program(PACKAGE, *(("named-sdb",) if is_on(env, "named_sdb") else ()), "named")
     return Command(words=(program, "-f", "-c", str(own), *options), directory=str(base), package=PACKAGE)
@@ -67,6 +72,8 @@ main = agent_of(
         type="named",
         command=_command,
         exchange=Exchange(says=_QUESTION, answers=_LENGTHS),
+        reload_signal=signal.SIGHUP,
+        units=lambda env: ("named.service",) if parameter(env, "config_file") in USUAL else (),
     )
 )
 

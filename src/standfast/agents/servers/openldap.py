@@ -50,7 +50,8 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
     run_folder("/run/slapd", "openldap")
     listen = urls(parameter(env, "url_list") or "ldap:///", service_addresses(env))
     source = "-F" if Path(config).is_dir() else "-f"
-    words = (find_program(PACKAGE, "slapd"), "-d", "0", "-h", listen, source, config, *options)
+    # In the foreground; at this level it prints only what it always logs, such as why it does not start.
+    words = (find_program(PACKAGE, "slapd"), "-d", "none", "-h", listen, source, config, *options)
     return Command(words=words, package=PACKAGE)
 
 

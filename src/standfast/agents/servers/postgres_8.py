@@ -1,18 +1,22 @@
 """The postgres-8 resource: PostgreSQL, of version 8 or any later one.
 
-Source: the PostgreSQL documentation, "Shutting Down the Server" and postmaster.pid.
+Source: the PostgreSQL documentation, "Shutting Down the Server" and postmaster.pid; postgres(1), -C; pg_ctlcluster(1).
 """
 
 import os
+import pwd
 import re
 import shlex
 import signal
-from collections.abc import Mapping
+import stat
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, parameter, run, say
+from standfast.agents.programs import call
 from standfast.agents.servers.listening import Exchange
 from standfast.agents.servers.server_agent import (
     Application,
@@ -22,13 +26,17 @@ from standfast.agents.servers.server_agent import (
     run_folder,
     service_addresses,
 )
-from standfast.agents.servers.server_process import Command
+from standfast.agents.servers.server_process import Command, main_process
+from standfast.agents.servers.usual_places import SOCKET_BYTES_MAX, take
+from standfast.wire.paths import quoted
 
 _DATA_DIRECTORY = re.compile(r"^\s*data_directory\s*=?\s*'([^']+)'", re.MULTILINE | re.IGNORECASE)
 _ASK_FOR_TLS = bytes.fromhex(
     "0000000804d2162f"
 )  # SSLRequest: answered by one letter, before anybody is asked who they are
 _USUAL_OPTIONS = "-D /var/lib/pgsql/data"
+_OF_DEBIAN = re.compile(r"/etc/postgresql/([^/]+)/([^/]+)/postgresql\.conf")
+_PROGRAMS = ("/usr/lib/postgresql/{}/bin/postgres", "/usr/pgsql-{}/bin/postgres")
 _ACCEPTS = frozenset(("ready", "standby"))
 
 
@@ -40,7 +48,50 @@ def _options(env: Mapping[str, str]) -> list[str]:
 
 
 def _data(env: Mapping[str, str], config: str) -> Path:
-    """Return the folder with the data: as the configuration says, or -D, or else beside the configuration.
+    """Return the folder with the data, as the server itself reads its files; before version 9.2 it cannot be asked."""
+    likely = _likely_data(env, config)
+    named = _setting(env, _some_program(config, likely), config, likely, "data_directory")
+    return Path(named) if named else likely
+
+
+def _setting(env: Mapping[str, str], program: str, config: str, data: Path, name: str) -> str | None:
+    """Ask the program for a setting; None where it does not tell. With -C first it starts nothing, and root may ask."""
+    folder = data if data.is_dir() else Path(config).parent
+    words = (
+        program,
+        "-C",
+        name,
+        "-D",
+        str(folder),
+        "-c",
+        f"config_file={config}",
+        *_without_data(_options(env)),
+    )
+    with suppress(OperationError):
+        told = call(words, package="postgresql")
+        if told.returncode == 0:
+            return told.stdout.strip()
+    return None
+
+
+def _some_program(config: str, likely: Path) -> str:
+    """Return a program that can read the configuration, before the version of the data is known."""
+    versions = [found[1]] if (found := _OF_DEBIAN.fullmatch(config)) else []
+    with suppress(OSError):
+        versions.append((likely / "PG_VERSION").read_text().strip())
+    places = (pattern.format(version) for version in versions for pattern in _PROGRAMS)
+    installed = (
+        str(path)
+        for pattern in _PROGRAMS
+        for path in sorted(Path("/").glob(pattern.format("*")[1:]), reverse=True)
+    )
+    return next((path for path in places if Path(path).exists()), None) or (
+        "postgres" if versions else next(installed, "postgres")
+    )
+
+
+def _likely_data(env: Mapping[str, str], config: str) -> Path:
+    """Return the folder with the data at first sight: as the configuration says, or -D, or else beside the configuration.
 
     A configuration that lies in a folder with data is not meant for the distribution's folder, which -D names by default.
     """
@@ -70,18 +121,60 @@ def _command(env: Mapping[str, str], out: TextIO) -> Command:
             f"{data} has no PostgreSQL data; is its file system mounted? Make some with: initdb",
         ) from None
     program = find_program(
-        f"postgresql-{version}",
-        f"/usr/lib/postgresql/{version}/bin/postgres",
-        f"/usr/pgsql-{version}/bin/postgres",
-        "postgres",
+        f"postgresql-{version}", *(place.format(version) for place in _PROGRAMS), "postgres"
     )
     user = parameter(env, "postmaster_user") or "postgres"
     run_folder("/run/postgresql", user)
     _remove_stale_lock(data, out)
     addresses = service_addresses(env)
     listen = ("-c", f"listen_addresses={','.join(addresses)}") if addresses else ()
+    setting = partial(_setting, env, program, config, data)
+    places = () if main_process(env) is not None else _own_places(env, setting, user, out)
     words = (program, "-D", str(data), "-c", f"config_file={config}", *listen, *_without_data(_options(env)))
-    return Command(words=words, user=user, directory=str(data), package=f"postgresql-{version}")
+    debian = _OF_DEBIAN.fullmatch(config)
+    return Command(
+        words=(*words, *(word for place in places for word in ("-c", place))),
+        user=user,
+        directory=str(data),
+        package=f"postgresql-{version}",
+        output=f"/var/log/postgresql/postgresql-{debian[1]}-{debian[2]}.log" if debian else "",
+        logs=(str(data / (setting("log_directory") or "pg_log")),),
+    )
+
+
+def _own_places(
+    env: Mapping[str, str], setting: Callable[[str], str | None], user: str, out: TextIO
+) -> Iterator[str]:
+    """Yield the settings for a socket of its own, and for the usual socket and pid file only where they are free.
+
+    Its own folder lies in the first of the usual ones, so that nobody gets to it who does not get there.
+    """
+    folders = [word.strip().strip('"') for word in (setting("unix_socket_directories") or "").split(",")]
+    if not all(folder.startswith("/") and Path(folder).is_dir() for folder in folders):
+        return
+    name = f".s.PGSQL.{setting('port')}"
+    own = Path(folders[0], quoted(parameter(env, "name") or "one"))
+    if len(bytes(own / name)) > SOCKET_BYTES_MAX or not _make_folder(own, user):
+        return
+    free = [folder for folder in folders if take(env, Path(folder, name))]
+    if free != folders:
+        say(out, f"another server has the usual socket; this one is reached by: psql -h {own}")
+    yield "unix_socket_directories=" + ",".join(f'"{folder}"' for folder in (*free, own))
+    pid_file = setting("external_pid_file") or ""
+    if pid_file.startswith("/") and not take(env, Path(pid_file)):
+        yield f"external_pid_file={own}/pid"
+
+
+def _make_folder(folder: Path, user: str) -> bool:
+    """Make a folder of the user where others may write, too; False where somebody else has put something there."""
+    with suppress(OSError, LookupError):
+        uid = pwd.getpwnam(user).pw_uid
+        with suppress(FileExistsError):
+            folder.mkdir(mode=0o755)
+            os.lchown(folder, uid, -1)
+        found = folder.lstat()
+        return stat.S_ISDIR(found.st_mode) and found.st_uid == uid
+    return False
 
 
 def _without_data(options: list[str]) -> list[str]:
@@ -146,7 +239,7 @@ def _is_ready(env: Mapping[str, str]) -> bool:
     Before version 10 it did not say so; then it is enough that it answers.
     """
     with suppress(OSError, ValueError, IndexError):
-        data = _data(env, existing_file(env, "config_file"))
+        data = Path(f"/proc/{main_process(env)}/cwd")  # it works in the folder of its data
         if float((data / "PG_VERSION").read_text()) < 10:
             return True
         lines = (data / "postmaster.pid").read_text().splitlines()

@@ -2,7 +2,9 @@
 
 import shlex
 import shutil
+import signal
 from collections.abc import Mapping
+from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, instance, parameter, run
@@ -17,8 +19,12 @@ from standfast.agents.servers.server_agent import (
     service_addresses,
 )
 from standfast.agents.servers.server_process import Command, end_server, main_process, start_server
+from standfast.agents.servers.usual_places import link
 
 PACKAGE = "samba"
+USUAL = "/etc/samba/smb.conf"
+UNITS = ("smbd.service", "smb.service")  # Debian's, Red Hat's
+LOGS = "/var/log/samba"
 
 
 def _command(env: Mapping[str, str], _out: TextIO) -> Command:
@@ -32,13 +38,16 @@ def _words(env: Mapping[str, str], program: str) -> Command:
     except ValueError as error:
         raise OperationError(Exit.ARGUMENT, f"{program}_options cannot be read: {error}") from None
     addresses = service_addresses(env)
-    own = {"pid directory": str(own_folder(env, "samba"))}
+    folder = own_folder(env, "samba")
+    own = {"pid directory": str(folder)}
     if addresses:
         own |= {"interfaces": " ".join(addresses), "bind interfaces only": "yes"}
     run_folder("/run/samba", "root")
+    if config == USUAL:  # by this file smbcontrol and logrotate find the server
+        link(env, Path(f"/run/samba/{program}.pid"), folder / f"{program}.pid")
     settings = (f"--option={name}={value}" for name, value in own.items())
     words = (find_program(PACKAGE, program), "-F", "--no-process-group", "-s", config, *settings, *options)
-    return Command(words=words, package=PACKAGE)
+    return Command(words=words, package=PACKAGE, logs=(f"{LOGS}/log.{program}",))
 
 
 def _names(env: Mapping[str, str]) -> dict[str, str]:
@@ -46,7 +55,16 @@ def _names(env: Mapping[str, str]) -> dict[str, str]:
     return {**env, "OCF_RESOURCE_INSTANCE": f"{instance(env)}/nmbd"}
 
 
-_smbd = agent_of(Application(type="samba", command=_command, exchange=Exchange(), startup_wait_s=30))
+_smbd = agent_of(
+    Application(
+        type="samba",
+        command=_command,
+        exchange=Exchange(),
+        startup_wait_s=30,
+        reload_signal=signal.SIGHUP,
+        units=lambda env: UNITS if parameter(env, "config_file") == USUAL else (),
+    )
+)
 
 
 def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:

@@ -9,15 +9,19 @@ import os
 import stat
 import subprocess
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO, TextIO
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError, parameter, perform, run
-from standfast.agents.program_output import open_output, report
+from standfast.agents.program_output import bound_output, open_output, output_path, place_output, report
+from standfast.agents.servers.control_group import enter, make_group
 from standfast.agents.servers.script_processes import (
     buried,
+    end_left,
     ended_since,
     forget_left,
+    has_failed,
     note_followers,
     note_left,
     take_in_orphans,
@@ -65,10 +69,14 @@ def _execute(env: Mapping[str, str], out: TextIO, operation: str) -> None:
     file = parameter(env, "file")
     check_file(file)
     environment = {"PATH": PROGRAM_PATH, **env}
-    with open_output(_output_path(env), out) as output:
+    group, path = None, _output_path(env)
+    if operation == "start":  # what it leaves running writes on
+        place_output(env)
+        group, path = make_group(env), output_path(env)
+    with open_output(path, out) as output:
         begins_at = output.seek(0, os.SEEK_END)
         try:
-            status = _call((file, operation), environment, output)
+            status = _call((file, operation), environment, output, group)
         except OSError as error:
             raise OperationError(Exit.GENERIC, _why_not_run(file, error)) from None
         if status == 0:
@@ -93,22 +101,29 @@ def _text_of(file: str) -> str:
         return ""  # it may be run, and not read
 
 
-def _call(command: tuple[str, ...], environment: Mapping[str, str], output: BinaryIO) -> int:
+def _call(
+    command: tuple[str, ...], environment: Mapping[str, str], output: BinaryIO, group: Path | None
+) -> int:
     """Run the script and return its exit status, negative for a signal."""
     try:
-        return wait_for(_begin(command, environment, output))
+        return wait_for(_begin(command, environment, output, group))
     except OSError as error:
         if error.errno != errno.ENOEXEC:
             raise
     # Without an interpreter in its first line: a shell takes it, as the original's shell did.
-    return wait_for(_begin(("/bin/sh", *command), environment, output))
+    return wait_for(_begin(("/bin/sh", *command), environment, output, group))
 
 
 def _begin(
-    command: tuple[str, ...], environment: Mapping[str, str], output: BinaryIO
+    command: tuple[str, ...], environment: Mapping[str, str], output: BinaryIO, group: Path | None
 ) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
-        command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, env=environment
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=output,
+        stderr=subprocess.STDOUT,
+        env=environment,
+        preexec_fn=partial(enter, group) if group else None,  # noqa: PLW1509 - an agent has one thread
     )
 
 
@@ -140,12 +155,16 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     if unit := unit_of_script(Path(parameter(env, "file"))):
         free_to_stop(unit)
+    is_failed = has_failed(env)
     _execute(env, out, "stop")
+    if parameter(env, "RGMANAGER_meta_refcnt") in {"", "0"}:  # else another service has started it, too
+        end_left(env, out, is_failed=is_failed)
     forget_left(env)
 
 
 def _status(env: Mapping[str, str], out: TextIO) -> None:
     ended = ended_since(env)
+    bound_output(env)
     _execute(env, out, "status")
     if buried(ended):
         _execute(env, out, "status")

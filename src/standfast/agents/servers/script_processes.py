@@ -1,11 +1,12 @@
 """What a script leaves running: the daemon is told which processes these are, and hears at once when one of them ends.
 
-While a script starts its program, the agent takes in what goes into the background, as the first process of the machine
-else does. So it knows these processes whatever they have done to their environment, and needs no control group, which this
-machine may keep from us. What a unit of systemd runs for the script is in the unit's control group.
-Source: PR_SET_CHILD_SUBREAPER in prctl(2); proc_pid_stat(5); systemd.resource-control(5), "Delegate=", for why not in ours.
+They are those in the resource's control group that no other of them has started. While a script starts its program, the
+agent also takes in what goes into the background, as the first process of the machine else does; so it knows them where
+there is no group. What a unit of systemd runs for the script is in the unit's control group.
+Source: PR_SET_CHILD_SUBREAPER in prctl(2); proc_pid_stat(5).
 """
 
+import math
 import os
 import subprocess
 import time
@@ -13,16 +14,22 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from ctypes import CDLL
 from pathlib import Path
+from typing import TextIO
 
 from msgspec import Struct
 
-from standfast.agents.contract import OperationError, instance
-from standfast.agents.process_table import began, other_pids, stat_fields, youngest_first
+from standfast.agents.contract import OperationError, instance, parameter, whole_number
+from standfast.agents.process_table import Process, began, name_of, other_pids, stat_fields, youngest_first
+from standfast.agents.program_stop import FAILED_S, Ending
 from standfast.agents.programs import must
+from standfast.agents.servers.control_group import members, remove_group
+from standfast.agents.servers.resource_processes import resource_processes, roots
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 WATCHED_MAX = 16  # of one script; what a server makes for its work is not counted, only what stands alone
 BURIAL_S_MAX = 3.0  # how long an ended process is given to lose its number
+GRACE_S = 5.0  # how long what a script's stop has left may end by itself, before it is asked to
+WAIT_S_MAX = 3600
 
 _LOOK_S = 0.005
 _SET_CHILD_SUBREAPER = 36
@@ -67,6 +74,34 @@ def note_left(env: Mapping[str, str], unit: str) -> None:
     _write(env, before.union(_of_unit(unit) if unit else _taken_in()))
 
 
+def has_failed(env: Mapping[str, str]) -> bool:
+    """Tell whether all that the script had left running has ended: what is there now has outlived its server."""
+    noted = _noted(env)
+    return bool(noted) and len(ended_since(env)) == len(noted)
+
+
+def end_left(env: Mapping[str, str], out: TextIO, *, is_failed: bool) -> None:
+    """End what still runs after the script's stop, by the rule of all stops. Raises OperationError where it stays.
+
+    Many scripts tell their program to end, and do not wait. Only those are asked that stand alone: a server that saves its
+    data needs its workers.
+    """
+
+    def left() -> tuple[Process, ...]:
+        return tuple(Process(pid, name_of(pid)) for pid in roots(resource_processes(env)))
+
+    if (_noted(env) or members(env)) and left():
+        wait_s = FAILED_S if is_failed else math.inf
+        if parameter(env, "shutdown_wait"):
+            wait_s = whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX) or wait_s
+        ending = Ending(env, out, wait_s=wait_s, because="the script's stop has left it running")
+        ask_at = time.monotonic() + (0 if is_failed else min(GRACE_S, ending.wait_s / 2))
+        while found := left():
+            if time.monotonic() >= ask_at or not ending.goes_on(found):
+                ending.press(left)
+    remove_group(env)
+
+
 def forget_left(env: Mapping[str, str]) -> None:
     """Nothing of the script runs any more, or nobody knows what."""
     with suppress(OSError):
@@ -94,9 +129,10 @@ def buried(ended: Collection[int]) -> bool:
 def note_followers(env: Mapping[str, str], unit: str) -> None:
     """The script says that all is well although a process has ended: tell the daemon which ones take its place.
 
-    They are known by the sessions of those that were there before.
+    Without a control group they are known by the sessions of those that were there before.
     """
-    _write(env, _of_unit(unit) if unit else _roots(_of_sessions({left.session for left in _noted(env)})))
+    sessions = {left.session for left in _noted(env)}
+    _write(env, _of_unit(unit) if unit else roots(members(env) or _of_sessions(sessions)))
 
 
 def _taken_in() -> list[int]:
@@ -126,15 +162,8 @@ def _of_unit(unit: str) -> list[int]:
         group = must(show, package="systemd").strip()
         for place in _GROUPS if group else ():
             with suppress(OSError):
-                return _roots(
-                    [int(line) for line in Path(f"{place}{group}/cgroup.procs").read_text().split()]
-                )
+                return roots([int(line) for line in Path(f"{place}{group}/cgroup.procs").read_text().split()])
     return []
-
-
-def _roots(pids: Collection[int]) -> list[int]:
-    among = {str(pid) for pid in pids}
-    return [pid for pid in pids if (fields := stat_fields(pid)) and fields[1] not in among]
 
 
 def _is_unburied(pid: int) -> bool:

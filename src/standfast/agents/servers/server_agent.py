@@ -7,6 +7,7 @@ import shutil
 import signal
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TextIO
 
@@ -15,6 +16,7 @@ from msgspec import Struct
 from standfast.agents.contract import (
     Exit,
     Main,
+    Operation,
     OperationError,
     advised_s,
     check_level,
@@ -34,6 +36,8 @@ from standfast.agents.servers.server_process import (
     main_process,
     start_server,
 )
+from standfast.agents.servers.unit_stand_in import keep_standing_in, stand_down, stand_in
+from standfast.agents.servers.usual_places import give_back
 from standfast.wire.agents import ADDRESSES_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
@@ -49,7 +53,8 @@ class Application(Struct, frozen=True, kw_only=True):
     given, is asked in addition when it starts. `signals`: what tells it to end, and, where there is one, what tells it to
     hurry. `recovers`: after a crash it mends its data before it answers, and is given all the time that it needs.
     `by_port`: the ports where it speaks something else. `lock`: of a server that works in the folder of its data, and alone
-    there, the file that it removes when it ends in order.
+    there, the file that it removes when it ends in order. `reload_signal`: what makes it read its configuration anew, and
+    open its logs; `units`: the distribution's for this configuration, of which one then passes a reload on.
     """
 
     type: str
@@ -61,6 +66,8 @@ class Application(Struct, frozen=True, kw_only=True):
     signals: tuple[int, int] = (signal.SIGTERM, 0)
     recovers: bool = False
     lock: Callable[[Mapping[str, str]], Path] | None = None
+    reload_signal: int = 0
+    units: Callable[[Mapping[str, str]], tuple[str, ...]] = lambda _env: ()
 
 
 def agent_of(application: Application) -> Main:
@@ -85,6 +92,7 @@ def agent_of(application: Application) -> Main:
             wait_s = whole_number(env, "startup_wait", absent=application.startup_wait_s, highest=WAIT_S_MAX)
             within_s = max(wait_s, advised_s(env), 1)
         start_server(env, command, out, lambda: application.is_ready(env) and answers(env), within_s)
+        stand_in(env, application.units(env))
 
     def stop(env: Mapping[str, str], out: TextIO) -> None:
         # Differs from rgmanager: what is missing or wrong in the configuration does not keep a server from being ended.
@@ -105,23 +113,37 @@ def agent_of(application: Application) -> Main:
             owns_folder=application.lock is not None,
             returns_s=RETURN_S if was_told_to_end(env) else 0,
         )
+        stand_down(env)
 
     def status(env: Mapping[str, str], _out: TextIO) -> None:
         check_server(env, application.type)
+        keep_standing_in(env)
         if check_level(env) >= ANSWER_DEPTH and not answers(env):
             raise OperationError(Exit.GENERIC, f"{application.type} runs, and does not answer")
 
     def validate(env: Mapping[str, str], out: TextIO) -> None:
         application.command(env, out)
+        if main_process(env) is None:
+            give_back(env)
 
-    operations = {
+    operations: dict[str, Operation] = {
         "start": start,
         "stop": stop,
         "status": status,
         "monitor": status,
         "validate-all": validate,
+        **({"reload": partial(_reload, application)} if application.reload_signal else {}),
     }
     return lambda operation, env, out: perform(application.type, operations, operation, env, out)
+
+
+def _reload(application: Application, env: Mapping[str, str], out: TextIO) -> None:
+    """Write anew what the server reads, and tell it; one whose configuration is not valid is not told."""
+    check_server(env, application.type)
+    application.command(env, out)
+    if (pid := main_process(env)) is not None:
+        with suppress(ProcessLookupError):
+            os.kill(pid, application.reload_signal)
 
 
 def service_addresses(env: Mapping[str, str]) -> tuple[str, ...]:
@@ -151,7 +173,8 @@ def find_program(package: str, *names: str) -> str:
     for name in names:
         found = name if name.startswith("/") and Path(name).exists() else shutil.which(name)
         if found:
-            return found
+            # Not /sbin where that leads to /usr/sbin: logrotate knows Apache by the path that it was started with.
+            return str(Path(found).parent.resolve() / Path(found).name)
     raise OperationError(
         Exit.NOT_INSTALLED,
         f'the program "{names[0]}" is not installed; install it with: apt-get install {package}',
@@ -183,6 +206,14 @@ def _folder(env: Mapping[str, str], below: str, kind: str) -> Path:
     except OSError as error:
         raise OperationError(Exit.GENERIC, f"{folder} cannot be made: {error.strerror}") from None
     return folder
+
+
+def write_checked(path: Path, text: str, check: Callable[[Path], None], user: str = "") -> None:
+    """Write a configuration, unless `check` raises OperationError for it: a server that runs would end at its reload."""
+    new = path.with_name(f"new-{path.name}")
+    write_own(new, text, user)
+    check(new)
+    new.replace(path)
 
 
 def write_own(path: Path, text: str | bytes, user: str = "") -> None:

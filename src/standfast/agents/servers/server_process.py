@@ -1,7 +1,8 @@
 """A program that an agent starts, leaves running, finds again, and ends: the main process of a resource.
 
-It runs in a session of its own. Before it begins, its process notes its number and start time where the daemon finds them
-too, so that a process that took the number later is never mistaken for it. Source: proc_pid_stat(5), pidfd_open(2).
+It runs in a session and a control group of its own. Before it begins, its process notes its number and start time where the
+daemon finds them too, so that a process that took the number later is never mistaken for it.
+Source: proc_pid_stat(5), pidfd_open(2).
 """
 
 import grp
@@ -19,10 +20,21 @@ from typing import TextIO
 from msgspec import Struct
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError, instance, say, time_left_s
-from standfast.agents.process_table import Process, began, name_of, stat_fields
-from standfast.agents.program_output import open_output, output_path, report
+from standfast.agents.process_table import Process, began, name_of, names_of
+from standfast.agents.program_output import (
+    bound_output,
+    lengths,
+    open_output,
+    output_path,
+    place_output,
+    report,
+    written_since,
+)
 from standfast.agents.program_stop import FAILED_S, Ending
+from standfast.agents.servers.control_group import enter, make_group, remove_group
 from standfast.agents.servers.duplicate_processes import copies, forget_workplace, note_workplace
+from standfast.agents.servers.resource_processes import resource_processes, roots
+from standfast.agents.servers.usual_places import give_back
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 _LOOK_S = 0.02
@@ -31,7 +43,8 @@ _LOOK_S = 0.02
 class Command(Struct, frozen=True, kw_only=True):
     """How to run a program: never through a shell. `user` "": as the agent runs; `environment` is added to the agent's.
 
-    `low_ports`: it may listen at ports below 1024 whoever it runs as, as the units of systemd allow it.
+    `low_ports`: it may listen at ports below 1024 whoever it runs as, as the units of systemd allow it. `output`: the file
+    in which the distribution has what it prints. `logs`: files, or folders of such, that may say why it does not start.
     """
 
     words: tuple[str, ...]
@@ -40,6 +53,8 @@ class Command(Struct, frozen=True, kw_only=True):
     environment: tuple[tuple[str, str], ...] = ()
     package: str = ""  # Debian's, for the advice
     low_ports: bool = False
+    output: str = ""
+    logs: tuple[str, ...] = ()
 
 
 def main_process(env: Mapping[str, str]) -> int | None:
@@ -87,6 +102,9 @@ def start_server(
     within_s = min(within_s, left_s - min(FAILED_S, left_s / 4))
     if main_process(env) is not None and is_ready():
         return
+    if main_process(env) is None:
+        place_output(env, command.output, _owner_of_log(command.user) if command.output else (-1, -1))
+    logged = lengths(command.logs)
     with open_output(output_path(env), out) as output:
         begins_at = output.seek(0, os.SEEK_END)
         if main_process(env) is None:
@@ -103,11 +121,11 @@ def start_server(
             time.sleep(_LOOK_S)
             pid = main_process(env)
         if pid is None:
-            last = report(output, begins_at, out)
+            last = report(output, begins_at, out, written_since(command.logs, logged))
             _note(env).unlink(missing_ok=True)
             raise OperationError(
                 Exit.GENERIC,
-                f"{command.words[0]} ended as soon as it was started{f': {last}' if last else ''}",
+                f"{command.words[0]} ended as soon as it was started{f': {last}' if last else ''}{_left_behind(env)}",
             )
     note_workplace(env, pid)
     say(out, f"{command.words[0]} runs as process {pid}")
@@ -135,7 +153,7 @@ def end_server(
         return () if pid is None else (Process(pid, name_of(pid), number),)
 
     def left() -> tuple[Process, ...]:
-        return tuple(Process(pid, name_of(pid)) for pid in _members(env))
+        return tuple(Process(pid, name_of(pid)) for pid in resource_processes(env))
 
     def by_hand() -> tuple[Process, ...]:
         return copies(env, number, owns_folder=owns_folder)
@@ -158,16 +176,38 @@ def end_server(
         while by_hand():
             ending.press(by_hand)
     forget_main_process(env)
+    remove_group(env)
+    give_back(env)
 
 
 def check_server(env: Mapping[str, str], what: str) -> None:
     """Raise OperationError where the resource's main process does not run."""
     pid = main_process(env)
     if pid is None:
+        left = _left_behind(env) if has_main_process_ended(env) else ""
         raise OperationError(
-            Exit.NOT_RUNNING, f"{what} does not run; what it printed is in {output_path(env)}"
+            Exit.NOT_RUNNING, f"{what} does not run; what it printed is in {output_path(env)}{left}"
         )
     note_workplace(env, pid)
+    bound_output(env)
+
+
+def _left_behind(env: Mapping[str, str]) -> str:
+    """Return the end of a sentence: what runs on after the main process, and what that may mean."""
+    left = roots(resource_processes(env))
+    if not left:
+        return ""
+    text = f"; it has left {names_of([Process(pid, name_of(pid)) for pid in left])}"
+    if env.get("OCF_RESOURCE_TYPE") != "process":
+        return text
+    return f"{text}; if it goes into the background, give it the option that keeps it in the foreground"
+
+
+def _owner_of_log(user: str) -> tuple[int, int]:
+    """Return to whom the distribution's log of a server belongs: its user, and the group that reads logs."""
+    with suppress(LookupError):
+        return pwd.getpwnam(user).pw_uid, grp.getgrnam("adm").gr_gid
+    return -1, -1
 
 
 def _launch(env: Mapping[str, str], command: Command, output: int) -> None:
@@ -175,6 +215,7 @@ def _launch(env: Mapping[str, str], command: Command, output: int) -> None:
     identity = _identity(command.user)
     environment = {"PATH": PROGRAM_PATH, **env, **dict(command.environment)}
     words = command.words
+    group = make_group(env)
     if identity is not None and command.low_ports:
         words = (*_with_low_ports(identity), *words)
         identity = None
@@ -184,6 +225,7 @@ def _launch(env: Mapping[str, str], command: Command, output: int) -> None:
         start = began(os.getpid())
         assert start is not None
         _write_note(note, os.getpid(), start)
+        enter(group)
         if identity is not None:
             uid, gid, groups = identity
             os.setgroups(groups)
@@ -238,25 +280,6 @@ def _with_low_ports(identity: tuple[int, int, list[int]]) -> tuple[str, ...]:
         "--inh-caps=+net_bind_service",
         "--ambient-caps=+net_bind_service",
     )
-
-
-def _members(env: Mapping[str, str]) -> list[int]:
-    """Return the processes that the resource's programs have left: they have its name in their environment."""
-    marks = {f"OCF_RESOURCE_INSTANCE={instance(env)}".encode()}
-    prefix = env.get(PREFIX_VARIABLE, "")
-    if prefix:
-        marks.add(f"{PREFIX_VARIABLE}={prefix}".encode())
-    found = []
-    for entry in os.scandir("/proc"):
-        if not entry.name.isdigit():
-            continue
-        fields = stat_fields(entry.name)
-        if fields is None or fields[0] in "ZX" or int(fields[3]) == os.getsid(0):
-            continue
-        with suppress(OSError):
-            if marks <= set(Path(entry.path, "environ").read_bytes().split(b"\0")):
-                found.append(int(entry.name))
-    return found
 
 
 def _write_note(note: Path, pid: int, start: str) -> None:

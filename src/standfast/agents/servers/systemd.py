@@ -1,25 +1,48 @@
 """The systemd resource: any unit of this machine's systemd, started and stopped by the cluster alone.
 
-The unit must not be enabled: systemd would start it at boot, on every node. Source: systemctl(1).
+The unit must not be enabled: systemd would start it at boot, on every node. Some units run nothing, and only wrap others,
+as Debian's postgresql.service does: then those are checked, and awaited. Source: systemctl(1); systemd.unit(5), PartOf=.
 """
 
+import math
+import os
+import re
 import time
 from collections.abc import Mapping
+from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, perform, required, run, say, time_left_s
+from standfast.agents.contract import (
+    Exit,
+    OperationError,
+    perform,
+    required,
+    run,
+    say,
+    time_left_s,
+    warn,
+    whole_number,
+)
+from standfast.agents.program_stop import Ending
 from standfast.agents.programs import call, said
 from standfast.agents.servers.server_process import forget_main_process, main_process, note_main_process
+from standfast.agents.servers.unit_stop import may_kill, return_clock, take_clock
 from standfast.agents.systemd_ordering import UNITS, free_to_stop, stop_after_daemon
 from standfast.wire.agents import UNIT_UP, unit_name
 
 ANSWER_S_MAX = 20.0  # how long systemd may leave a question unanswered
 INSIST_S = 5.0  # how long it is told again to start or stop a unit, where nothing of it is to be seen
+QUICK_S = 0.5  # a unit that stops within this time needs no more than systemd gives it
+WAIT_S_MAX = 3600
 
 _PAUSE_S = 0.2
+_NOTHING = re.compile(r"\{ path=(/usr)?/bin/true ;")
 _UNDER_WAY = frozenset(("activating", "deactivating"))
 _DOWN = frozenset(("inactive", "failed"))
-_PROPERTIES = "LoadState,ActiveState,SubState,Result,MainPID,UnitFileState"
+_PROPERTIES = (
+    "LoadState,ActiveState,SubState,Result,MainPID,UnitFileState,"
+    "ExecStart,ConsistsOf,Wants,FragmentPath,TimeoutStopUSec,SendSIGKILL"
+)
 _ENABLED = frozenset(("enabled", "enabled-runtime"))
 
 
@@ -51,14 +74,18 @@ def _look(env: Mapping[str, str], unit: str) -> dict[str, str]:
         time.sleep(_PAUSE_S)
 
 
-def _tell(env: Mapping[str, str], verb: str, unit: str, reached: frozenset[str]) -> tuple[str, str]:
+def _tell(
+    env: Mapping[str, str], verb: str, unit: str, reached: frozenset[str], limit_s: float = math.inf
+) -> tuple[str, str]:
     """Have systemd start or stop a unit; return its state, and what was said when it did not become one of `reached`.
 
     Who tells systemd so also waits for it, and may be cut off meanwhile: then it is told once more, which does no harm.
     """
     give_up = time.monotonic() + INSIST_S
     while True:
-        ended = call(("systemctl", verb, "--", unit), package="systemd", limit_s=time_left_s(env))
+        ended = call(
+            ("systemctl", verb, "--", unit), package="systemd", limit_s=min(limit_s, time_left_s(env))
+        )
         state = _look(env, unit).get("ActiveState", "unknown")
         if state in reached or ended.returncode == 0:
             return state, ""
@@ -82,18 +109,95 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
         if trouble:
             raise OperationError(Exit.GENERIC, f"{unit} does not start: {trouble}; see: journalctl -u {unit}")
         found = _look(env, unit)
+    if _is_wrapper(found):
+        for part in _wanted_parts(found):  # one that has died is not started by a wrapper that is active
+            stop_after_daemon(part)
+            _tell(env, "start", part, UNIT_UP)
+        found = _look_into(env, unit, found, out)
     note_main_process(env, int(found.get("MainPID") or 0))
 
 
-def _stop(env: Mapping[str, str], _out: TextIO) -> None:
+def _is_wrapper(found: Mapping[str, str]) -> bool:
+    """Tell whether a unit does nothing itself, and has others for that, or a template of such beside it."""
+    if not _NOTHING.match(found.get("ExecStart", "")):
+        return False
+    template = found.get("FragmentPath", "").removesuffix(".service") + "@.service"
+    return bool(found.get("ConsistsOf")) or Path(template).is_file()
+
+
+def _wanted_parts(found: Mapping[str, str]) -> list[str]:
+    return sorted(set(found.get("ConsistsOf", "").split()) & set(found.get("Wants", "").split()))
+
+
+def _look_into(env: Mapping[str, str], unit: str, found: Mapping[str, str], out: TextIO) -> dict[str, str]:
+    """Return what systemd says of a wrapper's running unit; raises OperationError where one has failed, or none runs."""
+    parts = {part: _look(env, part) for part in sorted(found.get("ConsistsOf", "").split())}
+    running = [part for part, said_of in parts.items() if said_of.get("ActiveState") in UNIT_UP]
+    wanted = _wanted_parts(found)
+    meant = wanted or running or [*parts] or [unit.replace(".service", "@NAME.service")]
+    advice = f'{unit} only wraps other units; name the one that is meant: unit="{meant[0]}"'
+    if len(meant) > 1:
+        advice += f", or {', '.join(meant[1:])}"
+    failed = [part for part in wanted if parts[part].get("ActiveState") == "failed"]
+    if failed or not running:
+        raise OperationError(Exit.NOT_RUNNING, f"{(failed or meant)[0]} does not run; {advice}")
+    warn(out, advice)
+    return parts[running[0]]
+
+
+def _stop(env: Mapping[str, str], out: TextIO) -> None:
     unit = _unit(env)
-    if _look(env, unit).get("LoadState") == "not-found":
+    found = _look(env, unit)
+    if found.get("LoadState") == "not-found":
         raise OperationError(Exit.NOT_INSTALLED, f"{unit} is not installed on this node")
+    for part in found.get("ConsistsOf", "").split() if _is_wrapper(found) else ():
+        _stop_unit(env, out, part, _look(env, part))  # systemd would not wait for it
+    _stop_unit(env, out, unit, found)
+    forget_main_process(env)
+
+
+def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[str, str]) -> None:
+    """Stop a unit by the rule of all stops; `found` is what systemd has said of it before."""
+    wait_s = Ending(
+        env, out, wait_s=whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX) or math.inf
+    ).wait_s
+    kill_at = time.monotonic() + wait_s
     free_to_stop(unit)
-    state, trouble = _tell(env, "stop", unit, _DOWN)
+    ended = _stopped_within(env, unit, min(QUICK_S, wait_s))
+    if ended is None:
+        take_clock(env, unit, found)
+        ended = _stopped_within(env, unit, kill_at - time.monotonic())
+    lost = "and was killed; what it had not written yet is lost"
+    if ended is None:
+        if not may_kill(env, found):
+            text = f"{unit} did not end within {wait_s:.0f} s, and goes on, as it may not be killed"
+            raise OperationError(Exit.STILL_HERE, f"{text}; end it, then disable and enable the service")
+        warn(out, f"{unit} on {os.uname().nodename} did not end within {wait_s:.0f} s, {lost}")
+        call(("systemctl", "kill", "--signal=KILL", "--", unit), package="systemd")
+        ended = _tell(env, "stop", unit, _DOWN)
+    state, trouble = ended
     if state not in _DOWN:
         raise OperationError(Exit.GENERIC, f"{unit} does not stop, it is {state}: {trouble}")
-    forget_main_process(env)
+    return_clock(unit)
+    if (
+        state == "failed"
+        and found.get("ActiveState") not in _DOWN
+        and _look(env, unit).get("Result") == "timeout"
+    ):
+        within = f"within its TimeoutStopSec of {found.get('TimeoutStopUSec')}"
+        warn(out, f"{unit} on {os.uname().nodename} did not end {within}, {lost}")
+
+
+def _stopped_within(env: Mapping[str, str], unit: str, limit_s: float) -> tuple[str, str] | None:
+    """As _tell, for a stop; None where it is not over in time. Then systemd goes on with it."""
+    over_at = time.monotonic() + limit_s
+    try:
+        return _tell(env, "stop", unit, _DOWN, max(0.0, limit_s))
+    except OperationError:
+        if time.monotonic() < over_at:
+            raise
+    state = _look(env, unit).get("ActiveState", "unknown")
+    return (state, "") if state in _DOWN else None
 
 
 def _status(env: Mapping[str, str], out: TextIO) -> None:
@@ -111,6 +215,8 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
             Exit.NOT_RUNNING,
             f"{unit} is {state} ({found.get('SubState')}, {found.get('Result')}); see: journalctl -u {unit}",
         )
+    if _is_wrapper(found):
+        found = _look_into(env, unit, found, out)
     note_main_process(env, int(found.get("MainPID") or 0))
 
 

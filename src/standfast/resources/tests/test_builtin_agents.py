@@ -111,6 +111,14 @@ def test_metadata_of_script_is_printed_as_the_agent_api_wants_it() -> None:
       <shortdesc lang="en">The absolute path of a script that knows start, stop and status</shortdesc>
       <content type="string"/>
     </parameter>
+    <parameter name="shutdown_wait" reconfig="1">
+      <shortdesc lang="en">Seconds to end before it is killed; without it, all the time of the stop</shortdesc>
+      <content type="integer"/>
+    </parameter>
+    <parameter name="kill" reconfig="1">
+      <shortdesc lang="en">no: what does not end in time goes on, and the stop has failed</shortdesc>
+      <content type="boolean"/>
+    </parameter>
     <parameter name="service_name" inherit="service%name">
       <shortdesc lang="en">The service's name</shortdesc>
       <content type="string"/>

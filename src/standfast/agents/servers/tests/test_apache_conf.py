@@ -7,6 +7,7 @@ from standfast.agents.servers.apache_conf import TooDeepError, configure
 FILES = {
     "ports.conf": ["Listen 80\n<IfModule ssl_module>\n\tListen 443 https\n</IfModule>"],
     "sites/*.conf": ["ServerName one", "ServerName two"],
+    "all/*.conf": ["ServerName one", "Include ports.conf"],
     "gone.conf": [],
     "loop.conf": ["Include loop.conf"],
 }
@@ -39,11 +40,15 @@ def test_without_addresses_it_listens_where_it_did() -> None:
     assert configured("Listen 80")[0] == "Listen 80"
 
 
-def test_included_files_come_in_their_order_and_missing_ones_are_left_out() -> None:
-    assert configured("IncludeOptional gone.conf\nInclude sites/*.conf")[:2] == [
-        "ServerName one",
-        "ServerName two",
-    ]
+def test_included_files_are_left_for_apache_to_read_at_each_reload() -> None:
+    text = configure(
+        "Include gone.conf\nInclude sites/*.conf", FILES.__getitem__, addresses=(), pid_file="p", root="/w"
+    )
+    assert text.splitlines()[:2] == ['IncludeOptional "/w/gone.conf"', 'IncludeOptional "/w/sites/*.conf"']
+
+
+def test_included_files_are_copied_in_their_order_where_one_leads_to_a_port() -> None:
+    assert configured("Include all/*.conf", "10.1.4.150")[:2] == ["ServerName one", "Listen 10.1.4.150:80"]
 
 
 def test_include_that_only_apache_understands_stays() -> None:

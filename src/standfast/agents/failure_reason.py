@@ -1,0 +1,31 @@
+"""Of all that a program has printed when it gave up, the line that says why.
+
+Servers end with a farewell that is always the same ("Aborting"), and have named the cause before. Pure.
+Source: the severities of PostgreSQL's, MariaDB's, Apache's and nginx's logs; strerror(3).
+"""
+
+import re
+from collections.abc import Sequence
+
+_FRAME = re.compile(r"\t+(at |\.\.\. )")  # of Java's stack traces, which end with where, not why
+_TRACE = re.compile(r"Caused by: |Traceback \(most recent call last\)")  # their last word is the cause
+_SEVERE = re.compile(r"\b(FATAL|PANIC): |\[ERROR\]|[\[:](emerg|alert|crit)\]|\bFATAL CONFIG")
+_HARMLESS = re.compile(
+    r"\bwarn(ing)?\b|\[Note\]|the database system is (starting|shutting|not yet)", re.IGNORECASE
+)
+_OF_SYSTEM = re.compile(
+    "Address already in use|Cannot assign requested address|Permission denied|No space left on device"
+    "|No such file or directory|Read-only file system|Cannot allocate memory|Too many open files"
+)
+
+
+def reason_in(lines: Sequence[str]) -> str:
+    """Return the first refusal of the system and the first severe line; without either the last line, or ""."""
+    said = [line.strip() for line in lines if line.strip() and not _FRAME.match(line)]
+    if not said:
+        return ""
+    if any(map(_TRACE.match, said)):
+        return said[-1]
+    grave = [line for line in said if not _HARMLESS.search(line)]
+    firsts = {next(filter(pattern.search, grave), "") for pattern in (_OF_SYSTEM, _SEVERE)}
+    return "; ".join(line for line in dict.fromkeys(grave) if line in firsts) or said[-1]

@@ -1,0 +1,95 @@
+"""The control group of a resource: whatever its start has begun is in it, whatever that does to be on its own.
+
+The group lies below that of the agent, and so of the daemon, whose unit delegates it. Where it is, is noted: the next daemon
+may run elsewhere. No controller is enabled, so nothing is limited. Without version 2 of control groups, or where this
+machine keeps them from us, there is no group.
+Source: cgroups(7), "Cgroups version 2"; systemd.resource-control(5), Delegate=.
+"""
+
+import os
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from standfast.agents.contract import instance
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
+
+FOLDER = "standfast-resources"
+PLACES = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")  # version 2 alone, and beside version 1
+FORGOTTEN_NS = 60 * 10**9  # an empty group of this age waits for nobody
+
+
+def make_group(env: Mapping[str, str]) -> Path | None:
+    """Return the resource's group, which is made where it has none; None where it can have none."""
+    if (group := _noted(env)) is not None and group.is_dir():
+        return group
+    try:
+        own = _own_group()
+        if own is None:
+            return None
+        _remove_forgotten(own / FOLDER)
+        group = own / FOLDER / f"{quoted(instance(env))}.{time.monotonic_ns()}"  # nodes may share a machine
+        _note(env).parent.mkdir(parents=True, exist_ok=True)
+        group.mkdir(parents=True)
+        _note(env).unlink(missing_ok=True)
+        _note(env).symlink_to(group)
+    except OSError:
+        return None
+    return group
+
+
+def enter(group: Path | None) -> None:
+    """Move this process into a group, before it becomes the program. Where that is refused, it runs without."""
+    if group is not None:
+        with suppress(OSError):
+            (group / "cgroup.procs").write_text("0")
+
+
+def members(env: Mapping[str, str]) -> list[int]:
+    """Return the processes in the resource's group, and in those that they have made below it."""
+    group = _noted(env)
+    found: list[int] = []
+    for folder, _, _ in os.walk(group) if group else ():
+        with suppress(OSError):
+            found += map(int, Path(folder, "cgroup.procs").read_text().split())
+    return [pid for pid in found if pid]  # 0: of another namespace
+
+
+def remove_group(env: Mapping[str, str]) -> None:
+    """Nothing of the resource runs any more."""
+    if (group := _noted(env)) is not None:
+        for folder, _, _ in os.walk(group, topdown=False):
+            with suppress(OSError):
+                Path(folder).rmdir()
+        with suppress(OSError):
+            _note(env).unlink()
+
+
+def _own_group() -> Path | None:
+    lines = Path("/proc/self/cgroup").read_text(errors="surrogateescape").splitlines()
+    own = next((line.removeprefix("0::") for line in lines if line.startswith("0::")), None)
+    if own is None or own.startswith("/.."):
+        return None
+    folders = (Path(f"{place}{own}") for place in PLACES)
+    return next((folder for folder in folders if (folder / "cgroup.controllers").exists()), None)
+
+
+def _remove_forgotten(folder: Path) -> None:
+    """Remove the groups of resources that were never stopped. The kernel refuses those in which something runs."""
+    for group in folder.glob("*.*"):
+        made = group.suffix[1:]
+        if made.isdigit() and time.monotonic_ns() - int(made) > FORGOTTEN_NS:
+            with suppress(OSError):
+                group.rmdir()
+
+
+def _noted(env: Mapping[str, str]) -> Path | None:
+    try:
+        return _note(env).readlink()
+    except OSError:
+        return None
+
+
+def _note(env: Mapping[str, str]) -> Path:
+    return Path(paths_under(env.get(PREFIX_VARIABLE, "")).run_dir, "groups", quoted(instance(env)))

@@ -1,0 +1,47 @@
+"""Which processes belong to a resource: workers that outlive their master, and what has gone into the background, too.
+
+They are in its control group. Where there is none, and for those that have left it (su and sudo open a session of their
+own), two marks count: the resource's name in their environment, and its file as their output. A program can lose both.
+"""
+
+import os
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from standfast.agents.contract import instance
+from standfast.agents.process_table import other_pids, stat_fields
+from standfast.agents.program_output import own_outputs
+from standfast.agents.servers.control_group import members
+from standfast.wire.paths import PREFIX_VARIABLE
+
+
+def resource_processes(env: Mapping[str, str]) -> list[int]:
+    """Return the living processes that the resource's start has begun, without the agent that asks."""
+    marks = {f"OCF_RESOURCE_INSTANCE={instance(env)}".encode()}
+    if prefix := env.get(PREFIX_VARIABLE, ""):
+        marks.add(f"{PREFIX_VARIABLE}={prefix}".encode())
+    grouped, outputs, session = set(members(env)), own_outputs(env), os.getsid(0)
+    found = []
+    for pid in other_pids():
+        fields = stat_fields(pid)
+        if fields is None or fields[0] in "ZX":
+            continue
+        if pid in grouped or (int(fields[3]) != session and _is_marked(pid, marks, outputs)):
+            found.append(pid)
+    return found
+
+
+def roots(pids: Collection[int]) -> list[int]:
+    """Return those of the processes that no other of them has started."""
+    among = {str(pid) for pid in pids}
+    return [pid for pid in pids if (fields := stat_fields(pid)) and fields[1] not in among]
+
+
+def _is_marked(pid: int, marks: set[bytes], outputs: Collection[str]) -> bool:
+    with suppress(OSError):
+        if marks <= set(Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")):
+            return True
+    with suppress(OSError):
+        return bool(outputs) and os.readlink(f"/proc/{pid}/fd/1") in outputs  # noqa: PTH115
+    return False

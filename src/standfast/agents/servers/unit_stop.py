@@ -1,0 +1,38 @@
+"""A unit that is slow to stop: it has the time of the stop, and not the minute and a half after which systemd would kill it.
+
+Where the unit has a TimeoutStopSec= of its own, that holds, as shutdown_wait does. SendSIGKILL=no is as kill="no".
+Source: systemd.service(5), systemd.kill(5); when it is reloaded, systemd takes a new time-out for a stop (252 was tried).
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from standfast.agents.contract import OperationError, is_off, parameter
+from standfast.agents.programs import must
+from standfast.agents.systemd_ordering import UNITS, reload_units
+
+_DROP_IN = "zz-standfast-stop.conf"
+_TEXT = "# The cluster stops this, and keeps the time itself.\n[Service]\nTimeoutStopSec=infinity\n"
+
+
+def may_kill(env: Mapping[str, str], found: Mapping[str, str]) -> bool:
+    """Tell whether the unit may be killed; `found` is what systemd says of it."""
+    return not is_off(parameter(env, "kill")) and found.get("SendSIGKILL") != "no"
+
+
+def take_clock(env: Mapping[str, str], unit: str, found: Mapping[str, str]) -> None:
+    """Keep systemd from killing the unit, unless that is what the unit itself asks for."""
+    with suppress(OSError, OperationError):
+        usual = must(("systemctl", "show", "--property=DefaultTimeoutStopUSec", "--value"), package="systemd")
+        is_ours = parameter(env, "shutdown_wait") or not may_kill(env, found)
+        if unit.endswith(".service") and (is_ours or found.get("TimeoutStopUSec") == usual.strip()):
+            (UNITS / f"{unit}.d").mkdir(exist_ok=True)
+            (UNITS / f"{unit}.d" / _DROP_IN).write_text(_TEXT)
+            reload_units()
+
+
+def return_clock(unit: str) -> None:
+    """The unit is stopped, and has its own time-out again."""
+    with suppress(OSError):
+        (UNITS / f"{unit}.d" / _DROP_IN).unlink()
+        reload_units()

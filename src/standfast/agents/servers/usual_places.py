@@ -1,0 +1,81 @@
+"""Sockets and pid files where the distribution's tools look for them: of several servers on a node, the first has them.
+
+A place is taken before its server starts, since two start at the same moment when their node has died.
+"""
+
+import socket
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from standfast.agents.contract import instance
+from standfast.agents.process_table import began
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
+
+SOCKET_BYTES_MAX = 107  # of a socket's path; unix(7)
+_CONNECT_S = 1.0
+
+
+def take(env: Mapping[str, str], place: Path) -> bool:
+    """Take a socket's or pid file's path for the resource until it is stopped; False where another server has it."""
+    claim = _claims(env) / quoted(str(place.parent.resolve() / place.name))
+    try:
+        if claim.is_symlink():
+            return _claimed(claim)[0] == quoted(instance(env))
+        if _is_in_use(place):
+            return False
+        claim.parent.mkdir(parents=True, exist_ok=True)
+        claim.symlink_to(f"{quoted(instance(env))}/{place}")
+    except FileExistsError:
+        return False
+    except OSError:  # then it is as without the cluster
+        return True
+    return True
+
+
+def link(env: Mapping[str, str], place: Path, target: Path) -> None:
+    """Let a place lead to the resource's own file until it is stopped, unless another server has it."""
+    if place != target and take(env, place):
+        with suppress(OSError):
+            place.unlink(missing_ok=True)
+            place.symlink_to(target)
+            _link_note(env, place).symlink_to(f"{quoted(instance(env))}/{place}")
+
+
+def give_back(env: Mapping[str, str]) -> None:
+    """The resource is stopped. Its links go: they would lead to whoever comes next."""
+    for claim in _claims(env).glob("*"):
+        with suppress(OSError):
+            owner, place = _claimed(claim)
+            if owner == quoted(instance(env)):
+                if claim == _link_note(env, place) and place.is_symlink():
+                    place.unlink()
+                claim.unlink()
+
+
+def _is_in_use(place: Path) -> bool:
+    """Tell whether a server that is not the cluster's has it."""
+    if place.is_symlink():
+        return False
+    if place.is_socket():
+        with socket.socket(socket.AF_UNIX) as probe:
+            probe.settimeout(_CONNECT_S)
+            return probe.connect_ex(str(place)) == 0
+    if place.is_file():
+        with place.open("rb") as file:
+            number = file.readline(16).strip()
+        return number.isdigit() and began(int(number)) is not None
+    return False
+
+
+def _claimed(claim: Path) -> tuple[str, Path]:
+    owner, _, place = str(claim.readlink()).partition("/")
+    return owner, Path("/", place)
+
+
+def _link_note(env: Mapping[str, str], place: Path) -> Path:
+    return _claims(env) / quoted(f"link {place}")
+
+
+def _claims(env: Mapping[str, str]) -> Path:
+    return Path(paths_under(env.get(PREFIX_VARIABLE, "")).run_dir, "places")

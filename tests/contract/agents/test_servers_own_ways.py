@@ -1,0 +1,248 @@
+"""The real PostgreSQL, MariaDB, Apache, slapd and Samba as people keep them: several on a node, their logs, their own tools.
+
+The agents have a network, a /run, a /srv, a /var/log and an /etc/postgresql of their own.
+"""
+
+import os
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from tests.contract.agents.fork_server import ForkServer, fork_server
+from tests.contract.agents.network import eventually
+from tests.contract.agents.standing import Bench
+from tests.processes.agents.applications import MODULES, POSTGRES, file
+
+pytestmark = [
+    pytest.mark.lab,
+    pytest.mark.timeout(300),
+    pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount"),
+]
+
+PREPARE = (
+    "for folder in /run /srv /var/log /etc/postgresql; do mount -t tmpfs -o mode=755 none $folder; done; "
+    'ip link set lo up; exec "$0" "$@"'
+)
+ENTER = ("unshare", "--mount", "--net", "--ipc", "--uts", "sh", "-ec", PREPARE)
+AS_POSTGRES = "setpriv --reuid postgres --regid postgres --clear-groups"
+MY_CNF = """[mysqld]
+datadir=/srv/{name}
+socket={socket}
+innodb_log_file_size=4M
+innodb_buffer_pool_size=8M
+skip-grant-tables
+{more}
+"""
+HTTPD_CONF = f"""LoadModule mpm_event_module {MODULES}/mod_mpm_event.so
+LoadModule authz_core_module {MODULES}/mod_authz_core.so
+ServerName web
+User www-data
+Group www-data
+PidFile /run/web.pid
+ErrorLog /var/log/web.log
+Listen 80
+Include sites/*.conf
+"""
+
+
+class Machine:
+    """The agents' view of the machine; what is started there is stopped with the test."""
+
+    def __init__(self, bench: Bench) -> None:
+        self.bench = bench
+        self.started: list[tuple[str, dict[str, str]]] = []
+
+    def shell(self, *commands: str) -> str:
+        """Run commands, all of which must work; returns what they print."""
+        words = self.bench.command("sh", "-ec", "\n".join(commands))
+        done = subprocess.run(words, capture_output=True, text=True, timeout=120, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout.strip()
+
+    def start(self, kind: str, address: str, **given: str) -> tuple[int | None, str]:
+        """Start a resource of a service with this address."""
+        self.bench.addresses = address
+        self.started.append((kind, given))
+        return self.bench.agent(kind, "start", **given)
+
+
+@pytest.fixture(name="apart", scope="module")
+def _apart() -> Iterator[ForkServer]:
+    with fork_server(ENTER) as server:
+        yield server
+
+
+@pytest.fixture(name="machine")
+def _machine(tmp_path: Path, apart: ForkServer) -> Iterator[Machine]:
+    made = Machine(Bench(tmp_path, apart))
+    made.bench.given_s = 60
+    yield made
+    for kind, given in made.started:
+        made.bench.agent(kind, "stop", **given)
+    made.shell("rm -rf /srv/* /etc/postgresql/* /var/log/*")
+
+
+def of_debian(machine: Machine, name: str) -> str:
+    """Make a database as Debian's tool does; returns its configuration."""
+    machine.shell(f"pg_createcluster 15 {name} -p 5432 -d /srv/{name} --locale C -- -A trust --no-sync")
+    return f"/etc/postgresql/15/{name}/postgresql.conf"
+
+
+def of_red_hat(machine: Machine, name: str) -> str:
+    """The same with the configuration among the data, two sockets, and a log that it writes itself."""
+    machine.shell(
+        f"install -d -o postgres /srv/{name} /run/postgresql /run/elsewhere",
+        f"{AS_POSTGRES} {POSTGRES}/initdb -D /srv/{name} -A trust --no-sync --locale=C",
+        f"echo \"unix_socket_directories = '/var/run/postgresql, /run/elsewhere'\" >>/srv/{name}/postgresql.conf",
+        f"echo 'logging_collector = on' >>/srv/{name}/postgresql.conf",
+    )
+    return f"/srv/{name}/postgresql.conf"
+
+
+def data_at(machine: Machine, host: str) -> str:
+    """The folder of the database that answers there."""
+    return machine.shell(f"{POSTGRES}/psql -h {host} -U postgres -Atc 'SHOW data_directory'")
+
+
+def mariadb(machine: Machine, name: str, socket: str, more: str = "") -> dict[str, str]:
+    """The parameters of an empty MariaDB."""
+    machine.shell(
+        f"install -d -o nobody /srv/{name} /run/mysqld {Path(socket).parent}",
+        file(f"/srv/{name}.cnf", MY_CNF.format(name=name, socket=socket, more=more)),
+    )
+    return {"name": name, "config_file": f"/srv/{name}.cnf", "mysqld_options": "--user=nobody"}
+
+
+def apache(machine: Machine) -> dict[str, str]:
+    """The parameters of an Apache with one site."""
+    machine.shell(
+        "mkdir -p /srv/web/sites /srv/old /srv/new; echo old >/srv/old/page; echo new >/srv/new/page",
+        "echo 'DocumentRoot /srv/old' >/srv/web/sites/a.conf",
+        file("/srv/web/httpd.conf", HTTPD_CONF),
+    )
+    return {"server_root": "/srv/web", "config_file": "httpd.conf"}
+
+
+def page(machine: Machine, place: str = "127.0.0.2") -> str:
+    return machine.shell(f"curl -s --noproxy '*' http://{place}/page || true")
+
+
+@pytest.mark.parametrize("layout", [of_debian, of_red_hat])
+def test_two_postgresql_with_the_same_socket_run_on_one_node(
+    machine: Machine, layout: Callable[[Machine, str], str]
+) -> None:
+    crane, winch = ({"name": name, "config_file": layout(machine, name)} for name in ("crane", "winch"))
+    assert machine.start("postgres-8", "127.0.0.2", **crane)[0] == 0
+    status, text = machine.start("postgres-8", "127.0.0.3", **winch)
+    assert (status, "this one is reached by: psql -h /var/run/postgresql/winch" in text) == (0, True), text
+    found = [data_at(machine, f"/run/postgresql/{name}") for name in ("", "crane", "winch")]
+    assert found == ["/srv/crane", "/srv/crane", "/srv/winch"]
+
+    for given in (crane, winch):
+        assert machine.bench.agent("postgres-8", "stop", **given) == (0, "")
+    assert machine.start("postgres-8", "127.0.0.3", **winch)[0] == 0
+    assert data_at(machine, "/run/postgresql") == "/srv/winch"
+
+
+def test_postgresql_of_debian_has_its_log_its_tools_and_the_data_that_the_last_file_names(
+    machine: Machine,
+) -> None:
+    config = of_debian(machine, "crane")
+    machine.shell(
+        "mv /srv/crane /srv/moved",
+        "echo \"data_directory = '/srv/moved'\" >/etc/postgresql/15/crane/conf.d/moved.conf",
+    )
+    assert machine.start("postgres-8", "127.0.0.2", config_file=config)[0] == 0
+    assert data_at(machine, "127.0.0.2") == "/srv/moved"
+    assert "online" in machine.shell("pg_lsclusters")
+    machine.shell("pg_ctlcluster 15 crane reload")
+    assert eventually(
+        lambda: "received SIGHUP" in machine.shell("cat /var/log/postgresql/postgresql-15-crane.log")
+    )
+
+
+@pytest.mark.parametrize("socket", ["/run/mysqld/mysqld.sock", "/srv/mysql/mysql.sock"])
+def test_two_mariadb_with_the_same_socket_run_on_one_node(machine: Machine, socket: str) -> None:
+    crane, winch = (mariadb(machine, name, socket) for name in ("crane", "winch"))
+    assert machine.start("mariadb", "127.0.0.2", **crane)[0] == 0
+    assert machine.start("mariadb", "127.0.0.3", **winch)[0] == 0
+    own = [Path(socket).with_name(f"mariadb-{name}.sock") for name in ("crane", "winch")]
+    found = [machine.shell(f"mariadb -S {place} -N -e 'SELECT @@datadir'") for place in (socket, *own)]
+    assert found == ["/srv/crane/", "/srv/crane/", "/srv/winch/"]
+
+    assert machine.bench.agent("mariadb", "stop", **crane) == (0, "")
+    assert own[0].name not in machine.shell(f"ls {own[0].parent}")
+
+
+@pytest.mark.parametrize("layout", [of_debian, of_red_hat])
+def test_postgresql_that_does_not_start_says_why(
+    machine: Machine, layout: Callable[[Machine, str], str]
+) -> None:
+    status, text = machine.start("postgres-8", "192.0.2.9", config_file=layout(machine, "crane"))
+    assert (status, '"192.0.2.9": Cannot assign requested address' in text.splitlines()[-1]) == (1, True), (
+        text
+    )
+
+
+@pytest.mark.parametrize("more", ["", "log_error=errors"])
+def test_mariadb_that_does_not_start_says_why(machine: Machine, more: str) -> None:
+    status, text = machine.start(
+        "mariadb", "127.0.0.2", **mariadb(machine, "crane", "/run/mysqld/s", f"speed=9\n{more}")
+    )
+    assert (status, "unknown variable 'speed=9'" in text.splitlines()[-1]) == (1, True), text
+
+
+def test_apache_that_does_not_start_says_why(machine: Machine) -> None:
+    status, text = machine.start("apache", "192.0.2.9", **apache(machine))
+    assert (status, "Cannot assign requested address" in text.splitlines()[-1]) == (1, True), text
+
+
+def test_slapd_that_does_not_start_says_why(machine: Machine) -> None:
+    machine.shell("touch /srv/slapd.conf")
+    status, text = machine.start("openldap", "192.0.2.9", config_file="/srv/slapd.conf")
+    assert (status, "Cannot assign requested address" in text.splitlines()[-1]) == (1, True), text
+
+
+def test_apache_takes_a_new_site_when_its_own_tool_tells_it(machine: Machine) -> None:
+    given = apache(machine)
+    assert machine.start("apache", "127.0.0.2", **given)[0] == 0
+    assert page(machine) == "old"
+    machine.shell(
+        "echo 'DocumentRoot /srv/new' >/srv/web/sites/b.conf", "apache2 -d /srv/web -f httpd.conf -k graceful"
+    )
+    assert eventually(lambda: page(machine) == "new")
+    assert page(machine, "127.0.0.1") == ""
+
+
+def test_reload_takes_the_main_file_too_and_leaves_apache_alone_where_that_is_not_valid(
+    machine: Machine,
+) -> None:
+    given = apache(machine)
+    machine.start("apache", "127.0.0.2", **given)
+    machine.shell("echo 'DocumentRoot /srv/new' >>/srv/web/httpd.conf")
+    assert machine.bench.agent("apache", "reload", **given) == (0, "")
+    assert eventually(lambda: page(machine) == "new")
+
+    machine.shell("echo Nonsense >>/srv/web/httpd.conf")
+    status, text = machine.bench.agent("apache", "reload", **given)
+    assert (status, "Invalid command 'Nonsense'" in text) == (6, True)
+    assert (
+        "Nonsense"
+        not in (machine.bench.folder / "run/standfast/applications/apache.one/httpd.conf").read_text()
+    )
+
+
+def test_user_of_samba_on_its_disk_signs_in_on_another_node(machine: Machine) -> None:
+    places = "".join(
+        f"{name} = /srv/samba\n" for name in ("private dir", "state directory", "cache directory")
+    )
+    machine.shell(
+        "mkdir -p /srv/samba /srv/share /var/log/samba; hostname vapp1",
+        file("/srv/smb.conf", f"[global]\n{places}load printers = no\n[share]\npath = /srv/share\n"),
+        "printf 'word\\nword\\n' | smbpasswd -c /srv/smb.conf -s -a daemon",
+        "hostname vapp2",
+    )
+    assert machine.start("samba", "127.0.0.1", config_file="/srv/smb.conf")[0] == 0
+    said = machine.shell("smbclient -s /srv/smb.conf -U daemon%word //127.0.0.1/share -c 'pwd' 2>&1 || true")
+    assert "Current directory" in said, said

@@ -1,0 +1,147 @@
+"""Debian's own units and logrotate, on a machine that systemd has booted, with servers that the cluster runs."""
+
+import sys
+from collections.abc import Iterator
+from subprocess import CompletedProcess
+
+import pytest
+from tests.corosync.booted import BootedMachine, eventually, two_machines
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+
+SERVICES = '<service name="web"><apache name="web"/></service>'
+HASTY = "[Manager]\nDefaultTimeoutStopSec=8s\n"
+NEW_LOG = 'logging { channel new { file "/tmp/named.log"; }; category default { new; }; };'
+OTHER_LOG = "[global]\nlog file = /tmp/samba.log"
+SAVES = """[Service]
+ExecStart=/bin/sh -c 'trap "sleep %s; touch /run/saved; exit" TERM; touch /run/ready; while :; do sleep 0.1; done'
+KillMode=mixed
+"""
+
+
+@pytest.fixture(name="node", scope="module")
+def _node() -> Iterator[BootedMachine]:
+    with two_machines() as (node, _):
+        node.install(SERVICES)
+        node.put("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 0\n", 0o755)
+        node.put("/etc/systemd/system.conf.d/hasty.conf", HASTY)
+        node.power_on()
+        await_web(node)
+        yield node
+
+
+def await_web(node: BootedMachine) -> None:
+    eventually("the service runs", lambda: " started" in node.run("clustat", "-s", "web").stdout)
+
+
+def page(node: BootedMachine, name: str = "") -> str:
+    return node.run("curl", "--silent", f"http://127.0.0.1/{name}").stdout
+
+
+def agent(node: BootedMachine, kind: str, operation: str, **given: str) -> CompletedProcess[str]:
+    """Run one of our agents there, as the daemon would."""
+    words = (f"OCF_RESKEY_{name}={value}" for name, value in given.items())
+    names = (f"OCF_RESOURCE_TYPE={kind}", f"OCF_RESOURCE_INSTANCE={kind}:one")
+    return node.run(
+        "env", *words, *names, sys.executable, "-m", f"standfast.agents.servers.{kind}", operation
+    )
+
+
+def slow_unit(node: BootedMachine, saves_s: int, more: str = "") -> None:
+    """Start crane.service, which needs so long to save."""
+    node.write("/run/systemd/system/crane.service", SAVES % saves_s + more)
+    node.must("sh", "-c", "rm -f /run/saved /run/ready; systemctl daemon-reload")
+    assert agent(node, "systemd", "start", unit="crane").returncode == 0
+    eventually("it is ready", node.seen("/run/ready").exists)
+
+
+def test_apache_writes_into_the_new_log_after_logrotate(node: BootedMachine) -> None:
+    page(node)
+    eventually("it is logged", lambda: node.must("cat", "/var/log/apache2/access.log"))
+    node.must("logrotate", "--force", "/etc/logrotate.d/apache2")
+    eventually("the new log", lambda: page(node) and node.must("cat", "/var/log/apache2/access.log"))
+
+
+@pytest.mark.parametrize("verb", ["reload", "restart"])
+def test_apache_takes_its_changed_configuration_from_systemctl(node: BootedMachine, verb: str) -> None:
+    pid = node.must("cat", "/run/apache2/apache2.pid")
+    node.write(f"/var/www/{verb}", verb)
+    node.must("sh", "-c", f"echo 'Alias /{verb} /var/www/{verb}' >>/etc/apache2/apache2.conf")
+    node.must("systemctl", verb, "apache2")
+    eventually("the new page", lambda: page(node, verb) == verb)
+    assert node.must("cat", "/run/apache2/apache2.pid") == pid
+
+
+def test_server_is_in_a_group_of_its_own_that_the_next_daemon_finds(node: BootedMachine) -> None:
+    pid = node.must("cat", "/run/apache2/apache2.pid").strip()
+    assert "/standfastd.service/standfast-resources/apache%3Aweb." in node.must("cat", f"/proc/{pid}/cgroup")
+    node.must("systemctl", "kill", "--kill-whom=main", "--signal=KILL", "standfastd")
+    eventually("it is adopted", lambda: "service.adopted" in node.journal())
+    await_web(node)
+    node.must("clusvcadm", "-d", "web")
+    assert node.run("pgrep", "apache2").stdout == ""
+    eventually("the unit is Debian's", lambda: node.unit("apache2", "Type") == "forking")
+    assert node.unit("apache2", "ActiveState") == "inactive"
+    node.must("clusvcadm", "-e", "web")
+
+
+@pytest.mark.parametrize(
+    ("kind", "unit", "config", "change"),
+    [
+        ("named", "named", "/etc/bind/named.conf", NEW_LOG),
+        ("samba", "smbd", "/etc/samba/smb.conf", OTHER_LOG),
+    ],
+)
+def test_unit_of_another_server_passes_a_reload_on(
+    node: BootedMachine, kind: str, unit: str, config: str, change: str
+) -> None:
+    node.write("/etc/bind/named.conf", 'options { directory "/tmp"; recursion no; dnssec-validation no; };\n')
+    assert agent(node, kind, "start", config_file=config).returncode == 0
+    node.must("sh", "-c", f"echo '{change}' >>{config}; systemctl reload {unit}")
+    eventually("it is taken", lambda: node.seen(f"/tmp/{kind}.log").exists())
+    assert agent(node, kind, "status", config_file=config).returncode == 0
+    assert agent(node, kind, "stop", config_file=config).returncode == 0
+    eventually("the unit is Debian's", lambda: node.unit(unit, "Type") == "notify")
+
+
+def test_wrapper_is_named_and_fails_with_the_database_that_it_stands_for(node: BootedMachine) -> None:
+    advice = 'postgresql.service only wraps other units; name the one that is meant: unit="postgresql@15-main.service"'
+    assert agent(node, "systemd", "start", unit="postgresql").returncode == 0
+    checked = agent(node, "systemd", "status", unit="postgresql")
+    assert (checked.returncode, checked.stdout) == (0, f"warning: {advice}\n")
+
+    node.must("systemctl", "kill", "--signal=KILL", "postgresql@15-main")
+    eventually("it is missed", lambda: agent(node, "systemd", "status", unit="postgresql").returncode == 7)
+    assert advice in agent(node, "systemd", "status", unit="postgresql").stdout
+
+    assert agent(node, "systemd", "stop", unit="postgresql").returncode == 0
+    assert agent(node, "systemd", "start", unit="postgresql").returncode == 0
+    assert agent(node, "systemd", "stop", unit="postgresql").returncode == 0
+    assert node.unit("postgresql@15-main", "MainPID") == "0"
+
+
+def test_unit_has_the_time_of_the_stop_and_not_that_of_systemd(node: BootedMachine) -> None:
+    slow_unit(node, 9)
+    stopped = agent(node, "systemd", "stop", unit="crane")
+    assert (stopped.returncode, stopped.stdout, node.seen("/run/saved").exists()) == (0, "", True)
+    assert node.unit("crane", "TimeoutStopUSec") == "8s"
+
+
+@pytest.mark.parametrize(
+    ("more", "wait", "within"), [("", "1", "1 s"), ("TimeoutStopSec=1\n", "", "its TimeoutStopSec of 1s")]
+)
+def test_unit_that_is_killed_is_a_warning(node: BootedMachine, more: str, wait: str, within: str) -> None:
+    slow_unit(node, 1000, more)
+    stopped = agent(node, "systemd", "stop", unit="crane", shutdown_wait=wait)
+    warning = f"warning: crane.service on vapp1 did not end within {within}, and was killed; what it had"
+    assert (stopped.returncode, stopped.stdout.startswith(warning)) == (0, True), stopped.stdout
+
+
+def test_unit_that_may_not_be_killed_goes_on_and_its_stop_has_failed(node: BootedMachine) -> None:
+    slow_unit(node, 1000)
+    assert agent(node, "systemd", "stop", unit="crane", shutdown_wait="1", kill="no").returncode == 150
+    assert (node.unit("crane", "ActiveState"), node.unit("crane", "TimeoutStopUSec")) == (
+        "deactivating",
+        "infinity",
+    )
+    assert agent(node, "systemd", "stop", unit="crane", shutdown_wait="1").returncode == 0
