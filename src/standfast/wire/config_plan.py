@@ -13,7 +13,8 @@ class ServicePlan(Struct, frozen=True, kw_only=True):
     (some of its resources) and tell (their agents are told, nothing stops). Owners are node names, "" for none. `stops`,
     `starts` and `tells` are resources in the order in which it is done, and empty where the whole service is meant.
     `outage_ms` is how long clients miss it, by what its last stop and start took; None: that was never measured, or it does
-    not come back. `is_bound`: it is less, since a part is stopped.
+    not come back. `is_bound`: it is less, since a part is stopped. `endings`: how long its programs may take to end, and
+    what happens then; a sentence for each resource that is stopped.
     """
 
     service: str
@@ -26,6 +27,7 @@ class ServicePlan(Struct, frozen=True, kw_only=True):
     tells: tuple[str, ...] = ()
     outage_ms: int | None = None
     is_bound: bool = False
+    endings: tuple[str, ...] = ()
 
 
 class Plan(Struct, frozen=True, tag="plan", kw_only=True):

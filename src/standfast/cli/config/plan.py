@@ -126,6 +126,8 @@ def render_plan(file: str, found: Plan) -> Iterator[str]:
     if not found.refusals:
         steps = tuple(f"{number}. {_step(each)}" for number, each in enumerate(found.services, 1))
         yield from _section("What is done to services, in this order:", steps or ("nothing",))
+        endings = tuple(f"{each.service}: {line}" for each in found.services for line in each.endings)
+        yield from _section("How what runs is ended:", endings)
         yield from _section("Not interrupted:", (", ".join(found.untouched),) if found.untouched else ())
     yield from _section("What you have to do:", found.needs)
 

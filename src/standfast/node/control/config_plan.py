@@ -13,9 +13,11 @@ from standfast.conf.document import Document
 from standfast.conf.edit.diff import changes
 from standfast.conf.model import Cluster
 from standfast.conf.parse import read
-from standfast.ids import NodeId
+from standfast.ids import NodeId, ServiceName
+from standfast.resources.order import stop_order
 from standfast.resources.resource import Finding, Forest
-from standfast.wire.config_plan import Plan
+from standfast.resources.stop_rule import stop_rules
+from standfast.wire.config_plan import Plan, ServicePlan
 
 
 def make_plan(
@@ -36,7 +38,19 @@ def make_plan(
     lines = changes(before, after) if isinstance(before, Document) and isinstance(after, Document) else ()
     messaging = announcements(state.config, cluster) if on_corosync else ()
     needs = (*plan.needs, *_faults(old, new))
-    return replace(plan, changes=lines, messaging=messaging, needs=needs)
+    running = _trees(old)
+    services = tuple(replace(each, endings=_endings(each, running)) for each in plan.services)
+    return replace(plan, changes=lines, messaging=messaging, needs=needs, services=services)
+
+
+def _endings(planned: ServicePlan, running: Trees) -> tuple[str, ...]:
+    """How what runs of a service is ended, by the tree with which it was started."""
+    root = running.get(ServiceName(planned.service))
+    if root is None:
+        return ()
+    is_whole = planned.what in {"stop", "restart", "relocate"}
+    parts = frozenset(planned.stops)
+    return tuple(stop_rules(n for n in stop_order(root) if is_whole or f"{n.type}:{n.name}" in parts))
 
 
 def _trees(forest: Forest) -> Trees:

@@ -1,0 +1,54 @@
+"""What a stop will do to those who are slow to end, in words: the rule that the agents keep, told beforehand.
+
+Pure. The rule itself is in standfast.agents.program_stop.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from standfast.resources.agent_call import AgentOperation, find_action, time_limit_s
+from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.resource import ResourceNode
+
+_NO = frozenset(("0", "no", "false", "off"))
+_YES = frozenset(("1", "yes", "true", "on"))
+_FAILS = "then the stop fails, and the service starts nowhere"
+
+
+def stop_rules(nodes: Iterable[ResourceNode]) -> Iterator[str]:
+    """Yield a sentence for each of these resources whose stop may have to wait for a program."""
+    for node in nodes:
+        if rule := _rule(node):
+            yield f"{node.type}:{node.name} {rule}"
+
+
+def _rule(node: ResourceNode) -> str:
+    if find_action(node, AgentOperation.STOP) is None:
+        return ""
+    limit_s = time_limit_s(node, AgentOperation.STOP)
+    agent = BUILTIN_AGENTS.get(node.type)
+    if agent is None:
+        return f"is stopped by its own agent, which has {_span(limit_s)}; {_FAILS}"
+    known = {parameter.name for parameter in agent.parameters}
+    if "kill" not in known:
+        return ""
+    is_spared = (node.get("kill") or "").strip().lower() in _NO
+    end = _FAILS if is_spared else "then it is killed, and what it has not written is lost"
+    if "force_unmount" in known:
+        if (node.get("force_unmount") or "").strip().lower() in _YES:
+            return f"asks whoever uses it to end, who has up to {_span(limit_s)}; {end}"
+        return f"waits up to {_span(limit_s)} for whoever uses it; {_FAILS}"
+    wait = (node.get("shutdown_wait") or "").strip()
+    if (
+        wait.isascii()
+        and wait.isdigit()
+        and len(wait) < 10
+        and (int(wait) or node.type in {"process", "podman", "docker"})
+    ):
+        limit_s = min(limit_s, int(wait))
+    elif node.type == "systemd" and not is_spared:
+        return f"is asked to end, and has up to {_span(limit_s)}, or the unit's own TimeoutStopSec; {end}"
+    return f"is asked to end, and has up to {_span(limit_s)}; {end}"
+
+
+def _span(seconds: int) -> str:
+    return f"{seconds // 60} min" if seconds >= 120 and not seconds % 60 else f"{seconds} s"

@@ -1,0 +1,57 @@
+"""What a plan says of how programs are ended."""
+
+import pytest
+from msgspec.structs import replace
+
+from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.resource import ResourceNode
+from standfast.resources.stop_rule import stop_rules
+from standfast.resources.tests.sample import forest
+
+KILLED = "then it is killed, and what it has not written is lost"
+FAILS = "then the stop fails, and the service starts nowhere"
+DISK = '<fs name="a" device="/dev/a" mountpoint="/a"'
+
+
+def resource(element: str) -> ResourceNode:
+    root = forest(f'<service name="s">{element}</service>', agents=BUILTIN_AGENTS).trees[0].root
+    assert root is not None
+    return root.children[0]
+
+
+@pytest.mark.parametrize(
+    ("element", "rule"),
+    [
+        ('<script name="a" file="/a"/>', f"script:a is asked to end, and has up to 10 min; {KILLED}"),
+        (
+            '<mysql name="a" shutdown_wait="0" kill="no"/>',
+            f"mysql:a is asked to end, and has up to 10 min; {FAILS}",
+        ),
+        (
+            '<process name="a" command="/a" shutdown_wait="0"/>',
+            f"process:a is asked to end, and has up to 0 s; {KILLED}",
+        ),
+        (
+            '<apache name="a" shutdown_wait="3000"><action name="stop" timeout="90"/></apache>',
+            f"apache:a is asked to end, and has up to 90 s; {KILLED}",
+        ),
+        (
+            '<systemd name="a" unit="a"/>',
+            f"systemd:a is asked to end, and has up to 10 min, or the unit's own TimeoutStopSec; {KILLED}",
+        ),
+        (f"{DISK}/>", f"fs:a waits up to 10 min for whoever uses it; {FAILS}"),
+        (f'{DISK} force_unmount="1"/>', f"fs:a asks whoever uses it to end, who has up to 10 min; {KILLED}"),
+    ],
+)
+def test_rule_follows_the_file(element: str, rule: str) -> None:
+    assert list(stop_rules([resource(element)])) == [rule]
+
+
+def test_agent_of_another_make_has_its_time() -> None:
+    other = replace(resource('<script name="a" file="/a"/>'), type="oracle")
+    assert list(stop_rules([other])) == [f"oracle:a is stopped by its own agent, which has 10 min; {FAILS}"]
+
+
+def test_nothing_is_said_of_what_ends_no_program() -> None:
+    without_stop = replace(resource('<script name="a" file="/a"/>'), actions=())
+    assert list(stop_rules([resource('<ip address="10.0.0.1"/>'), without_stop])) == []
