@@ -74,7 +74,7 @@ def test_apache_takes_its_changed_configuration_from_systemctl(node: BootedMachi
 
 def test_server_is_in_a_group_of_its_own_that_the_next_daemon_finds(node: BootedMachine) -> None:
     pid = node.must("cat", "/run/apache2/apache2.pid").strip()
-    assert "/standfastd.service/standfast-resources/apache%3Aweb." in node.must("cat", f"/proc/{pid}/cgroup")
+    assert "/standfastd.service/resources.standfast/apache%3Aweb." in node.must("cat", f"/proc/{pid}/cgroup")
     node.must("systemctl", "kill", "--kill-whom=main", "--signal=KILL", "standfastd")
     eventually("it is adopted", lambda: "service.adopted" in node.journal())
     await_web(node)

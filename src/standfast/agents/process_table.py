@@ -74,8 +74,7 @@ def asking_signal(process: Process) -> int:
     if process.signal != signal.SIGTERM:
         return process.signal
     with suppress(OSError):
-        lines = Path(f"/proc/{process.pid}/status").read_text(errors="replace").splitlines()
-        status = dict(line.split(":\t", 1) for line in lines if ":\t" in line)
+        status = _status(process.pid)
         fields = stat_fields(process.pid)
         if _has(status, "SigIgn"):
             return signal.SIGHUP if fields is not None and fields[4] != "0" else signal.SIGTERM
@@ -84,5 +83,17 @@ def asking_signal(process: Process) -> int:
     return signal.SIGTERM
 
 
-def _has(status: dict[str, str], mask: str) -> bool:
-    return bool(int(status.get(mask, "0"), 16) >> (signal.SIGTERM - 1) & 1)
+def is_killed(pid: int) -> bool:
+    """Tell whether a process has been sent SIGKILL: it hangs in the kernel, or is about to end."""
+    with suppress(OSError):
+        return _has(_status(pid), "ShdPnd", signal.SIGKILL)
+    return False
+
+
+def _status(pid: int) -> dict[str, str]:
+    lines = Path(f"/proc/{pid}/status").read_text(errors="replace").splitlines()
+    return dict(line.split(":\t", 1) for line in lines if ":\t" in line)
+
+
+def _has(status: dict[str, str], mask: str, number: int = signal.SIGTERM) -> bool:
+    return bool(int(status.get(mask, "0"), 16) >> (number - 1) & 1)

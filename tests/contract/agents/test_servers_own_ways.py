@@ -215,6 +215,13 @@ def test_apache_takes_a_new_site_when_its_own_tool_tells_it(machine: Machine) ->
     assert page(machine, "127.0.0.1") == ""
 
 
+def test_device_in_the_place_of_a_pid_file_stays(machine: Machine) -> None:
+    given = apache(machine)
+    machine.shell("mknod /srv/null c 1 3; echo 'PidFile /srv/null' >>/srv/web/httpd.conf")
+    assert machine.start("apache", "127.0.0.2", **given)[0] == 0
+    assert machine.shell("stat -c %F /srv/null") == "character special file"
+
+
 def test_reload_takes_the_main_file_too_and_leaves_apache_alone_where_that_is_not_valid(
     machine: Machine,
 ) -> None:

@@ -1,5 +1,7 @@
 """A program that ends as soon as it is started is not started ten times a second for ever."""
 
+import re
+
 import pytest
 from tests.processes.daemon.town import eventually, town
 
@@ -14,17 +16,18 @@ def test_pause_begins_after_five_failures_and_grows_to_half_a_minute() -> None:
 
 
 @pytest.mark.lab
-def test_pauses_between_restarts_grow_are_told_and_end_with_the_service() -> None:
+@pytest.mark.parametrize(("place", "what"), [("", "it"), ('__independent_subtree="1"', "a part")])
+def test_pauses_between_restarts_grow_are_told_and_end_with_the_service(place: str, what: str) -> None:
     with town("vapp1") as cluster:
-        service = '<service name="crane"><process name="crane" command="/bin/sleep 0.3"/></service>'
+        service = f'<service name="crane"><process name="crane" command="/bin/sleep 0.3" {place}/></service>'
         cluster.start(cluster.conf(service))
         (node,) = cluster.nodes
 
         def pauses() -> list[str]:
             return [line.text for line in node.history() if line.event == EVENT]
 
-        eventually(lambda: len(pauses()) >= 2)
-        assert all("times in a row as soon as it was started, and waits" in text for text in pauses())
+        longer = f"{what} has failed [0-9]+ times in a row as soon as it was started, and waits (?!1 s)"
+        eventually(lambda: any(re.match(longer, text) for text in pauses()), within_s=100)
         assert isinstance(
             node.ask(OperateService(operation=Operation.DISABLE, service=ServiceName("service:crane"))),
             Operated,

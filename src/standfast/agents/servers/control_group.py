@@ -15,7 +15,7 @@ from pathlib import Path
 from standfast.agents.contract import instance
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
-FOLDER = "standfast-resources"
+FOLDER = "resources.standfast"
 PLACES = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")  # version 2 alone, and beside version 1
 FORGOTTEN_NS = 60 * 10**9  # an empty group of this age waits for nobody
 

@@ -19,7 +19,15 @@ from typing import TextIO
 from msgspec import Struct
 
 from standfast.agents.contract import OperationError, instance, parameter, whole_number
-from standfast.agents.process_table import Process, began, name_of, other_pids, stat_fields, youngest_first
+from standfast.agents.process_table import (
+    Process,
+    began,
+    is_killed,
+    name_of,
+    other_pids,
+    stat_fields,
+    youngest_first,
+)
 from standfast.agents.program_stop import FAILED_S, Ending
 from standfast.agents.programs import must
 from standfast.agents.servers.control_group import members, remove_group
@@ -87,10 +95,15 @@ def end_left(env: Mapping[str, str], out: TextIO, *, is_failed: bool) -> None:
     data needs its workers.
     """
 
-    def left() -> tuple[Process, ...]:
-        return tuple(Process(pid, name_of(pid)) for pid in roots(resource_processes(env)))
+    at_first = resource_processes(env) if _noted(env) or members(env) else []
+    killed = set(
+        filter(is_killed, at_first)
+    )  # it has nothing to save; the daemon knows of a start that hangs so
 
-    if (_noted(env) or members(env)) and left():
+    def left() -> tuple[Process, ...]:
+        return tuple(Process(pid, name_of(pid)) for pid in roots(set(resource_processes(env)) - killed))
+
+    if at_first:
         wait_s = FAILED_S if is_failed else math.inf
         if parameter(env, "shutdown_wait"):
             wait_s = whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX) or wait_s

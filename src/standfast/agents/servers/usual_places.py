@@ -54,7 +54,7 @@ def give_back(env: Mapping[str, str]) -> None:
 
 
 def _is_in_use(place: Path) -> bool:
-    """Tell whether a server that is not the cluster's has it."""
+    """Tell whether a server that is not the cluster's has it, or something else is there."""
     if place.is_symlink():
         return False
     if place.is_socket():
@@ -65,7 +65,7 @@ def _is_in_use(place: Path) -> bool:
         with place.open("rb") as file:
             number = file.readline(16).strip()
         return number.isdigit() and began(int(number)) is not None
-    return False
+    return place.exists()  # such as /dev/null
 
 
 def _claimed(claim: Path) -> tuple[str, Path]:

@@ -1,4 +1,7 @@
-"""A service that fails as soon as it has started, again and again: its next start on this node waits, longer each time."""
+"""A service that fails as soon as it has started, again and again: its next start on this node waits, longer each time.
+
+The same holds for parts that are restarted in place.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -21,7 +24,8 @@ def pause_s(failures: int) -> float:
 class RestartPause:
     """The early failures of one service on this node."""
 
-    def __init__(self, service: ServiceName, note: Callable[[str, str, str], None]) -> None:
+    def __init__(self, service: ServiceName, note: Callable[[str, str, str], None], what: str = "it") -> None:
+        self._what = what
         self._service = service
         self._note = note
         self._loop = asyncio.get_running_loop()
@@ -38,14 +42,20 @@ class RestartPause:
         self._failed_at = self._loop.time()
         self._failures = self._failures + 1 if self._failed_at - self._started_at < LASTS_S else 0
 
-    async def wait(self, give_up: asyncio.Future[None]) -> None:
-        """Return when it may be started. One that was stopped without a failure may be so at once."""
+    def left_s(self) -> float:
+        """Return how long it has to wait still, and tell the history; without a failure before, it need not."""
         failed_at, self._failed_at = self._failed_at, None
         if failed_at is None:
             self._failures = 0
-            return
+            return 0.0
         whole_s = pause_s(self._failures)
-        if (left_s := failed_at + whole_s - self._loop.time()) > 0:
-            text = f"it has failed {self._failures} times in a row as soon as it was started, and waits {whole_s:.0f} s"
-            self._note(EVENT, self._service, text)
+        left_s = max(0.0, failed_at + whole_s - self._loop.time())
+        if left_s:
+            text = f"has failed {self._failures} times in a row as soon as it was started, and waits {whole_s:.0f} s"
+            self._note(EVENT, self._service, f"{self._what} {text}")
+        return left_s
+
+    async def wait(self, give_up: asyncio.Future[None]) -> None:
+        """Return when it may be started."""
+        if left_s := self.left_s():
             await asyncio.wait([give_up], timeout=left_s)

@@ -54,6 +54,9 @@ class Rounds:
     ) -> None:
         self.is_under_way = False
         self.pause = RestartPause(service, around.note)
+        self._part_pause = RestartPause(service, around.note, "a part")
+        self._part_timer: asyncio.TimerHandle | None = None  # while parts wait for their restart
+        self._waiting: set[ResourceKey] | None = None  # those of them that have failed, until it has begun
         self._is_reduced = False  # as the cluster was told
         self._room_wait = room_wait
         self._service = service
@@ -92,6 +95,9 @@ class Rounds:
         """End the checks; a round that is under way may end by itself for a moment."""
         self._schedule = None
         self._ends.end()
+        if self._part_timer is not None:
+            self._part_timer.cancel()
+        self._part_timer = self._waiting = None
         self._arm()
         if self._round is not None:
             await asyncio.wait([self._round], timeout=ROUND_GRACE_S)
@@ -131,8 +137,10 @@ class Rounds:
         text = ""
         if not walked.ok and not walked.given_up:
             text = await self._checked.bear(root, walked, self._end_round)
-        elif not walked.given_up:
+        elif not walked.given_up and not self._holds_parts(walked):
             text = await self._checked.mend(root, walked.walk, self._end_round)
+            if walked.walk.ailing:
+                self._part_pause.started()
         self._round = None
         self.is_under_way = False
         if self._schedule is None or walked.given_up:
@@ -156,6 +164,25 @@ class Rounds:
         self._is_reduced = bool(reduced)
         self._ends.begin(root)  # a service manager may have replaced a process that ended
         self.check_at_once(set())
+
+    def _holds_parts(self, walked: Walked) -> bool:
+        """Tell whether the parts that ail have to wait for their restart; the checks go on meanwhile."""
+        if not walked.walk.ailing:
+            return False
+        if self._waiting is None:
+            self._part_pause.failed()
+            if left_s := self._part_pause.left_s():
+                self._waiting = set()
+                self._part_timer = self._loop.call_later(left_s, self._release_parts)
+        if self._part_timer is None or self._waiting is None:
+            self._waiting = None
+            return False
+        self._waiting.update(failure.key for failure in walked.failures)
+        return True
+
+    def _release_parts(self) -> None:
+        self._part_timer = None
+        self.check_at_once(self._waiting or set())
 
     def _now_ms(self) -> int:
         return int(self._loop.time() * 1000)
