@@ -106,6 +106,7 @@ def test_unit_of_another_server_passes_a_reload_on(
 
 def test_wrapper_is_named_and_fails_with_the_database_that_it_stands_for(node: BootedMachine) -> None:
     advice = 'postgresql.service only wraps other units; name the one that is meant: unit="postgresql@15-main.service"'
+    node.must("sh", "-c", "[ -d /etc/postgresql/15/main ] || pg_createcluster 15 main")
     assert agent(node, "systemd", "start", unit="postgresql").returncode == 0
     checked = agent(node, "systemd", "status", unit="postgresql")
     assert (checked.returncode, checked.stdout) == (0, f"warning: {advice}\n")

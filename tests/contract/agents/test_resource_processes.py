@@ -19,7 +19,8 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 # Each writes its number to the file "left", and shows a title in the place of its environment.
 TITLED = '$0 = "crane: " . "x" x 9000; open N, ">new"; print N $$; close N; rename "new", "left"; sleep 1000;'
 WORKER = f"if (!fork) {{ {TITLED} }} wait;"
-DAEMON = f'use POSIX; fork and exit; POSIX::setsid(); open STDOUT, ">/dev/null"; {TITLED}'
+AWAIT_GO = 'select undef, undef, undef, 0.01 until -e "go";'
+DAEMON = f'use POSIX; {AWAIT_GO} fork and exit; POSIX::setsid(); open STDOUT, ">/dev/null"; {TITLED}'
 # Its stop does not wait, and the program needs its worker to save.
 SCRIPT = """#!/bin/sh
 cd "$(dirname "$0")"
@@ -94,6 +95,7 @@ def test_worker_with_a_title_does_not_outlive_the_stop_after_its_master_was_kill
 def test_program_that_goes_into_the_background_is_named_and_ended_and_its_group_goes(bench: Bench) -> None:
     given = perl(bench, DAEMON)
     bench.agent("process", "start", **given)
+    (bench.folder / "go").touch()
     daemon = left(bench)
     group = (bench.folder / "run/standfast/groups/process%3Aone").readlink()
     assert eventually(lambda: bench.agent("process", "status", **given)[0] == 7)

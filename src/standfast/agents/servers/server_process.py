@@ -37,6 +37,8 @@ from standfast.agents.servers.resource_processes import resource_processes, root
 from standfast.agents.servers.usual_places import give_back
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
+LAST_WORDS_S = 5.0  # how long the processes of a server that has not started may take to write why
+
 _LOOK_S = 0.02
 
 
@@ -121,6 +123,8 @@ def start_server(
             time.sleep(_LOOK_S)
             pid = main_process(env)
         if pid is None:
+            if command.logs:
+                _await_last_words(env)
             last = report(output, begins_at, out, written_since(command.logs, logged))
             _note(env).unlink(missing_ok=True)
             raise OperationError(
@@ -190,6 +194,13 @@ def check_server(env: Mapping[str, str], what: str) -> None:
         )
     note_workplace(env, pid)
     bound_output(env)
+
+
+def _await_last_words(env: Mapping[str, str]) -> None:
+    """Wait for what a server has left: another of its processes may write its log."""
+    give_up = time.monotonic() + LAST_WORDS_S
+    while resource_processes(env) and time.monotonic() < give_up:
+        time.sleep(_LOOK_S)
 
 
 def _left_behind(env: Mapping[str, str]) -> str:
