@@ -19,8 +19,7 @@ socketserver.TCPServer.allow_reuse_address = True
 socketserver.TCPServer(("", 7000), Entry).serve_forever()
 """
 LEDGER_UNIT = "[Service]\nExecStart=/usr/local/bin/ledger\n[Install]\nWantedBy=multi-user.target\n"
-DAV = """DavLockDB /srv/uploads/.locks
-<VirtualHost *:8081>
+DAV = """<VirtualHost *:8081>
   DocumentRoot /srv/uploads
   <Directory /srv/uploads>
     Dav On

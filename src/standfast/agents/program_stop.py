@@ -2,7 +2,7 @@
 
 - Whoever is in the way of a stop is asked to end, once, by the signal that its kind expects.
 - It has all the time of the stop. `shutdown_wait` shortens that; so does a failure before: a server that no longer answers,
-  or what is left of one whose main process is gone, has FAILED_S.
+  or what is left of one whose main process is gone, has FAILED_S at most.
 - Then it is killed, which the operator is told. With `kill="no"` it goes on, and the stop has failed.
 - Processes are looked at twice before any signal is sent, and it is sent to what was seen, not to a number.
 

@@ -92,13 +92,16 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
     except OSError as error:
         raise OperationError(Exit.NOT_CONFIGURED, f"{error.filename}: {error.strerror}") from None
     own = folder / "httpd.conf"
-    for path in ("/run/apache2", "/run/lock/apache2", "/run/httpd"):
+    environment = _environment(root)
+    for path in ("/run/apache2", "/run/httpd"):
         run_folder(path, "root")
+    run_folder(
+        "/run/lock/apache2", dict(environment).get("APACHE_RUN_USER", "root")
+    )  # as apache2ctl makes it
     try:
         options = shlex.split(parameter(env, "httpd_options"))
     except ValueError as error:
         raise OperationError(Exit.ARGUMENT, f"httpd_options cannot be read: {error}") from None
-    environment = _environment(root)
     name = parameter(env, "name")
 
     def words(file: Path) -> tuple[str, ...]:
@@ -129,6 +132,7 @@ main = agent_of(
         exchange=Exchange(says=b"HEAD / HTTP/1.0\r\n\r\n", answers=(b"HTTP/",)),
         startup_wait_s=30,
         reload_signal=signal.SIGUSR1,
+        orphans_s=0.5,  # they keep the port, have nothing to save, and wait for their master's word for ever
         units=lambda env: UNITS.get(str(_root(env)), ()),
     )
 )

@@ -55,6 +55,7 @@ class Application(Struct, frozen=True, kw_only=True):
     `by_port`: the ports where it speaks something else. `lock`: of a server that works in the folder of its data, and alone
     there, the file that it removes when it ends in order. `reload_signal`: what makes it read its configuration anew, and
     open its logs; `units`: the distribution's for this configuration, of which one then passes a reload on.
+    `orphans_s`: how long workers may take to end whose master has died.
     """
 
     type: str
@@ -68,6 +69,7 @@ class Application(Struct, frozen=True, kw_only=True):
     lock: Callable[[Mapping[str, str]], Path] | None = None
     reload_signal: int = 0
     units: Callable[[Mapping[str, str]], tuple[str, ...]] = lambda _env: ()
+    orphans_s: float = FAILED_S
 
 
 def agent_of(application: Application) -> Main:
@@ -112,6 +114,7 @@ def agent_of(application: Application) -> Main:
             hurry=hurry,
             owns_folder=application.lock is not None,
             returns_s=RETURN_S if was_told_to_end(env) else 0,
+            orphans_s=application.orphans_s,
         )
         stand_down(env)
 

@@ -144,11 +144,13 @@ def end_server(
     hurry: int = 0,
     owns_folder: bool = False,
     returns_s: float = 0,
+    orphans_s: float = FAILED_S,
 ) -> None:
     """Tell the main process to end, then what it has left, then copies of it; returns when none of them runs any more.
 
     Each has the time that standfast.agents.program_stop says, `wait_s` at most. `owns_folder` is as for copies.
-    `returns_s`: how long a copy is awaited, where somebody seems to be starting it anew.
+    `returns_s`: how long a copy is awaited, where somebody seems to be starting it anew. `orphans_s`: the time of
+    what a main process has left that did not end in order.
     Differs from rgmanager, where such a stop has failed: what is killed is stopped, and may start elsewhere.
     """
 
@@ -168,7 +170,7 @@ def end_server(
         ending.press(main)
     if left():
         ends_in_order = ends_in_order and not ending.has_killed
-        ending = Ending(env, out, wait_s=wait_s if ends_in_order else min(wait_s, FAILED_S), hurry=hurry)
+        ending = Ending(env, out, wait_s=wait_s if ends_in_order else min(wait_s, orphans_s), hurry=hurry)
         while left():
             ending.press(left)
     look_until = time.monotonic() + returns_s
