@@ -19,6 +19,7 @@ from standfast.agents.contract import OperationError
 from standfast.agents.fence.fence_agent import INPUT_BYTES_MAX, FenceError
 from standfast.agents.network.interfaces import Interface, Route, parse_interfaces, parse_routes
 from standfast.agents.programs import REPORT_BYTES_MAX
+from standfast.cli.rollout import note as rollout_note
 from standfast.cluster import entry, packed_entries, recording
 from standfast.cluster.own_ledger_lines import LastSign
 from standfast.conf import parse
@@ -307,6 +308,14 @@ READERS = (
         sound=made(Past),
         read=from_file(race.read_past),
         covers=("node/fencing/race.py:read_past",),
+    ),
+    Reader(
+        name="the note of a node's turn in a rollout",
+        writer="an earlier run of the program that takes it",
+        bytes_max=rollout_note.NOTE_BYTES_MAX,
+        sound=made(rollout_note.TurnNote),
+        read=from_file(rollout_note.read_note),
+        covers=("cli/rollout/note.py:read_note",),
     ),
     Reader(
         name="the node's history",

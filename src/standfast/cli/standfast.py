@@ -50,6 +50,7 @@ usage: standfast <word> [<options>]
     daemon restart     Let this node's daemon begin anew, while its services go on
     leave              Stop this node's services, leave the cluster and end the daemon
     reboot             Restart this machine: services, cluster, then the machine itself
+    rollout            Update or reboot one node after the other, while the services run on the others
     support [<file>]   Gather what somebody needs who helps from outside, without passwords
     claim-guests       Keep libvirt from starting the cluster's guests when this machine boots; systemd calls it
     pair               Let a console manage this node; --list, --remove <console>
@@ -84,7 +85,11 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
             from standfast.cli import client
             from standfast.cli.version import tell
 
-            return tell(client.daemon_of(os.environ), out)
+            if not rest:
+                return tell(client.daemon_of(os.environ), out)
+            from standfast.cli.config import downgrade
+
+            return downgrade.main(rest, os.environ, client.daemon_of(os.environ), out, err)
         case "status":
             from standfast.cli.services import clustat, status
 
@@ -105,6 +110,10 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
             from standfast.cli.membership import reboot
 
             return reboot.main(rest, os.environ, out, err)
+        case "rollout":
+            from standfast.cli.rollout import rollout
+
+            return rollout.main(rest, os.environ, out, err)
         case "plan":
             from standfast.cli import client
             from standfast.cli.config import machine, plan

@@ -56,6 +56,7 @@ from standfast.cluster.state import (
     MemberStatus,
 )
 from standfast.cluster.surroundings import Surrounded
+from standfast.cluster.tour import TOUR_SINCE, Toured, toured
 from standfast.cluster.victim_last_report import last_word
 from standfast.cluster.vote_requests import ballot_after
 from standfast.fencing import domain as fencing
@@ -151,6 +152,8 @@ def apply_observation(state: ClusterState, observation: Observation, sender: Nod
             )
         case Surrounded(seen=seen):
             return membership.surrounded(state, state.member(sender) or member, seen)
+        case Toured():
+            return state if state.protocol < TOUR_SINCE else replace(state, tour=toured(state.tour, fact))
         case EpochKept():
             if fact.epoch != state.present_epoch or sender in state.kept:
                 return state

@@ -12,6 +12,7 @@ from standfast.cluster.remarks import Remarked
 from standfast.cluster.state import ClusterState, OperatorRequest
 from standfast.cluster.support_entries import Talk
 from standfast.cluster.surroundings import Surrounded
+from standfast.cluster.tour import Toured
 from standfast.decoding import from_json
 from standfast.fencing.device_checks import CheckReport
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
@@ -139,7 +140,7 @@ class EpochKept(Struct, frozen=True, tag=True, kw_only=True):
     epoch: Epoch
 
 
-NodeFact = ConfigStaged | ConfigWritten | Vacant | EpochKept | Remarked | Surrounded
+NodeFact = ConfigStaged | ConfigWritten | Vacant | EpochKept | Remarked | Surrounded | Toured
 Fact = ServiceFact | FenceResult | FenceChecked | NodeFact
 
 

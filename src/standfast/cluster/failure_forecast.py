@@ -59,6 +59,16 @@ def _unrest(first: ClusterAhead) -> tuple[ServiceName, ...]:
     return tuple(dict.fromkeys(deed.service for deed in first.deeds))
 
 
+def vital_nodes(state: ClusterState, *, has_device: bool) -> tuple[str, ...]:
+    """Return the members without which the others have no quorum; `has_device`: the quorum device, if any, votes."""
+    members = frozenset(_members(state))
+    return tuple(
+        state.name_of(nodeid)
+        for nodeid in sorted(members)
+        if not would_be_quorate(state.config, state.ballot, members - {nodeid}, has_device=has_device)
+    )
+
+
 def _members(state: ClusterState) -> tuple[NodeId, ...]:
     return tuple(
         m.nodeid

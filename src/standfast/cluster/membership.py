@@ -176,7 +176,7 @@ def admit(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState:
     protocol = min(m.protocol for m in members)
     if protocol < NEWS_SINCE:  # an earlier release drops them, and hands the state on without them
         members = tuple(replace(m, remarks=(), surroundings="") for m in members)
-        state = replace(state, relapses=(), fence=replace(state.fence, device_failures=()))
+        state = replace(state, relapses=(), tour=None, fence=replace(state.fence, device_failures=()))
     rollout = state.rollout
     if rollout is not None and nodeid not in rollout.waiting:
         rollout = replace(rollout, waiting=tuple(sorted((*rollout.waiting, nodeid))))

@@ -11,6 +11,7 @@ from standfast.cluster.state import ClusterState, Drained
 from standfast.ids import ServiceName
 from standfast.services.record import Flag, ServiceRecord, ServiceState
 from standfast.services.sorted_records import changed
+from standfast.wire.rollout import Tour
 
 
 class Decisions(Struct, frozen=True, kw_only=True):
@@ -21,6 +22,7 @@ class Decisions(Struct, frozen=True, kw_only=True):
     frozen: tuple[ServiceName, ...] = ()
     locked: bool = False
     drained: tuple[Drained, ...] = ()
+    tour: Tour | None = None
 
 
 def decisions_in(state: ClusterState) -> Decisions:
@@ -33,6 +35,7 @@ def decisions_in(state: ClusterState) -> Decisions:
         frozen=tuple(record.name for record in state.services if record.frozen),
         locked=state.locked,
         drained=state.drained,
+        tour=state.tour,
     )
 
 
@@ -43,6 +46,7 @@ def are_kept(before: ClusterState, after: ClusterState) -> bool:
     )
     return (
         is_same
+        and before.tour is after.tour
         and len(before.services) == len(after.services)
         and all(
             (old := before.service(record.name)) is not None
@@ -56,7 +60,10 @@ def are_kept(before: ClusterState, after: ClusterState) -> bool:
 def with_decisions(state: ClusterState, decided: Decisions) -> ClusterState:
     """Return a new cluster's state with what was decided before it began."""
     services = tuple(_decided(record, decided) for record in state.services)
-    return replace(state, services=services, locked=decided.locked, drained=decided.drained)
+    tour = decided.tour
+    if tour is not None and tour.goes_on:  # others may have taken it further since
+        tour = replace(tour, step=tour.step + 1, stopped="all daemons began anew at once")
+    return replace(state, services=services, locked=decided.locked, drained=decided.drained, tour=tour)
 
 
 def _decided(record: ServiceRecord, decided: Decisions) -> ServiceRecord:

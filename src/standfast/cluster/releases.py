@@ -20,6 +20,7 @@ FIELDS_SINCE: dict[int, frozenset[str]] = {
             *("release", "remarks", "relapses", "device_failures", "unseen_ms"),
             "surroundings",
             "packed",
+            "tour",
         }
     ),
 }
@@ -37,6 +38,7 @@ KINDS_SINCE: dict[int, frozenset[str]] = {
             "SupportAsked",
             "SupportPage",
             "Surrounded",
+            *("Tour", "TourChange", "TourLine", "TourOrder", "TourPhase", "TourVerb", "Toured"),
         }
     ),
 }

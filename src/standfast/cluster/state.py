@@ -21,6 +21,7 @@ from standfast.services.repeated_failures import Relapse
 from standfast.services.sorted_records import find
 from standfast.wire.fencing import AgentRun
 from standfast.wire.operations import Code
+from standfast.wire.rollout import Tour
 
 NEWS_SINCE = 2  # the version of the protocol in which remarks, relapses and device failures are kept
 PROTOCOL_VERSION = 2  # the highest version of the log's records that this program speaks
@@ -298,6 +299,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     # Nodes that may still bring a newer configuration; None: no operator's is given up for one (brought_config.py).
     unheard: tuple[NodeId, ...] | None = None
     relapses: tuple[Relapse, ...] = ()  # of services that have failed lately, sorted by their names
+    tour: Tour | None = None  # of `standfast rollout`: the one that is under way, or the last
 
     @property
     def present_epoch(self) -> Epoch:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from standfast.cluster.replica import Session
 from standfast.cluster.state import ClusterState
+from standfast.cluster.tour import tour_warning
 from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.device_failures import unmended
 from standfast.ids import NodeId
@@ -23,7 +24,8 @@ def worries(session: Session, time_s: int) -> tuple[str, ...]:
     state = session.state
     if state is None:
         return ()
-    return (*_relapses(state, time_s), *_remarks(state, session.me.nodeid), *_releases(session, state))
+    remarks = _remarks(state, session.me.nodeid)
+    return (*_relapses(state, time_s), *remarks, *_releases(session, state), *tour_warning(state.tour))
 
 
 def releases(session: Session) -> dict[NodeId, str]:

@@ -16,6 +16,7 @@ from standfast.cluster.entry import (
 )
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.surroundings import Surrounded
+from standfast.cluster.tour import Toured
 from standfast.services.proposal import (
     Changed,
     Cleared,
@@ -43,6 +44,8 @@ def last_word(fact: Fact) -> str:
             return "it had told how its disks and services are"
         case Surrounded():
             return "it had told that a link or a mount had changed"
+        case Toured():
+            return "it had told how far a rollout is"
         case EpochKept():
             return "it had noted who takes part"
         case Vacant():

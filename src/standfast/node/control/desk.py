@@ -37,6 +37,7 @@ from standfast.node.control.naming import find_node
 from standfast.node.control.operator_requests import Requests, Settle
 from standfast.node.control.own_notes import with_notes, with_remarks
 from standfast.node.control.peer_credentials import Rights
+from standfast.node.control.rollout_desk import RolloutDesk
 from standfast.node.control.status_watch import StatusWatch
 from standfast.node.control.support_desk import SupportDesk
 from standfast.node.files.event_history import NodeHistory
@@ -73,6 +74,7 @@ from standfast.wire.fencing import CheckFencing, FenceNode, GetFencing
 from standfast.wire.forecast import GetForecast
 from standfast.wire.monitoring import GetMonitoring
 from standfast.wire.operations import Code
+from standfast.wire.rollout import BeginTour, ChangeTour, GetTour
 from standfast.wire.support import GatherSupport
 from standfast.wire.why_not_elsewhere import GetOtherPlaces, OtherPlaces
 
@@ -100,6 +102,7 @@ class Desk:
         move_planner: MovePlanner,
         forecaster: Forecaster,
         support: SupportDesk,
+        rollout: RolloutDesk,
     ) -> None:
         self._nodeid = nodeid
         self._history = history
@@ -111,6 +114,7 @@ class Desk:
         self._forecaster = forecaster
         self._support = support
         self._monitoring = MonitoringDesk(participant)
+        self._rollout = rollout
         self._requests = Requests(nodeid, incarnation, tell)
         self.status_watch = StatusWatch(self.status)
         self._leaving: list[Reply] = []
@@ -162,6 +166,8 @@ class Desk:
                 self._fencing.take_call(call, reply, self._ask_with)
             case GatherSupport():
                 self._support.take_call(call, reply)
+            case GetTour() | BeginTour() | ChangeTour():
+                self._rollout.take_call(call, reply)
             case SetDebug(mask=mask):
                 self._around.debug(mask)
                 reply(Acknowledged())

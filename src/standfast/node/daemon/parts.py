@@ -36,6 +36,7 @@ from standfast.node.daemon.ledger_care import LedgerCare
 from standfast.node.daemon.participant_loop import Owner
 from standfast.node.daemon.receiver import Hearing
 from standfast.node.daemon.remark_watch import RemarkWatch
+from standfast.node.daemon.rollout_care import RolloutCare
 from standfast.node.daemon.sender import Sender
 from standfast.node.daemon.shutdown_inhibitor import Shutdown
 from standfast.node.daemon.signals import Signals
@@ -174,6 +175,7 @@ class Daemon:
             move_planner=MovePlanner(lambda: self._owner.participant, tasks),
             forecaster=Forecaster(lambda: self._owner.participant, tasks),
             support=SupportCare(setup, self._owner, self._sender, tasks).desk,
+            rollout=RolloutCare(setup, self._owner, self._sender, history, tasks).desk,
         )
         self._override = OverrideFile(self._desk.take_call, self._history)
         self._addresses = AddressBook()

@@ -41,6 +41,7 @@ LEVELS = {
     "config.not-kept": logging.WARNING,
     "config.drifted": logging.WARNING,
     "config.not-taken": logging.WARNING,
+    "rollout.stopped": logging.WARNING,
     "engine.notice": logging.WARNING,
     "fence.no-override-file": logging.WARNING,
 }

@@ -23,6 +23,7 @@ from standfast.node.control.fence_desk import FenceDesk
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.move_plan import MovePlanner
 from standfast.node.control.peer_credentials import Rights
+from standfast.node.control.rollout_desk import RolloutDesk
 from standfast.node.control.support_desk import SupportDesk
 from standfast.node.files.event_history import NodeHistory
 from standfast.services.work import Phase, ServiceWork
@@ -116,6 +117,7 @@ def desk_of(node: Participant, around: Around, folder: Path) -> Desk:
         move_planner=cast(MovePlanner, None),  # nor about what would be,
         forecaster=cast(Forecaster, None),
         support=cast(SupportDesk, None),  # nor for somebody outside
+        rollout=cast(RolloutDesk, None),
     )
 
 

@@ -24,6 +24,7 @@ from standfast.node.control.fence_desk import FenceDesk
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.move_plan import MovePlanner
 from standfast.node.control.peer_credentials import Rights
+from standfast.node.control.rollout_desk import RolloutDesk
 from standfast.node.control.support_desk import SupportDesk
 from standfast.node.daemon.end_reason import Ending, Stuck, Told
 from standfast.node.daemon.farewell import Farewell
@@ -128,6 +129,7 @@ def end(folder: Path, stop_status: int) -> tuple[Ending, bool, list[Answer], Pla
                 move_planner=cast(MovePlanner, None),  # nor for what would be,
                 forecaster=cast(Forecaster, None),
                 support=cast(SupportDesk, None),  # nor for somebody outside
+                rollout=cast(RolloutDesk, None),
             )
             farewell = Farewell(
                 nodename="a",

@@ -1,0 +1,80 @@
+"""standfast version --back-to: whether this node could go back to an earlier release. Packages ask it first."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TextIO
+
+from msgspec import json
+
+from standfast.cli.client import Ask
+from standfast.cli.options import read_arguments
+from standfast.cli.version import tell
+from standfast.conf.load import load
+from standfast.conf.parse import BYTES_MAX
+from standfast.errors import UnreachableError
+from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.first_release import unknown_to_it
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.rollout import GetTour, TourStanding
+
+PROGRAM = "standfast version"
+FIRST = "0.1.0"
+FIRST_CONFIG_BYTES_MAX = 255 * 1024  # of the file and what is read from it, in one entry of its log
+REFUSED = 3  # the exit status; 1 is that of a program which does not run at all
+ANSWER_S_MAX = 10.0
+
+USAGE = """\
+usage: standfast version [--back-to <release>]
+    Prints the release that is installed, and where this node's daemon or another node runs another one.
+    --back-to <release>
+                       Say whether this node could go back to that release; exit status 3 where it cannot
+    -h, --help         Print this text and exit
+
+"""
+
+
+def main(argv: Sequence[str], environ: Mapping[str, str], ask: Ask, out: TextIO, err: TextIO) -> int:
+    """Run `standfast version` with arguments: say what is in the way, and return the exit status."""
+    read = read_arguments(PROGRAM, USAGE, argv, "", ["back-to="], (out, err))
+    if isinstance(read, int):
+        return read
+    release = read[0].get("--back-to")
+    if release is None:
+        return tell(ask, out)
+    if not re.fullmatch(r"[0-9]+(\.[0-9]+){2,}", release):
+        err.write(f'{PROGRAM}: "{release}" is no release; write one such as {FIRST}\n')
+        return 1
+    path = Path(paths_under(environ.get(PREFIX_VARIABLE, "")).cluster_conf)
+    try:
+        found = [*_in_file(path), *_in_cluster(ask)] if release == FIRST else []
+    except OSError as failure:
+        err.write(f"{PROGRAM}: {path}: {failure.strerror}; ask as root\n")
+        return 1
+    err.writelines(f"{PROGRAM}: this node cannot go back to {release}: {text}\n" for text in found)
+    if not found:
+        out.write(f"nothing is known that keeps this node from {release}\n")
+    return REFUSED if found else 0
+
+
+def _in_file(path: Path) -> Iterator[str]:
+    try:
+        with path.open("rb") as file:
+            data = file.read(BYTES_MAX + 1)
+    except FileNotFoundError:
+        return
+    cluster = load(str(path), data, tuple(BUILTIN_AGENTS)).cluster
+    if cluster is None:
+        return  # no release runs with it
+    if len(json.encode((data.decode(errors="replace"), cluster))) > FIRST_CONFIG_BYTES_MAX:
+        yield f"{path} is too long for that release, which takes about a hundred services; shorten it first"
+    for line, words in sorted(set(unknown_to_it(cluster)))[:10]:
+        yield f"{path}:{line}: that release does not know {words}; take it out first"
+
+
+def _in_cluster(ask: Ask) -> Iterator[str]:
+    with suppress(UnreachableError):
+        answer = ask(GetTour(), timeout_s=ANSWER_S_MAX)
+        if isinstance(answer, TourStanding) and answer.tour is not None and not answer.tour.is_over:
+            yield "the cluster would forget the rollout that is under way; wait for it, or: standfast rollout --cancel"

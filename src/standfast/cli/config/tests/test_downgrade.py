@@ -1,0 +1,61 @@
+"""A way back to the first release that cannot work is refused with a sentence."""
+
+import io
+from pathlib import Path
+
+import pytest
+
+from standfast.cli.client import daemon_of
+from standfast.cli.config import downgrade
+
+CONF = """<?xml version="1.0"?>
+<cluster name="c" config_version="1">
+<clusternodes><clusternode name="a" nodeid="1"/></clusternodes>
+<rm>{}</rm>
+</cluster>
+"""
+PLAIN = '<service name="s{0}"><process name="p{0}" command="/bin/true"/></service>'
+
+
+def asked(folder: Path, services: str | None, release: str = "0.1.0") -> tuple[int, str]:
+    if services is not None:
+        (folder / "etc/cluster").mkdir(parents=True)
+        (folder / "etc/cluster/cluster.conf").write_text(CONF.format(services))
+    environ, err = {"STANDFAST_PREFIX": str(folder)}, io.StringIO()
+    status = downgrade.main(["--back-to", release], environ, daemon_of(environ), io.StringIO(), err)
+    return status, err.getvalue()
+
+
+@pytest.mark.parametrize(
+    "services", [None, PLAIN.format(1), '<service name="s"><theirs name="t" kill="0"/></service>']
+)
+def test_node_that_uses_nothing_new_may_go_back(tmp_path: Path, services: str | None) -> None:
+    assert asked(tmp_path, services) == (0, "")
+
+
+@pytest.mark.parametrize(
+    ("services", "said"),
+    [
+        (
+            '<service name="s"><drbd name="d" resource="r"/></service>',
+            ":4: that release does not know <drbd>",
+        ),
+        ('<resources><process name="p" command="/bin/true" kill="0"/></resources>', "know kill of <process>"),
+        ("".join(PLAIN.format(number) for number in range(1000)), "is too long for that release"),
+    ],
+    ids=("agent", "attribute", "length"),
+)
+def test_what_the_first_release_cannot_run_is_named(tmp_path: Path, services: str, said: str) -> None:
+    status, text = asked(tmp_path, services)
+    assert (status, said in text) == (3, True), text
+
+
+def test_later_release_is_not_judged_by_the_first(tmp_path: Path) -> None:
+    assert asked(
+        tmp_path, '<service name="s"><drbd name="d" resource="r"/></service>', "0.1.20270101.1.9"
+    ) == (0, "")
+
+
+def test_word_that_is_no_release_is_told_so(tmp_path: Path) -> None:
+    status, text = asked(tmp_path, None, "yesterday")
+    assert (status, '"yesterday" is no release' in text) == (1, True)

@@ -1,0 +1,30 @@
+"""Takes this node's turn in a rollout: run by its daemon, with the node's name and the id of its boot.
+
+All of it is loaded before the command runs, which may replace our own files.
+"""
+
+import fcntl
+import os
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+from standfast.cli.client import daemon_of
+from standfast.cli.rollout.cluster import Cluster
+from standfast.cli.rollout.command import open_log
+from standfast.cli.rollout.turn import Turn
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+
+
+def main(name: str, boot: str) -> None:
+    """Wait for the program of an earlier daemon, then do what is left."""
+    prefix = os.environ.get(PREFIX_VARIABLE, "")
+    with suppress(OSError):  # the operator hears of that when the command is to run
+        os.dup2(open_log(prefix), sys.stderr.fileno())
+    lock = os.open(Path(paths_under(prefix).run_dir, "rollout.lock"), os.O_RDWR | os.O_CREAT, 0o600)
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    Turn(Cluster(daemon_of(os.environ)), os.environ, name, boot).take()
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,66 @@
+"""What a rollout asks of the cluster, through this node's daemon."""
+
+from standfast.cli.client import Ask, status_in
+from standfast.cli.rollout import machine, obstacles
+from standfast.errors import StandfastError, UnreachableError
+from standfast.wire.control import Answer, DrainNode, Failure, GetStatus, Moves, Status
+from standfast.wire.rollout import GetTour, TourCall, TourOrder, TourStanding
+
+ANSWER_S_MAX = 60.0  # the plan of a cluster with thousands of services takes a while
+_LASTING = frozenset({"permission-denied", "rollout-order", "rollout-release", "node-unknown"})
+
+
+class Cluster:
+    """Each question raises UnreachableError where asking again may help, and else StandfastError."""
+
+    def __init__(self, ask: Ask) -> None:
+        self._ask = ask
+
+    def status(self) -> Status:
+        """Return members and services."""
+        status = status_in(self._ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+        if status.services is None:
+            raise UnreachableError(status.unavailable, code="not-quorate")
+        return status
+
+    def tour(self, call: TourCall | None = None) -> TourStanding:
+        """Return the tour, as it is after this call."""
+        answer = self._ask(call or GetTour(), timeout_s=ANSWER_S_MAX)
+        if not isinstance(answer, TourStanding):
+            raise _refusal(answer)
+        return answer
+
+    def drain(self, name: str, *, drained: bool, plan: bool = False) -> Moves:
+        """Return what moves, or would."""
+        answer = self._ask(DrainNode(nodename=name, drained=drained, plan=plan), timeout_s=ANSWER_S_MAX)
+        if not isinstance(answer, Moves):
+            raise _refusal(answer)
+        return answer
+
+    def needs(self, name: str, order: TourOrder) -> str:
+        """Return why the other nodes cannot do without this one now, whatever runs on it."""
+        standing = self.tour()
+        votes = name in standing.vital_but_for_device and machine.quorum_device_answers()
+        return obstacles.others_out(self.status(), order, name) or obstacles.quorum_lost(
+            standing, name, device_votes=votes
+        )
+
+    def obstacle(self, name: str, order: TourOrder) -> str:
+        """Return why this node cannot be taken out now."""
+        for node in self.status().nodes:
+            if node.name == name and (found := obstacles.absence(node)):
+                return f"{found}; bring it back, or go without it: --without {name}"
+            if node.name == name and node.drained:
+                return f"{name} is drained; undrain it, or go without it: --without {name}"
+        return self.needs(name, order) or obstacles.services_lost(
+            self.drain(name, drained=True, plan=True), order, name
+        )
+
+
+def _refusal(answer: Answer) -> StandfastError:
+    if not isinstance(answer, Failure) or answer.code == "call-unreadable":
+        text = (
+            "this node's daemon still runs an earlier release; it begins anew with: standfast daemon restart"
+        )
+        return StandfastError(text, code="rollout-release")
+    return (StandfastError if answer.code in _LASTING else UnreachableError)(answer.text, code=answer.code)

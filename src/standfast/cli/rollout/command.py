@@ -1,0 +1,68 @@
+"""The operator's command on this node: it writes into the log of rollouts, and is never ended by us."""
+
+import os
+import pwd
+import shlex
+import signal
+import subprocess
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from standfast.decoding import one_line
+from standfast.wire.rollout import LINE_CHARS_MAX
+
+LOG = "/var/log/cluster/rollout.log"
+SHOWN_LINES_MAX = 10  # that go to the operator's screen at once
+SHOWN_BYTES_MAX = 16 * 1024  # in which they are looked for
+
+
+class Command:
+    """One run. Raises OSError where the program cannot be started."""
+
+    def __init__(self, words: Sequence[str], environ: Mapping[str, str], node: str, log: int) -> None:
+        """`log` is a descriptor that appends, and reads."""
+        os.write(log, f"--- {time.strftime('%Y-%m-%d %H:%M:%S')} {shlex.join(words)}\n".encode())
+        self._log = log
+        self._shown = os.fstat(log).st_size
+        home = pwd.getpwuid(os.getuid()).pw_dir
+        self.process = subprocess.Popen(
+            words,
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            env={**environ, "HOME": home, "DEBIAN_FRONTEND": "noninteractive", "STANDFAST_NODE": node},
+            start_new_session=True,
+        )
+
+    def news(self) -> tuple[str, ...]:
+        """Return the last lines that it has written since the last call."""
+        size = os.fstat(self._log).st_size
+        begin = max(self._shown if self._shown <= size else 0, size - SHOWN_BYTES_MAX)
+        text = os.pread(self._log, size - begin, begin).decode(errors="replace")
+        self._shown = size
+        lines = [line for raw in text.splitlines() if (line := one_line(raw, LINE_CHARS_MAX))]
+        return tuple(lines[-SHOWN_LINES_MAX:])
+
+
+def open_log(prefix: str) -> int:
+    """Return the descriptor of the log, which only root reads. Raises OSError."""
+    path = Path(f"{prefix}{LOG}")
+    path.parent.mkdir(parents=True, exist_ok=True)
+    return os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+
+
+def is_alive(pid: int) -> bool:
+    """Whether a command that an earlier program has started still runs, as the leader of its session."""
+    try:
+        state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2][:1]
+        return state != b"Z" and os.getsid(pid) == pid
+    except OSError:
+        return False
+
+
+def ending(status: int) -> str:
+    """Return how a command has ended."""
+    if status >= 0:
+        return f"the command has ended with exit status {status}"
+    return f"the command was ended by signal {-status} ({signal.strsignal(-status)})"

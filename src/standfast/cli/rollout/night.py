@@ -1,0 +1,64 @@
+"""Whether a package manager that runs at night has anything to install: else no service is moved for it.
+
+Source: apt.systemd.daily of apt 2.6, unattended-upgrade 2.9, dnf(8) "check-update", dnf-automatic(8).
+"""
+
+import configparser
+import re
+import shutil
+from contextlib import suppress
+from pathlib import Path
+
+from standfast.cli.rollout.machine import ended, said_by
+
+ASKING_S_MAX = 1800.0  # lists and packages are fetched meanwhile
+REBOOT_REQUIRED = Path("/var/run/reboot-required")
+DNF_SETTINGS = Path("/etc/dnf/automatic.conf")
+_NOTHING = re.compile(r"^pkgs that look like they should be upgraded: *$", re.MULTILINE)
+
+
+def has_work(unit: str) -> bool:
+    """Whether the unit would change this machine now. What cannot be found out counts as yes."""
+    match unit.removesuffix(".service"):
+        case "apt-daily-upgrade":
+            return _apt_has_work()
+        case "dnf-automatic":
+            return _is_yes(_dnf_setting("apply_updates")) and _dnf_has_work()
+        case "dnf-automatic-install":
+            return _dnf_has_work()
+        case _:
+            return True
+
+
+def _apt_has_work() -> bool:
+    if not shutil.which("unattended-upgrade") or _apt_setting("APT::Periodic::Unattended-Upgrade") in {
+        "",
+        "0",
+    }:
+        return False
+    if REBOOT_REQUIRED.exists() and _is_yes(_apt_setting("Unattended-Upgrade::Automatic-Reboot/b")):
+        return True
+    # It has no answer for programs. This fetches the packages, too, before any service has moved.
+    done = ended("unattended-upgrade", "--dry-run", "--download-only", "--debug", within_s=ASKING_S_MAX)
+    return done is None or _NOTHING.search(f"{done.stdout}\n{done.stderr}") is None
+
+
+def _apt_setting(name: str) -> str:
+    return said_by("apt-config", "shell", "value", name).removeprefix("value=").strip("'")
+
+
+def _dnf_has_work() -> bool:
+    which = ("--security",) if _dnf_setting("upgrade_type") == "security" else ()
+    done = ended("dnf", "check-update", "--quiet", "--refresh", *which, within_s=ASKING_S_MAX)
+    return done is None or done.returncode != 0  # 100: there are updates
+
+
+def _dnf_setting(name: str) -> str:
+    settings = configparser.ConfigParser(interpolation=None, strict=False)
+    with suppress(configparser.Error, UnicodeError):
+        settings.read(DNF_SETTINGS)
+    return settings.get("commands", name, fallback="")
+
+
+def _is_yes(word: str) -> bool:
+    return word.lower() in {"1", "yes", "true", "on"}

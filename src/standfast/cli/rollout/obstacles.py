@@ -1,0 +1,71 @@
+"""Why a node may not be taken out now, and whether it is well again: sentences, "" where nothing is in the way. Pure."""
+
+from collections.abc import Collection, Iterator
+
+from standfast.cli.services.drain import SETTLED
+from standfast.wire.control import Moves, NodeState, NodeStatus, Status
+from standfast.wire.rollout import TourOrder, TourStanding
+
+
+def absence(node: NodeStatus) -> str:
+    """Return in which way a node takes no part."""
+    if node.victim:
+        return f"{node.name} is lost, and not fenced yet"
+    if not node.online:
+        return f"{node.name} is not in the cluster"
+    if not node.manager or node.membership.state is not NodeState.MEMBER:
+        return f"{node.name} is joining or leaving"
+    return ""
+
+
+def others_out(status: Status, order: TourOrder, name: str) -> str:
+    """Return why the other nodes are not all there to carry the services."""
+    for node in status.nodes:
+        if node.name == name or node.estranged or (node.name in order.without and not node.victim):
+            continue
+        if found := absence(node):
+            return (
+                found if node.victim else f"{found}; bring it back, or go without it: --without {node.name}"
+            )
+        if node.drained:
+            return f"{node.name} is drained; undrain it, or go without it: --without {node.name}"
+    return "the services are locked; unlock them with: clusvcadm -u" if status.locked else ""
+
+
+def quorum_lost(standing: TourStanding, name: str, *, device_votes: bool) -> str:
+    """Return why the others would have no quorum; `device_votes`: a quorum device is known to answer."""
+    if name in standing.vital:
+        return f"without {name} the cluster would have no quorum"
+    if name in standing.vital_but_for_device and not device_votes:
+        return f"without {name} the cluster needs its quorum device, which does not answer; see: corosync-qdevice-tool -s"
+    return ""
+
+
+def services_lost(plan: Moves, order: TourOrder, name: str) -> str:
+    """Return which service would not run elsewhere, by the plan of draining a node."""
+    for move in plan.moves:
+        if move.target == move.source == name:
+            return f"{move.service} cannot leave {name}: {move.because}"
+        if move.source and move.target is None and move.service not in order.may_stop:
+            return f"{move.service} would be down without {name} ({move.because}); to allow that: --may-stop {move.service}"
+    return plan.refusal
+
+
+def unrest(status: Status) -> str:
+    """Return which service is on its way."""
+    moving = (one for one in status.services or () if one.under_way or one.state not in SETTLED)
+    return next((f"{one.name} is {one.state}" for one in moving), "")
+
+
+def running(status: Status, *, on: str = "") -> tuple[str, ...]:
+    """Return the services that run, or those of one node."""
+    found = (one for one in status.services or () if one.state == "started")
+    return tuple(one.name for one in found if on in {"", one.owner})
+
+
+def missing(status: Status, expected: Collection[str]) -> Iterator[str]:
+    """Say which of these services are down, though nobody has disabled them."""
+    wanted = frozenset(expected)
+    for one in status.services or ():
+        if one.name in wanted and one.state not in {"started", "disabled"}:
+            yield f"{one.name} is {one.state}: {one.because}"

@@ -1,0 +1,247 @@
+"""standfast rollout: updates or reboots one node after the other, while the services run on the others.
+
+The cluster does the work, and this command only begins it and looks on: docs/updating.md.
+"""
+
+import os
+from collections.abc import Mapping, Sequence
+from typing import TextIO
+
+from msgspec import json
+
+from standfast.cli.client import daemon_of
+from standfast.cli.options import read_arguments
+from standfast.cli.rollout import machine, unit_turn
+from standfast.cli.rollout.cluster import Cluster
+from standfast.cli.rollout.follow import follow, render_end, render_order
+from standfast.cli.services.clustat_text import printable
+from standfast.cli.services.drain import render_plan
+from standfast.errors import StandfastError, UnreachableError
+from standfast.run_command import INTERRUPTED
+from standfast.wire.control import Status
+from standfast.wire.rollout import (
+    WAIT_S_MAX,
+    BeginTour,
+    ChangeTour,
+    Tour,
+    TourChange,
+    TourOrder,
+    TourPhase,
+    TourVerb,
+)
+
+PROGRAM = "standfast rollout"
+LIMIT_S = 3600
+SETTLE_S = 10
+
+USAGE = f"""\
+usage: standfast rollout [<options>] [-- <program> ...]
+    Takes one node after the other out, this one last, runs the program there as root, waits until the node is well, and
+    gives it its services back. Without a program or --reboot it shows the rollout that is under way, or the last one.
+    --reboot           Reboot each node, after the program if there is one
+    -n, --plan         Show what would move, and do nothing
+    --without <node>   Leave this node out; it may be away. Several with commas between them
+    --may-stop <service>
+                       This service may be down meanwhile. Several with commas between them
+    --limit <seconds>  Stop where one step of a node takes longer (default: {LIMIT_S})
+    --settle <seconds> For how long a node has to be well (default: {SETTLE_S})
+    --no-wait          Do not look on; the cluster goes on by itself
+    --continue         Go on with a rollout that has stopped
+    --cancel           Give it up; a program that runs is left running
+    --json             Write how far the rollout is as JSON, and exit
+    --before <unit>    Take this node out for a unit of systemd that updates it; standfast-ask@.service does that
+    --after <unit>     Say that this unit has ended
+    -h, --help         Print this text and exit
+
+"""
+
+_WORDS = (
+    *("reboot", "plan", "without=", "may-stop=", "limit=", "settle="),
+    *("no-wait", "continue", "cancel", "json", "before=", "after="),
+)
+_ORDERING = {"--without", "--may-stop", "--limit", "--settle"}
+_GOES_WITH = {  # by what is asked for; "": only to look
+    "--continue": {"--no-wait"},
+    "--cancel": set(),
+    "--json": set(),
+    "--after": set(),
+    "--before": {*_ORDERING, "--reboot"},
+    "--": {*_ORDERING, "--reboot", "--no-wait", "--plan", "-n"},
+    "--reboot": {*_ORDERING, "--no-wait", "--plan", "-n"},
+    "": {"--no-wait"},
+}
+
+
+def main(argv: Sequence[str], environ: Mapping[str, str], out: TextIO, err: TextIO) -> int:
+    """Run the command and return its exit status: 0 when all is done or goes on, 1 when it is refused or has stopped."""
+    end = argv.index("--") if "--" in argv else len(argv)
+    read = read_arguments(PROGRAM, USAGE, argv[:end], "n", _WORDS, (out, err))
+    if isinstance(read, int):
+        return read
+    given, rest = read
+    command = tuple(argv[end + 1 :])
+    asked = {*given, *argv[end : end + 1]}
+    verb = next(verb for verb in _GOES_WITH if verb in asked or not verb)
+    if fault := _misuse(verb, asked, rest, command, argv[:end]):
+        err.write(f"{PROGRAM}: {fault}\n{USAGE}")
+        return 1
+    cluster = Cluster(daemon_of(environ))
+    try:
+        match verb:
+            case "--" | "--reboot":
+                return _begin(cluster, _order(cluster.status(), given, command, environ), given, out)
+            case "--before" | "--after":
+                _for_unit(cluster, given, environ, out)
+                return 0
+            case _:
+                return _look(cluster, verb, given, out)
+    except StandfastError as error:
+        err.write(f"{PROGRAM}: {printable(str(error))}\n")
+        return 1
+    except KeyboardInterrupt:
+        err.write(
+            f"{PROGRAM}: what has begun goes on; watch it with: {PROGRAM}; end it with: {PROGRAM} --cancel\n"
+        )
+        return INTERRUPTED
+
+
+def _misuse(
+    verb: str, asked: set[str], rest: Sequence[str], command: Sequence[str], own: Sequence[str]
+) -> str:
+    if rest:
+        return f'"{printable(rest[0])}" is no option; a program stands behind two hyphens: {PROGRAM} -- {printable(rest[0])}'
+    if verb == "--" and not (command and command[0]):
+        return "name a program behind the two hyphens"
+    if any("\udc80" <= letter <= "\udcff" for word in (*own, *command) for letter in word):
+        return "an argument is not UTF-8; put the command into a script"
+    if strangers := sorted(asked - {verb} - _GOES_WITH[verb]):
+        return (
+            f"{strangers[0]} does not go with {verb}"
+            if verb
+            else f"{strangers[0]} needs a program, or --reboot"
+        )
+    names = [word.partition("=")[0] for word in own]
+    return next((f"give {name} once, with commas" for name in sorted(_ORDERING) if names.count(name) > 1), "")
+
+
+def _order(
+    status: Status, given: Mapping[str, str], command: tuple[str, ...], environ: Mapping[str, str]
+) -> TourOrder:
+    """Return what the options ask for. Raises StandfastError."""
+    if "--reboot" in given and not machine.has_systemd(environ):
+        raise _fault("systemd does not rule this machine, so --reboot cannot restart it")
+    members = sorted((node for node in status.nodes if not node.estranged), key=lambda node: node.local)
+    without = _named(given, "--without", {node.name: node.name for node in members})
+    services = {one.name.removeprefix("service:"): str(one.name) for one in status.services or ()}
+    unit = given.get("--before", "")
+    nodes = tuple(node.name for node in members if (node.local if unit else node.name not in without))
+    if not nodes:
+        raise _fault("--without leaves no node")
+    limit_s, settle_s = _seconds(given, "--limit", LIMIT_S), _seconds(given, "--settle", SETTLE_S)
+    if limit_s <= settle_s:
+        raise _fault(f"--limit has to be longer than the {settle_s} s of --settle")
+    return TourOrder(
+        id=os.urandom(8).hex(),
+        nodes=nodes,
+        command=command,
+        reboot="--reboot" in given,
+        unit=unit,
+        without=without,
+        may_stop=_named(given, "--may-stop", {**services, **{name: name for name in services.values()}}),
+        limit_s=limit_s,
+        settle_s=settle_s,
+    )
+
+
+def _named(given: Mapping[str, str], option: str, known: Mapping[str, str]) -> tuple[str, ...]:
+    names = given[option].split(",") if option in given else []
+    for name in names:
+        if name not in known:
+            kind = "nodes" if option == "--without" else "services"
+            raise _fault(f'{option}: there is no "{name}" in cluster.conf; see: standfast names {kind}')
+    return tuple(known[name] for name in names)
+
+
+def _seconds(given: Mapping[str, str], option: str, default: int) -> int:
+    text = given.get(option, str(default))
+    if not (text.isascii() and text.isdecimal() and len(text) < 10 and int(text) <= WAIT_S_MAX):
+        raise _fault(f'{option}: "{text}" is no number of seconds up to {WAIT_S_MAX}')
+    return int(text)
+
+
+def _fault(text: str) -> StandfastError:
+    return StandfastError(text, code="rollout-order")
+
+
+def _begin(cluster: Cluster, order: TourOrder, given: Mapping[str, str], out: TextIO) -> int:
+    _refuse_second(cluster.tour().tour)
+    for name in order.nodes:
+        if found := cluster.obstacle(name, order):
+            raise StandfastError(f"nothing was begun: {found}", code="rollout-refused")
+    out.write(render_order(order))
+    if given.keys() & {"-n", "--plan"}:
+        for name in order.nodes:
+            plan = cluster.drain(name, drained=True, plan=True)
+            out.write(render_plan("drain", name, plan) if plan.moves else f"{name}: no services\n")
+        return 0
+    tour = cluster.tour(BeginTour(order)).tour
+    if tour is None or tour.order.id != order.id:
+        _refuse_second(tour)
+        raise StandfastError(f"the cluster has not heard it; see: {PROGRAM}", code="rollout-refused")
+    return _watch(cluster, tour, given, out)
+
+
+def _refuse_second(tour: Tour | None) -> None:
+    if tour is not None and not tour.is_over:
+        text = f"another rollout is at {tour.node}; see it with: {PROGRAM}; end it with: {PROGRAM} --cancel"
+        raise StandfastError(text, code="rollout-refused")
+
+
+def _look(cluster: Cluster, verb: str, given: Mapping[str, str], out: TextIO) -> int:
+    tour = cluster.tour().tour
+    if verb == "--json":
+        out.write(json.encode(tour).decode() + "\n")
+        return 0
+    if tour is None or (verb and tour.is_over):
+        out.write("There is no rollout under way.\n")
+        return 1 if verb == "--continue" else 0
+    out.write(render_order(tour.order))
+    told = tour.told if verb else 0
+    if verb == "--cancel":
+        while tour is not None and not tour.is_over:  # it may have taken a step meanwhile
+            tour = _change(cluster, tour, TourVerb.CANCEL, "an operator has cancelled the rollout")
+        out.write("" if tour is None else render_end(tour))
+        return 0
+    if verb == "--continue" and tour.stopped:
+        tour = _change(cluster, tour, TourVerb.RESUME, "an operator lets the rollout go on") or tour
+    return _watch(cluster, tour, given, out, told)
+
+
+def _change(cluster: Cluster, tour: Tour, verb: TourVerb, text: str) -> Tour | None:
+    after = cluster.tour(ChangeTour(TourChange(id=tour.order.id, step=tour.step, verb=verb, text=text))).tour
+    return after if after is not None and after.order.id == tour.order.id else None
+
+
+def _watch(cluster: Cluster, tour: Tour, given: Mapping[str, str], out: TextIO, told: int = 0) -> int:
+    tour = follow(cluster, tour, out, told=told, until=lambda _: "--no-wait" in given)
+    out.write(render_end(tour) or f"It goes on; watch it on any node with: {PROGRAM}\n")
+    return 0 if tour.goes_on or tour.phase is TourPhase.DONE else 1
+
+
+def _for_unit(cluster: Cluster, given: Mapping[str, str], environ: Mapping[str, str], out: TextIO) -> None:
+    if not given.get("--before", given.get("--after")):
+        raise _fault("name a unit of systemd")
+    if "--after" in given:
+        try:
+            unit_turn.after(environ, given["--after"])
+        except OSError as failure:
+            raise _fault(f"{failure.filename}: {failure.strerror}") from failure
+        return
+    try:
+        status = cluster.status()
+    except UnreachableError:
+        if not unit_turn.is_outside(environ):
+            raise
+        out.write("this node is not in the cluster, so nothing has to move\n")
+        return
+    unit_turn.before(cluster, _order(status, given, (), environ), out)

@@ -1,0 +1,253 @@
+"""One node's turn in a rollout: out, the work, well again, services back.
+
+Each look begins with the tour as the cluster has it, so that the program may be ended anywhere, and started again.
+"""
+
+import io
+import subprocess
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import assert_never
+
+from msgspec.structs import replace
+
+from standfast.cli.membership import reboot
+from standfast.cli.rollout import machine, obstacles
+from standfast.cli.rollout.cluster import Cluster
+from standfast.cli.rollout.command import LOG, Command, ending, is_alive, open_log
+from standfast.cli.rollout.note import TurnNote, note_path, read_note, write_note
+from standfast.cli.services.drain import way
+from standfast.errors import StandfastError, UnreachableError
+from standfast.wire.control import Move
+from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.rollout import LINE_CHARS_MAX, ChangeTour, Tour, TourChange, TourPhase, TourVerb
+
+PAUSE_S = 0.3  # between two looks
+SHOW_S = 3.0  # between two pieces of the command's output
+ALONE_S_MAX = 120.0  # without a daemon that answers; the next daemon starts the program again
+MOVES_NAMED = 5
+
+
+class Turn:
+    """Takes it."""
+
+    def __init__(self, cluster: Cluster, environ: Mapping[str, str], name: str, boot: str) -> None:
+        """`name` is this node's, `boot` the id of its boot."""
+        self._cluster = cluster
+        self._environ = environ
+        self._name = name
+        self._boot = boot
+        self._prefix = environ.get(PREFIX_VARIABLE, "")
+        self._path = note_path(self._prefix)
+        self._has_systemd = machine.has_systemd(environ)
+        self._step: tuple[str, int] | None = None  # of the last look; what follows is of this step
+        self._moves: tuple[Move, ...] | None = None
+        self._well_since_s: float | None = None
+        self._is_rebooting = False
+        self._output: tuple[str, ...] = ()
+
+    def take(self) -> None:
+        """Return when it is not this node's turn any more."""
+        heard_s = time.monotonic()
+        while time.monotonic() - heard_s < ALONE_S_MAX:
+            try:
+                tour = self._cluster.tour().tour
+                if tour is None or not tour.goes_on or tour.node != self._name:
+                    return
+                try:
+                    self._look(tour)
+                except OSError as failure:
+                    self._stop(tour, f"{failure.filename or self._path}: {failure.strerror}")
+                finally:
+                    heard_s = time.monotonic()
+            except UnreachableError:
+                self._well_since_s = None
+            time.sleep(PAUSE_S)
+
+    def _look(self, tour: Tour) -> None:
+        if self._step != (tour.order.id, tour.step):
+            self._step = (tour.order.id, tour.step)
+            self._moves, self._well_since_s, self._is_rebooting = None, None, False
+        note = read_note(self._path)
+        if note.id != tour.order.id:
+            note = TurnNote(id=tour.order.id, unit=tour.order.unit)
+        match tour.phase:
+            case TourPhase.WAITING:
+                self._wait(tour, note)
+            case TourPhase.EMPTYING:
+                self._empty(tour, note)
+            case TourPhase.RUNNING:
+                self._work(tour, note)
+            case TourPhase.REBOOTING:
+                self._reboot(tour)
+            case TourPhase.RETURNING:
+                self._return(tour, note)
+            case TourPhase.REFILLING:
+                self._refill(tour, note)
+            case TourPhase.DONE:
+                pass
+            case _:
+                assert_never(tour.phase)
+
+    def _wait(self, tour: Tour, note: TurnNote) -> None:
+        status = self._cluster.status()
+        if found := obstacles.unrest(status) or self._cluster.obstacle(self._name, tour.order):
+            self._await(tour, found)
+            return
+        failed = machine.failed_units() if self._has_systemd else ()
+        write_note(self._path, replace(note, running=obstacles.running(status), failed_units=failed))
+        moves = self._cluster.drain(self._name, drained=True, plan=True).moves
+        self._advance(tour, TourPhase.EMPTYING, f"it goes out; {_told(moves, 'no service is on it')}")
+
+    def _empty(self, tour: Tour, note: TurnNote) -> None:
+        if self._moves is None:
+            self._moves = self._cluster.drain(self._name, drained=True).moves
+        status = self._cluster.status()
+        here = (f"{name} is still here" for name in obstacles.running(status, on=self._name))
+        if found := obstacles.unrest(status) or next(here, ""):
+            self._await(tour, found)
+            return
+        expected = set(note.running) - set(tour.order.may_stop)
+        if found := next(obstacles.missing(status, expected), "") or self._cluster.needs(
+            self._name, tour.order
+        ):
+            self._cluster.drain(self._name, drained=False)
+            self._stop(tour, f"{found}; so it takes services again", TourPhase.WAITING)
+        elif tour.order.unit:
+            self._advance(tour, TourPhase.RUNNING, f"{tour.order.unit} may run")
+        elif tour.order.command and note.status != 0:
+            self._advance(tour, TourPhase.RUNNING, "the command runs")
+        else:
+            self._after_work(tour, "")
+
+    def _work(self, tour: Tour, note: TurnNote) -> None:
+        """A command that has begun in this step is never run again in it, whatever became of it."""
+        is_begun = note.step == tour.step or bool(tour.order.unit)
+        if is_begun and note.status == 0:
+            self._after_work(tour, f"{tour.order.unit or 'the command'} has ended; ")
+        elif is_begun and note.status is not None:
+            self._stop(tour, f"{ending(note.status)}; all that it said is in {LOG} there")
+        elif tour.boot != self._boot:
+            self._stop(tour, "its machine was restarted, and nobody knows whether the work was done")
+        elif tour.order.unit:
+            pass  # its end is noted by `standfast rollout --after`
+        elif note.status is None and note.boot == self._boot and is_alive(note.pid):
+            self._await(tour, f"the command still runs, as process {note.pid}")
+        elif is_begun:
+            self._stop(tour, f"nobody has seen how the command ended; see {LOG} there")
+        else:
+            self._run(tour, replace(note, step=tour.step, boot=self._boot, pid=0, status=None))
+
+    def _run(self, tour: Tour, note: TurnNote) -> None:
+        write_note(self._path, note)
+        with open(open_log(self._prefix), "rb") as log:  # noqa: PTH123 - a descriptor
+            command = Command(tour.order.command, self._environ, self._name, log.fileno())
+            with suppress(OSError):
+                write_note(self._path, replace(note, pid=command.process.pid))
+            while command.process.poll() is None:
+                try:
+                    command.process.wait(SHOW_S)
+                except subprocess.TimeoutExpired:
+                    self._show(tour, command.news())
+            self._output = command.news()
+        write_note(self._path, replace(note, status=command.process.returncode))
+
+    def _show(self, tour: Tour, output: tuple[str, ...]) -> None:
+        if output:
+            with suppress(StandfastError):
+                change = TourChange(id=tour.order.id, step=tour.step, verb=TourVerb.SHOW, output=output)
+                self._cluster.tour(ChangeTour(change))
+
+    def _after_work(self, tour: Tour, before: str) -> None:
+        if tour.order.reboot:
+            self._advance(tour, TourPhase.REBOOTING, f"{before}it reboots")
+        else:
+            self._advance(tour, TourPhase.RETURNING, f"{before}it has to be well for {tour.order.settle_s} s")
+
+    def _reboot(self, tour: Tour) -> None:
+        if tour.boot != self._boot:
+            self._advance(
+                tour, TourPhase.RETURNING, f"it is back, and has to be well for {tour.order.settle_s} s"
+            )
+        elif self._is_rebooting:
+            pass
+        elif found := self._cluster.needs(self._name, tour.order):
+            self._await(tour, found)
+        else:
+            said = io.StringIO()
+            self._is_rebooting = reboot.main((), self._environ, said, said) == 0
+            if not self._is_rebooting:
+                self._stop(
+                    tour, f"it does not reboot: {said.getvalue().strip() or 'systemctl reboot has failed'}"
+                )
+
+    def _return(self, tour: Tour, note: TurnNote) -> None:
+        """It has to stay well: a command such as `reboot` has ended well before the machine goes down."""
+        own = next(node for node in self._cluster.status().nodes if node.local)
+        if found := obstacles.absence(own) or (machine.unsteady() if self._has_systemd else ""):
+            self._well_since_s = None
+            self._await(tour, found)
+            return
+        if self._well_since_s is None:
+            self._well_since_s = time.monotonic()
+        if time.monotonic() - self._well_since_s < tour.order.settle_s:
+            return
+        failed = set(machine.failed_units() if self._has_systemd else ()) - set(note.failed_units)
+        if failed:
+            names = ", ".join(sorted(failed))
+            self._stop(tour, f"it is not well, since {names} failed; mend that, or: systemctl reset-failed")
+            return
+        moves = self._cluster.drain(self._name, drained=False, plan=True).moves
+        self._advance(tour, TourPhase.REFILLING, f"it is well; {_told(moves, 'no service comes back')}")
+
+    def _refill(self, tour: Tour, note: TurnNote) -> None:
+        if self._moves is None:
+            self._moves = self._cluster.drain(self._name, drained=False).moves
+        due = {move.service for move in self._moves if move.target == self._name}
+        if any(
+            move.service in due for move in self._cluster.drain(self._name, drained=False, plan=True).moves
+        ):
+            return  # they have not set out yet
+        status = self._cluster.status()
+        if found := obstacles.unrest(status):
+            self._await(tour, found)
+            return
+        astray = sorted(
+            due.intersection(obstacles.running(status)) - {*obstacles.running(status, on=self._name)}
+        )
+        if found := next(obstacles.missing(status, note.running), ""):
+            self._stop(tour, found)
+        elif astray:
+            self._stop(tour, f"{astray[0]} does not run on it any more; see: standfast why {astray[0]}")
+        else:
+            self._advance(tour, TourPhase.DONE, "done")
+
+    def _await(self, tour: Tour, text: str) -> None:
+        if tour.awaits != text[:LINE_CHARS_MAX]:
+            self._change(tour, TourVerb.AWAIT, None, text)
+
+    def _advance(self, tour: Tour, phase: TourPhase, text: str) -> None:
+        self._change(tour, TourVerb.ADVANCE, phase, text)
+
+    def _stop(self, tour: Tour, text: str, phase: TourPhase | None = None) -> None:
+        self._change(tour, TourVerb.STOP, phase, text)
+
+    def _change(self, tour: Tour, verb: TourVerb, phase: TourPhase | None, text: str) -> None:
+        change = TourChange(
+            id=tour.order.id,
+            step=tour.step,
+            verb=verb,
+            phase=phase,
+            text=text[:LINE_CHARS_MAX],
+            boot=self._boot,
+            output=self._output,
+        )
+        self._cluster.tour(ChangeTour(change))
+        self._output = ()
+
+
+def _told(moves: tuple[Move, ...], otherwise: str) -> str:
+    named = "; ".join(f"{move.service} {way(move)}" for move in moves[:MOVES_NAMED])
+    more = f"; and {len(moves) - MOVES_NAMED} more" if len(moves) > MOVES_NAMED else ""
+    return f"{named}{more}" or otherwise

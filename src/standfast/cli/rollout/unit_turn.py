@@ -1,0 +1,74 @@
+"""A turn for a unit of systemd that updates this node by itself: `standfast-ask@.service` runs this around it."""
+
+import time
+from collections.abc import Mapping
+from typing import TextIO
+
+from msgspec.structs import replace
+
+from standfast.cli.rollout import machine, night
+from standfast.cli.rollout.cluster import Cluster
+from standfast.cli.rollout.follow import follow
+from standfast.cli.rollout.note import note_path, read_note, write_note
+from standfast.errors import StandfastError
+from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.rollout import BeginTour, ChangeTour, Tour, TourChange, TourOrder, TourPhase, TourVerb
+
+PAUSE_S = 1.0  # between two looks whether another node is done
+
+
+def is_outside(environ: Mapping[str, str]) -> bool:
+    """Whether this node was taken out of the cluster in order, or never joined it."""
+    return (
+        machine.has_systemd(environ) and machine.said_by("systemctl", "is-active", "standfastd") == "inactive"
+    )
+
+
+def before(cluster: Cluster, order: TourOrder, out: TextIO) -> None:
+    """Return when this node is out, or the unit has nothing to do. Raises StandfastError where it may not run."""
+    if not night.has_work(order.unit):
+        out.write(f"{order.unit} has nothing to install\n")
+        return
+    tour = follow(cluster, _begin(cluster, order, out), out, until=lambda now: now.phase is TourPhase.RUNNING)
+    if tour.goes_on:
+        return
+    if not tour.is_over:  # nothing was changed, so that nobody has to look before the next night
+        if tour.phase is not TourPhase.WAITING:
+            cluster.drain(tour.node, drained=False)
+        cluster.tour(ChangeTour(TourChange(id=order.id, step=tour.step, verb=TourVerb.CANCEL)))
+    raise _refusal(order, tour.stopped or "it was cancelled")
+
+
+def after(environ: Mapping[str, str], unit: str) -> None:
+    """Note that the unit has ended; the daemon may be gone by now, for a reboot. Raises OSError."""
+    path = note_path(environ.get(PREFIX_VARIABLE, ""))
+    note = read_note(path)
+    if note.unit == unit:
+        write_note(path, replace(note, status=0))
+
+
+def _begin(cluster: Cluster, order: TourOrder, out: TextIO) -> Tour:
+    """Wait for the other nodes, whose timers ring at the same hour."""
+    deadline_s, awaited = time.monotonic() + order.limit_s, ""
+    while True:
+        tour = cluster.tour().tour
+        if tour is not None and tour.order.id == order.id:
+            return tour
+        if tour is None or tour.is_over:
+            found = cluster.obstacle(order.nodes[0], order)
+            if found and cluster.tour().tour == tour:  # else another node was quicker, and is the obstacle
+                raise _refusal(order, found)
+            if not found:
+                cluster.tour(BeginTour(order))
+            continue
+        if tour.stopped or time.monotonic() > deadline_s:
+            raise _refusal(order, f"the rollout at {tour.node} is not over; see: standfast rollout")
+        if awaited != tour.node:
+            awaited = tour.node
+            out.write(f"it is the turn of {awaited}; this node waits\n")
+            out.flush()
+        time.sleep(PAUSE_S)
+
+
+def _refusal(order: TourOrder, why: str) -> StandfastError:
+    return StandfastError(f"{order.unit} may not run now: {why}", code="rollout-refused")

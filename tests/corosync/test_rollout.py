@@ -1,0 +1,140 @@
+"""`standfast rollout` on machines that systemd boots: with reboots, also of the one on which it is typed, and at night."""
+
+import re
+from collections.abc import Iterator
+
+import pytest
+from tests.corosync.booted import BootedMachine, eventually, two_machines
+from tests.corosync.packaged import commands, type_in
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+
+Machines = tuple[BootedMachine, BootedMachine]
+SITE = '<service name="site"><process name="worker" command="/bin/sleep 4321"/></service>'
+UPDATE = """#!/bin/sh
+# Notes what the cluster looks like while this node is updated.
+clustat >>/var/log/updates
+standfast status | grep drained >>/var/log/updates
+[ ! -e /root/harmful ] || systemd-run --unit harmed --wait false || true
+"""
+NIGHT = "[Service]\nExecStartPre=\n"  # there is no network to wait for
+UPGRADER = """#!/bin/sh
+# Stands for unattended-upgrade, and has something to install as long as /root/pending is there.
+case "$*" in
+*--download-only*) echo "pkgs that look like they should be upgraded: $(cat /root/pending)" ;;
+*) [ ! -e /root/pending ] || { /root/update; rm /root/pending; } ;;
+esac
+"""
+
+
+@pytest.fixture(name="machines", scope="module")
+def _machines() -> Iterator[Machines]:
+    with two_machines() as machines:
+        for machine in machines:
+            machine.install(SITE)
+            machine.put("/root/update", UPDATE, 0o755)
+            machine.put("/usr/local/sbin/unattended-upgrade", UPGRADER, 0o755)
+            machine.put(
+                "/etc/apt/apt.conf.d/20auto-upgrades", 'APT::Periodic::Unattended-Upgrade "always";\n'
+            )
+            machine.put("/etc/apt/apt.conf.d/zz-on", 'APT::Periodic::Enable "1";\n')
+            machine.put("/etc/systemd/system/apt-daily-upgrade.service.d/here.conf", NIGHT)
+            machine.put("/etc/default/standfast", "STANDFAST_ROLLOUT_OPTIONS=--settle 1\n")
+            machine.power_on()
+        yield machines
+        for machine in machines:
+            print(machine.journal(), machine.journal("standfast-ask@*"))
+
+
+def owner(node: BootedMachine) -> str:
+    found = re.search(r"service:site +(\S+) +started", node.run("clustat").stdout)
+    return "" if found is None else found[1]
+
+
+def at_rest(machines: Machines) -> Machines:
+    """Return the node with the service, then the other."""
+    eventually("both are there", lambda: machines[0].run("clustat").stdout.count(", rgmanager") == 2)
+    eventually("the service runs", lambda: owner(machines[0]))
+    for machine in machines:
+        machine.must("rm", "-f", "/var/log/updates")
+    return machines if owner(machines[0]) == "vapp1" else machines[::-1]
+
+
+def was_updated_alone(machine: BootedMachine, other: BootedMachine) -> bool:
+    """Once, while the service ran on the other node, and only this one was out."""
+    seen = machine.run("cat", "/var/log/updates").stdout
+    owners, out = re.findall(r"service:site +(\S+) +started", seen), re.findall(r"(\S+): it is drained", seen)
+    return (owners, out) == ([other.name], [machine.name])
+
+
+def comes_back(machine: BootedMachine) -> None:
+    machine.await_end()
+    machine.power_on()
+
+
+def test_both_are_updated_and_rebooted_and_nobody_is_fenced(machines: Machines) -> None:
+    node, other = at_rest(machines)
+    node.must("standfast", "rollout", "--no-wait", "--settle", "1", "--reboot", "--", "/root/update")
+    comes_back(other)
+    comes_back(node)
+    said = other.must("standfast", "rollout", timeout_s=300)
+    assert said.endswith(f"The rollout is done: {other.name}, {node.name}.\n")
+    assert (was_updated_alone(node, other), was_updated_alone(other, node)) == (True, True)
+    assert owner(other) == node.name
+    assert "fence.victim" not in other.must("standfast", "history")
+
+
+def test_node_stays_out_until_a_reboot_that_the_command_has_scheduled(machines: Machines) -> None:
+    node, other = at_rest(machines)
+    node.must(
+        "standfast",
+        "rollout",
+        "--no-wait",
+        "--settle",
+        "0",
+        "--without",
+        node.name,
+        "--",
+        "shutdown",
+        "-r",
+        "+60",
+    )
+    eventually(
+        "it waits",
+        lambda: "a shutdown of its machine is scheduled" in node.must("standfast", "rollout", "--json"),
+    )
+    other.must("shutdown", "-c")
+    node.must("standfast", "rollout", timeout_s=300)
+
+
+def test_unit_that_has_failed_since_stops_it(machines: Machines) -> None:
+    node, other = at_rest(machines)
+    other.write("/root/harmful", "")
+    stopped = node.run("standfast", "rollout", "--settle", "0", "--without", node.name, "--", "/root/update")
+    other.must("rm", "/root/harmful")
+    assert (stopped.returncode, "it is not well, since harmed.service failed" in stopped.stdout) == (1, True)
+
+    type_in(node, commands("docs/updating.md", "Updates at night")[0])
+    node.write("/root/pending", "libssl3")
+    assert node.run("systemctl", "start", "apt-daily-upgrade").returncode != 0
+    assert node.must("cat", "/root/pending") == "libssl3"  # nor is the next node updated at night
+
+    other.must("systemctl", "reset-failed")
+    node.must("standfast", "rollout", "--continue", timeout_s=300)
+
+
+def test_updates_at_night_take_turns_and_move_nothing_without_need(machines: Machines) -> None:
+    node, other = at_rest(machines)
+    for machine in machines:
+        type_in(machine, commands("docs/updating.md", "Updates at night")[0])
+        machine.write("/root/pending", "libssl3")
+    for machine in machines:
+        machine.must("systemctl", "start", "--no-block", "apt-daily-upgrade")
+    for machine in machines:
+        eventually("it is updated", lambda m=machine: m.run("test", "-e", "/root/pending").returncode, 300)
+    node.must("standfast", "rollout", timeout_s=300)
+    assert (was_updated_alone(node, other), was_updated_alone(other, node)) == (True, True)
+
+    last = node.must("standfast", "rollout", "--json")
+    node.must("systemctl", "start", "apt-daily-upgrade")
+    assert node.must("standfast", "rollout", "--json") == last
