@@ -8,7 +8,7 @@ from pathlib import Path
 
 from packages import deb, rpm
 from packages.contents import lay_out, make_wheel
-from packages.targets import TARGETS, Form
+from packages.targets import TARGETS, Form, Target
 
 ROOT = Path(__file__).resolve().parents[1]
 
@@ -19,27 +19,50 @@ def main() -> int:
         prog="./run package", description="Make packages for distributions, in dist/."
     )
     names = [target.name for target in TARGETS]
-    listed = f"one of {', '.join(names)} (default: all)"
-    parser.add_argument("name", nargs="*", choices=[*names, []], metavar="NAME", help=listed)
+    parser.add_argument("name", nargs="*", metavar="NAME", help=f"one of {', '.join(names)} (default: all)")
     parser.add_argument(
         "--into", type=Path, default=ROOT / "dist", metavar="FOLDER", help="another place than dist/"
     )
+    parser.add_argument(
+        "--commit", help="of an earlier commit, without manual pages: to try an upgrade from it"
+    )
     asked = parser.parse_args()
-    asked.into.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(prefix="standfast-package-") as scratch:
-        work = Path(scratch)
-        _say("this release and its manual pages")
-        wheel = make_wheel(ROOT, work)
-        release = wheel.name.split("-")[1]
-        subprocess.run((sys.executable, "-m", "standfast.manual", ROOT / "docs", work / "share"), check=True)
-        for target in TARGETS:
-            if not asked.name or target.name in asked.name:
-                _say(f"{target.name}")
-                folder = work / target.name
-                lay_out(ROOT, target, work / "share", wheel, folder)
-                build = deb.build if target.form is Form.DEB else rpm.build
-                print(build(target, release, folder, asked.into.resolve()))
+    if unknown := [name for name in asked.name if name not in names]:
+        parser.error(f'there is no distribution "{unknown[0]}"; choose among: {", ".join(names)}')
+    targets = [target for target in TARGETS if not asked.name or target.name in asked.name]
+    try:
+        asked.into.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(prefix="standfast-package-") as scratch:
+            _make(targets, asked.commit, Path(scratch), asked.into.resolve())
+    except subprocess.CalledProcessError as failure:
+        words = failure.cmd[2:] if failure.cmd[0] == sys.executable else failure.cmd
+        print(f"run: {words[0]} has failed; see above, mend it, then run this again", file=sys.stderr)
+        return 1
+    except OSError as failure:
+        print(f"run: {failure.filename}: {failure.strerror}", file=sys.stderr)
+        return 1
     return 0
+
+
+def _make(targets: list[Target], commit: str | None, work: Path, into: Path) -> None:
+    source = ROOT
+    if commit is None:
+        _say("this release and its manual pages")
+        subprocess.run((sys.executable, "-m", "standfast.manual", ROOT / "docs", work / "share"), check=True)
+    else:
+        _say(f"the release of {commit}")
+        source, archive = work / "source", work / "source.tar"
+        source.mkdir()
+        subprocess.run(("git", "-C", ROOT, "archive", "--output", archive, "--", commit), check=True)
+        subprocess.run(("tar", "--extract", "--file", archive, "--directory", source), check=True)
+    wheel = make_wheel(source, work)
+    release = wheel.name.split("-")[1]
+    for target in targets:
+        _say(target.name)
+        folder = work / target.name
+        lay_out(ROOT, target, work / "share", wheel, folder)
+        build = deb.build if target.form is Form.DEB else rpm.build
+        print(build(target, release, folder, into), flush=True)
 
 
 def _say(what: str) -> None:

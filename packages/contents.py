@@ -17,6 +17,7 @@ from packages import libraries
 from packages.targets import Target
 
 HOME = "usr/lib/standfast"
+AGENT = f"{HOME}/agent"  # what the links in /usr/share/cluster lead to
 FILES = Path(__file__).with_name("files")
 CONFIGURATION = {  # theirs that people edit, and where they are
     "default": "etc/default/standfast",
@@ -26,6 +27,7 @@ OTHERS = {
     "firewalld.xml": "usr/lib/firewalld/services/standfast.xml",
     "sysusers": "usr/lib/sysusers.d/standfast.conf",
 }
+SHARED_FOLDERS = ("etc/cluster", "usr/share/cluster")
 _COMMAND = "#!/{home}/bin/python3\nimport sys\nfrom {module} import {function}\nsys.exit({function}())\n"
 _QUICK = ("clustat", "standfast.cli.start:clustat")  # no entry point: bin/clustat
 
@@ -57,7 +59,10 @@ def lay_out(root: Path, target: Target, share: Path, wheel: Path, folder: Path) 
     for path in sorted(share.rglob("*")):
         if path.is_file():
             _share(path, path.relative_to(share), folder, target)
-    (folder / "etc/cluster").mkdir(parents=True)
+    if share.exists():  # a package of an earlier commit has programs and units only
+        _put(folder / AGENT, (FILES / "agent").read_text())
+    for place in SHARED_FOLDERS:
+        (folder / place).mkdir(parents=True)
     _make_ordinary(folder)
 
 
@@ -86,13 +91,15 @@ def _unpack(wheel: Path, packages: Path, home: Path) -> Iterator[tuple[str, str]
 
 
 def _move_to_system(home: Path, folder: Path) -> None:
-    """Bring units and documentation to where systemd and people look; links remain in their place."""
+    """Bring units, documentation and other data to where systemd and people look; links remain in their place."""
     systemd = folder / "usr/lib/systemd"
     shutil.copytree(home / "lib/systemd", systemd)
-    docs = folder / "usr/share/doc/standfast"
-    docs.parent.mkdir(parents=True)
-    (home / "share/doc/standfast").rename(docs)
-    (home / "share/doc/standfast").symlink_to("../../../../share/doc/standfast")
+    (home / "share/doc/standfast").mkdir(parents=True, exist_ok=True)
+    for place in ("share/doc/standfast", "share/standfast"):
+        if (home / place).exists():
+            (folder / "usr" / place).parent.mkdir(parents=True, exist_ok=True)
+            (home / place).rename(folder / "usr" / place)
+            (home / place).symlink_to(os.path.relpath(folder / "usr" / place, (home / place).parent))
 
 
 def _share(path: Path, place: Path, folder: Path, target: Target) -> None:
@@ -118,7 +125,7 @@ def _make_ordinary(folder: Path) -> None:
     for path in (folder, *folder.rglob("*")):
         if path.is_symlink():
             continue
-        is_program = path.is_dir() or (path.parent.name == "bin" and path.is_file())
+        is_program = path.is_dir() or path.parent.name == "bin" or path == folder / AGENT
         path.chmod(0o755 if is_program else 0o644)
 
 

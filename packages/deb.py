@@ -3,10 +3,13 @@
 import gzip
 import shutil
 import subprocess
+from collections.abc import Iterator
 from email.utils import formatdate
+from hashlib import md5
 from pathlib import Path
 
 from packages.contents import CONFIGURATION, FILES
+from packages.scripts import UNCOMPILE, pieces
 from packages.targets import Target
 
 MAINTAINER = "The Standfast authors <standfast@localhost>"
@@ -30,21 +33,27 @@ _DIVERTED = ("/usr/sbin/fence_ack_manual", "/usr/share/man/man8/fence_ack_manual
 """The package fence-agents has these, too, for the fence daemon of old; ours take their place as long as they are there."""
 
 _SCRIPTS = {
-    "preinst": '#!/bin/sh\nset -e\n[ "$1" = install ] || exit 0\n{divert}',
+    "preinst": """\
+if [ "$1" = upgrade ]; then
+{replacing}{uncompile} # or dpkg could not remove the folders that the new release has no more
+fi
+if [ "$1" = install ]; then
+{divert}fi
+""",
     "postinst": """\
-#!/bin/sh
-set -e
 [ "$1" = configure ] || exit 0
-[ -n "$2" ] && set -- upgrade || set -- new
+if [ -z "$2" ]; then
+{new}fi
 {installed}""",
-    "prerm": '#!/bin/sh\nset -e\n[ "$1" = remove ] || exit 0\n{removing}',
+    "prerm": """\
+[ "$1" = remove ] || exit 0
+{removing}""",
     "postrm": """\
-#!/bin/sh
-set -e
-if [ "$1" = remove ]; then
+if [ "$1" = remove ] || [ "$1" = abort-install ]; then
 {restore}fi
 if [ "$1" = purge ]; then
-  rm -rf /var/lib/standfast
+  rm -rf /var/lib/standfast /run/standfast
+  rm -f /var/log/cluster/standfastd.log* /var/log/cluster/rollout.log* /var/log/cluster/corosync.out*
 fi
 {removed}""",
 }
@@ -63,20 +72,30 @@ def build(target: Target, release: str, folder: Path, dist: Path) -> Path:
     shutil.copyfile(FILES / "lintian", overrides)
     size = sum(path.lstat().st_size for path in folder.rglob("*")) // 1024
     needs = ", ".join((*target.needs, *target.provided.values()))
+    sums = "".join(_sums(folder))
     control = folder / "DEBIAN"
     control.mkdir()
+    (control / "md5sums").write_text(sums)
     (control / "control").write_text(
         _CONTROL.format(version=version, maintainer=MAINTAINER, size=size, needs=needs)
     )
     (control / "conffiles").write_text("".join(f"/{place}\n" for place in CONFIGURATION.values()))
-    parts = {name: (FILES / f"{name}.sh").read_text() for name in ("installed", "removing", "removed")}
+    parts = {**pieces(release, folder), "uncompile": UNCOMPILE}
     divert = "dpkg-divert --package standfast --rename"
     parts["divert"] = "".join(f"{divert} --divert {path}.fence-agents --add {path}\n" for path in _DIVERTED)
     parts["restore"] = "".join(f"  {divert} --remove {path}\n" for path in _DIVERTED)
     for name, text in _SCRIPTS.items():
-        (control / name).write_text(text.format(**parts))
+        (control / name).write_text(f"#!/bin/sh\nset -e\n{text.format(**parts)}")
         (control / name).chmod(0o755)
     package = dist / f"standfast_{version}_amd64.deb"
-    options = ("--root-owner-group", "-Zxz", "--build")
+    options = ("--root-owner-group", "--build")
     subprocess.run(("dpkg-deb", *options, folder, package), check=True, stdout=subprocess.DEVNULL)
     return package
+
+
+def _sums(folder: Path) -> Iterator[str]:
+    """Yield the lines by which `dpkg --verify` finds damaged files."""
+    for path in sorted(folder.rglob("*")):
+        place = str(path.relative_to(folder))
+        if path.is_file() and not path.is_symlink() and place not in CONFIGURATION.values():
+            yield f"{md5(path.read_bytes(), usedforsecurity=False).hexdigest()}  {place}\n"

@@ -13,7 +13,7 @@ from packaging.utils import canonicalize_name
 
 from packages.targets import Target
 
-EXTRAS = ("console",)  # what a plain installation can do as well
+EXTRAS = ("console", "vmware")  # a package has no pip by which they could be added
 _BLOCK = re.compile(r"^([a-z0-9._-]+)==\S+ \\\n(?:    \S.*\n)+", re.MULTILINE)
 _PLATFORMS = (
     "manylinux_2_34_x86_64",

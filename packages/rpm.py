@@ -5,7 +5,8 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from packages.contents import CONFIGURATION, FILES
+from packages.contents import CONFIGURATION, FILES, SHARED_FOLDERS
+from packages.scripts import pieces
 from packages.targets import Target
 
 _SPEC = """\
@@ -23,14 +24,20 @@ Recommends: fence-agents-all
 %global _build_id_links none
 
 %description
-When a machine dies, hangs or is cut off, its services come back on another one within seconds, and never on two at once.
-It reads the cluster.conf of Red Hat Cluster Suite, and has its commands.
+When a machine dies, hangs or is cut off, its services come back on another
+one within seconds, and never on two at once. It reads the cluster.conf of
+Red Hat Cluster Suite, and has its commands.
 
 %install
 cp -a {folder}/. %{{buildroot}}/
 
+%pre
+[ "$1" -gt 1 ] || exit 0
+{replacing}
 %post
-[ "$1" -gt 1 ] && set -- upgrade || set -- new
+[ "$1" -eq 1 ] || exit 0
+{new}
+%posttrans
 {installed}
 %preun
 [ "$1" -eq 0 ] || exit 0
@@ -50,11 +57,11 @@ cp -a {folder}/. %{{buildroot}}/
 def build(target: Target, release: str, folder: Path, dist: Path) -> Path:
     """Return the package that is made of a folder."""
     (folder / "usr/sbin/fence_ack_manual").rename(folder / "usr/bin/fence_ack_manual")
-    (folder / "usr/share/man/man8/fence_ack_manual.8.gz").unlink()
+    (folder / "usr/share/man/man8/fence_ack_manual.8.gz").unlink(missing_ok=True)
     licenses = folder / "usr/share/licenses/standfast"
     licenses.mkdir(parents=True)
     shutil.copyfile(FILES.parents[1] / "LICENSE", licenses / "LICENSE")
-    parts = {name: (FILES / f"{name}.sh").read_text() for name in ("installed", "removing", "removed")}
+    parts = pieces(release, folder)
     needs = "\n".join(f"Requires: {need}" for need in (*target.needs, *target.provided.values()))
     spec = folder.with_suffix(".spec")
     spec.write_text(
@@ -77,15 +84,15 @@ def build(target: Target, release: str, folder: Path, dist: Path) -> Path:
 def _files(folder: Path) -> Iterator[str]:
     """Yield the lines of all files; folders are those of others, but for our own."""
     kept = {f"/{place}" for place in CONFIGURATION.values()}
-    yield "%dir /usr/lib/standfast"
-    yield "%dir /etc/cluster"
     for path in sorted(folder.rglob("*")):
         place = f"/{path.relative_to(folder)}"
         if path.is_dir() and not path.is_symlink():
-            if place.startswith("/usr/lib/standfast/"):
+            if "/standfast/" in f"{place}/" or place.endswith(".service.d") or place[1:] in SHARED_FOLDERS:
                 yield f'%dir "{place}"'
         elif place in kept:
             yield f'%config(noreplace) "{place}"'
+        elif place.startswith("/usr/share/licenses/"):
+            yield f'%license "{place}"'
         elif place.startswith("/usr/share/doc/"):
             yield f'%doc "{place}"'
         else:

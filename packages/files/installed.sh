@@ -1,15 +1,23 @@
-# After the files are there: $1 is "new" or "upgrade". Nothing is started that did not run.
+# When the new files are there, and the old ones have gone. Nothing is started that did not run.
 systemd-sysusers standfast.conf || true
+@UNCOMPILE@
+find /usr/lib/standfast/lib -type d -empty -delete # rpm has left those that had compiled files in them
 /usr/lib/standfast/bin/python3 -m compileall -q --invalidation-mode unchecked-hash /usr/lib/standfast/lib || true
+@UNLINK@
+for agent in @AGENTS@; do # links that no package owns: another one, or an administrator, may have a file of that name
+  [ -e "/usr/share/cluster/$agent.sh" ] || ln -s /usr/lib/standfast/agent "/usr/share/cluster/$agent.sh" || true
+done
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
-  if [ "$1" = new ]; then
-    systemctl try-restart systemd-logind.service || true # it reads how long a shutdown waits
-  else
-    # The services go on, and the new daemon adopts them.
-    if systemctl --quiet is-active standfastd.service; then
-      standfast daemon restart || echo 'standfast: the old daemon goes on; see "standfast status", then: standfast daemon restart' >&2
-    fi
-    systemctl try-restart standfast-ricci.service standfast-console.service || true
+fi
+if [ "$(readlink /usr/local/bin/standfastd)" = /opt/standfast/bin/standfastd ]; then
+  echo 'standfast: the one in /opt/standfast is still in use; see "From /opt/standfast to the package" in /usr/share/doc/standfast/running.md' >&2
+elif [ -d /run/systemd/system ]; then
+  # The services go on, and the new daemon adopts them.
+  if systemctl --quiet is-active standfastd.service; then
+    standfast daemon restart || echo 'standfast: see "standfast status", then: standfast daemon restart' >&2
   fi
+  for unit in @UNITS@; do
+    systemctl try-restart "$unit" || true
+  done
 fi

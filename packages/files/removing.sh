@@ -1,8 +1,11 @@
 # Before the files go, for good: the services of this node go elsewhere first, and it leaves the cluster.
-if [ -d /run/systemd/system ]; then
-  if ! systemctl disable --now standfastd.service standfast-ricci.service standfast-console.service; then
-    echo 'standfast: this node cannot leave its cluster; "standfast status" says why. Nothing was removed.' >&2
-    exit 1
-  fi
+if [ -S /run/standfast/control.sock ] && ! /usr/lib/standfast/bin/standfast down; then
+  echo 'standfast: this node cannot leave its cluster, so nothing was removed.' >&2
+  exit 1
 fi
-find /usr/lib/standfast/lib -name __pycache__ -prune -exec rm -rf {} +
+if [ -d /run/systemd/system ]; then
+  systemctl --quiet stop standfastd.service @UNITS@ || true
+fi
+systemctl --quiet --no-reload disable standfastd.service @UNITS@ @TEMPLATES@ || true
+@UNCOMPILE@
+@UNLINK@

@@ -1,5 +1,6 @@
 """Standfast as people install it on booted machines: with the commands that the pages give, typed as they stand there."""
 
+import base64
 import re
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from pathlib import Path
 from tests.corosync.booted import KEY, ROOT, BootedMachine
 
 RELEASED = "24afcb7"  # the oldest release whose clusters exist; everything since must go on beside it
+WITHOUT_A_PACKAGE = "Installing without a package"
 LIBRARIES = "/var/lib/libraries"
 TYPED_S_MAX = 400.0  # pip compiles a whole package, beside everything else that the suite does
 OFFLINE = {
@@ -19,6 +21,11 @@ OFFLINE = {
     "/etc/apt/apt.conf.d/99offline": 'APT::Get::Upgrade "false";\n',
     f"/opt/standfast/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages/ours.pth": LIBRARIES,
 }
+
+SCP = """#!/bin/sh
+# scp -p FILE... root@NODE:FOLDER; nothing listens for it on these machines, so the test carries the files over.
+for word; do case $word in /*) echo "$word" ;; esac; done | tar -cPf /root/sent.tar -T -
+"""
 
 
 def released_source(folder: Path) -> Path:
@@ -56,8 +63,8 @@ def type_in(machine: BootedMachine, block: str, folder: str = str(ROOT)) -> str:
     return machine.must("bash", "-ec", f"cd {folder}\n{block}", timeout_s=TYPED_S_MAX)
 
 
-def install(machines: Sequence[BootedMachine], checkout: str = str(ROOT), block: str = "") -> None:
-    """Install the package from a checkout, as README.md says, or with another page's commands.
+def install(machines: Sequence[BootedMachine], checkout: str = str(ROOT)) -> None:
+    """Install the package from a checkout, as docs/running.md says.
 
     They are typed on the first machine, and the others get what came of it: pip would do half a minute's work on each.
     """
@@ -70,17 +77,28 @@ def install(machines: Sequence[BootedMachine], checkout: str = str(ROOT), block:
             machine.write(path, text)
         machine.must("ln", "-s", "-t", LIBRARIES, *ours)
     first, *others = machines
-    type_in(first, block or commands("README.md", "On machines of your own")[0], checkout)
+    type_in(first, commands("docs/running.md", WITHOUT_A_PACKAGE)[0], checkout)
     for other in others:
         subprocess.run(("cp", "-a", first.seen("/opt/standfast"), other.seen("/opt")), check=True)
 
 
 def install_units(machine: BootedMachine) -> None:
     """Bring the units to where systemd looks, as docs/running.md says."""
-    type_in(machine, commands("docs/running.md", "As a service of systemd")[1])
+    type_in(machine, commands("docs/running.md", WITHOUT_A_PACKAGE)[2])
 
 
 def configure(machine: BootedMachine, conf: str) -> None:
     """Write cluster.conf and the key."""
     machine.write("/etc/cluster/cluster.conf", conf)
     machine.write("/etc/cluster/authkey", KEY, 0o600)
+
+
+def carry(sender: BootedMachine, receiver: BootedMachine) -> None:
+    sent = base64.b64decode(sender.must("base64", "/root/sent.tar"))
+    receiver.write("/root/sent.tar", sent)
+    receiver.must("tar", "-xPpf", "/root/sent.tar")
+
+
+def warned(block: str) -> str:
+    """The check ends with 1 where there is a warning, as there is of a person who has to fence."""
+    return re.sub(r"(?m)^standfast check", r"\g<0> || [ $? = 1 ]", block)

@@ -1,37 +1,105 @@
-"""Debian's package on machines that systemd boots: installed, used, upgraded and removed, as administrators do it."""
+"""Debian's package on machines that systemd boots, by the commands of the pages: installed, used, upgraded and removed."""
 
+import os
 import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.corosync.booted import CONF, KEY, ROOT, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, ROOT, BootedMachine, eventually, reason_against, two_machines
+from tests.corosync.packaged import OFFLINE, RELEASED, SCP, carry, commands, configure, type_in, warned
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
+Machines = tuple[BootedMachine, BootedMachine]
 SITE = '<service name="site"><process name="worker" command="/root/worker"/></service>'
 WORKER = "#!/bin/sh\necho started >>/var/log/worker.starts\nexec sleep infinity\n"
-PACKAGE = "/root/standfast.deb"
 UNITS = ("standfastd", "standfast-ricci", "standfast-console")
+APT = "/etc/apt/apt.conf.d/99offline"
+WITH_MANUALS = (
+    "path-include /usr/share/man/*\npath-include /usr/share/doc/*\n"  # images of containers leave them out
+)
 
 
-@pytest.fixture(name="machines")
-def _machines(tmp_path: Path) -> Iterator[tuple[BootedMachine, BootedMachine]]:
-    """Two machines as Debian has set them up, with the package in root's folder."""
-    command = (sys.executable, "-m", "packages", "debian12", "--into", tmp_path)
-    subprocess.run(command, cwd=ROOT, check=True, stdin=subprocess.DEVNULL)
-    (package,) = tmp_path.glob("*.deb")
+def build(folder: Path, *options: str) -> Path:
+    if reason := reason_against():
+        pytest.skip(reason)
+    command = (sys.executable, "-m", "packages", "debian12", "--into", folder, *options)
+    environ = {**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"}
+    subprocess.run(command, cwd=ROOT, check=True, env=environ, stdin=subprocess.DEVNULL)
+    (package,) = folder.glob("*.deb")
+    return package
+
+
+@pytest.fixture(name="package", scope="module")
+def _package(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return build(tmp_path_factory.mktemp("dist"))
+
+
+@contextmanager
+def fresh_machines(packages: dict[str, Path]) -> Iterator[Machines]:
+    """Two machines as Debian has set them up, with packages in these folders."""
     with two_machines() as machines:
         for machine in machines:
             machine.install_system()
-            machine.put(PACKAGE, package.read_bytes())
+            machine.put(APT, OFFLINE[APT])
+            machine.put("/etc/dpkg/dpkg.cfg.d/zz-manuals", WITH_MANUALS)
+            machine.put("/usr/local/bin/scp", SCP, 0o755)
             machine.put("/root/worker", WORKER, 0o755)
+            for folder, package in packages.items():
+                machine.put(f"{folder}/{package.name}", package.read_bytes())
             machine.power_on()
-        yield machines
+        try:
+            yield machines
+        finally:
+            for machine in machines:
+                print(machine.journal() if machine.is_on else "")
+
+
+def step(heading: str, kind: str = "bash") -> list[str]:
+    """The blocks of a step of docs/start.md, with the addresses of these machines."""
+    found = commands("docs/start.md", heading, kind)
+    return [re.sub(r"10\.1\.4\.(20)?", "10.77.0.", block) for block in found]
+
+
+def test_first_cluster_survives_a_pulled_plug(package: Path) -> None:
+    (install,) = step("1. Install")
+    (conf,) = step("2. Say what is to run", "xml")
+    page, key = step("2. Say what is to run")
+    (up,) = step("3. Start")
+    look, move = step("4. Look")
+    status, acknowledge = step("5. Pull the plug")
+    with fresh_machines({"/root": package}) as machines, ThreadPoolExecutor() as both:
+        vapp1, vapp2 = machines
+        type_in(vapp1, install, "/root")
+        type_in(vapp2, commands("README.md", "On machines of your own")[0], "/root")
+        assert [vapp1.unit(unit, "ActiveState") for unit in UNITS] == [
+            "inactive"
+        ] * 3  # nothing starts unasked
+        assert vapp1.must("getent", "group", "standfast")
+        assert "clustat - show the members" in vapp1.must("man", "clustat")
+        assert '<resource-agent name="ip"' in vapp1.must("/usr/share/cluster/ip.sh", "meta-data")
         for machine in machines:
-            print(machine.journal())
+            machine.write("/etc/cluster/cluster.conf", conf)
+            type_in(machine, warned(page))
+        type_in(vapp1, key)
+        carry(vapp1, vapp2)
+        assert all(" is up\n" in text for text in both.map(lambda machine: type_in(machine, up), machines))
+        eventually("the page is there", lambda: "Hello from vapp1" in type_in(vapp2, look))
+        assert "/usr/share/cluster" not in vapp1.run("standfast", "check").stdout + vapp1.journal()
+        assert "Hello from vapp2" in type_in(vapp1, move)
+        vapp2.close()
+        eventually("it asks for a person", lambda: "fence_ack_manual vapp2" in type_in(vapp1, status))
+        type_in(vapp1, f"echo absolutely | {acknowledge.splitlines()[0]}")
+        eventually(
+            "the page is back", lambda: "Hello from vapp1" in vapp1.run("curl", "http://10.77.0.150/").stdout
+        )
+        vapp2.power_on()
+        eventually("it is ready to take over", lambda: "Online, rgmanager" in vapp1.must("clustat"))
 
 
 def owner(node: BootedMachine) -> str:
@@ -39,41 +107,57 @@ def owner(node: BootedMachine) -> str:
     return "" if found is None else found[1]
 
 
-def starts(machine: BootedMachine) -> int:
-    return machine.run("cat", "/var/log/worker.starts").stdout.count("started")
+def starts(machines: Machines) -> int:
+    return sum(machine.run("cat", "/var/log/worker.starts").stdout.count("started") for machine in machines)
 
 
-def states(machine: BootedMachine) -> list[str]:
-    return [machine.unit(unit, "ActiveState") for unit in UNITS]
+def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp_path: Path) -> None:
+    has_history = subprocess.run(("git", "cat-file", "-e", RELEASED), cwd=ROOT, check=False).returncode == 0
+    first = build(tmp_path, "--commit", RELEASED) if has_history else package
+    upgrade, _without_a_package, _back = commands("docs/running.md", "Upgrading")
+    with fresh_machines({"/root/first": first, "/root": package}) as machines:
+        for machine in machines:
+            machine.must("dpkg", "--install", f"/root/first/{first.name}", timeout_s=300)
+            configure(machine, CONF.format(services=SITE))
+            machine.must("standfast", "up", "--no-wait")
+        eventually(
+            "the service runs", lambda: owner(machines[0]) and owner(machines[0]) == owner(machines[1])
+        )
+        node, other = machines if owner(machines[0]) == "vapp1" else machines[::-1]
 
+        # The service goes on, and a changed setting stays. No rollout begins half way.
+        node.write("/etc/default/standfast", "STANDFAST_WATCHDOG=none\n")
+        type_in(node, upgrade, "/root")
+        refused = node.run("standfast", "rollout", "--plan", "--", "true").stderr
+        assert not has_history or f"knows no rollout, runs on {other.name}" in refused
+        type_in(other, upgrade, "/root")
+        assert f"{other.name}: the same" in node.must("standfast", "version")
+        assert (starts(machines), owner(other)) == (1, node.name)
+        assert node.must("cat", "/etc/default/standfast") == "STANDFAST_WATCHDOG=none\n"
 
-def test_two_machines_with_the_package(machines: tuple[BootedMachine, BootedMachine]) -> None:
-    first, second = machines
-    for machine in machines:
-        machine.must("dpkg", "--install", PACKAGE, timeout_s=300)
-        assert states(machine) == ["inactive"] * 3  # nothing starts unasked
-        assert machine.must("getent", "group", "standfast")
-        assert "clustat - show the members" in machine.must("man", "clustat")
-        machine.write("/etc/cluster/cluster.conf", CONF.format(services=SITE))
-        machine.write("/etc/cluster/authkey", KEY, 0o600)
-        machine.must("standfast", "up", "--no-wait")
-    eventually("the service runs", lambda: owner(first) and owner(first) == owner(second))
-    node, other = machines if owner(first) == "vapp1" else machines[::-1]
+        if has_history:
+            later = SITE.replace("<process", '<process kill="0"')
+            other.write("/etc/cluster/cluster.conf", CONF.format(services=later))
+            back = other.run("dpkg", "--install", f"/root/first/{first.name}", timeout_s=300)
+            assert "that release does not know kill of <process>" in back.stderr
+            assert f"{node.name}: the same" in other.must("standfast", "version")
 
-    # An upgrade: the services go on, and a changed setting stays.
-    node.write("/etc/default/standfast", "STANDFAST_WATCHDOG=none\n")
-    node.must("dpkg", "--install", PACKAGE, timeout_s=300)
-    eventually(
-        "a new daemon has the service", lambda: "service.adopted service=service:site" in node.journal()
-    )
-    assert starts(node) == 1
-    assert node.must("cat", "/etc/default/standfast") == "STANDFAST_WATCHDOG=none\n"
-
-    # Its removal: the service goes elsewhere first. What an administrator has written stays.
-    node.must("dpkg", "--remove", "standfast", timeout_s=300)
-    eventually("the service has moved", lambda: owner(other) == other.name)
-    assert node.run("standfast", "--version").returncode == 127
-    node.must("dpkg", "--purge", "standfast")
-    gone = ("/usr/lib/standfast", "/var/lib/standfast", "/etc/default/standfast", "/usr/bin/standfast")
-    assert [path for path in gone if node.run("test", "-e", path).returncode == 0] == []
-    assert node.must("ls", "/etc/cluster/cluster.conf", "/etc/cluster/authkey")
+        # Its removal: not from a node that may not leave; else the service goes elsewhere first.
+        node.must("systemctl", "enable", "standfastd", "standfast-ask@apt-daily-upgrade")
+        node.must("clusvcadm", "-Z", "site")
+        assert "nothing was removed" in node.run("dpkg", "--remove", "standfast", timeout_s=300).stderr
+        node.must("clusvcadm", "-U", "site")
+        node.must("dpkg", "--purge", "standfast", timeout_s=300)
+        eventually("the service has moved", lambda: owner(other) == other.name)
+        places = (
+            "/etc",
+            "/usr/bin",
+            "/usr/sbin",
+            "/usr/lib/standfast",
+            "/usr/share/cluster",
+            "/var/lib/standfast",
+        )
+        assert node.run(
+            "find", *places, "-path", "*standfast*", "-o", "-lname", "*standfast*"
+        ).stdout.split() == ["/etc/corosync/corosync.conf.before-standfast"]
+        assert node.must("ls", "/etc/cluster/cluster.conf", "/etc/cluster/authkey")

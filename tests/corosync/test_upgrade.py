@@ -76,7 +76,7 @@ def test_service_goes_on_while_its_cluster_is_upgraded(
     def both_see(name: str) -> bool:
         return all(owner(machine) == name for machine in machines)
 
-    (upgrade,) = commands("docs/running.md", "Upgrading")
+    _with_a_package, upgrade, _back = commands("docs/running.md", "Upgrading")
     eventually("both are up", lambda: both_see("vapp1") or both_see("vapp2"))
     first = owner(machines[0])
     node, other = machines if first == "vapp1" else machines[::-1]

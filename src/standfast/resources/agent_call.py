@@ -12,6 +12,9 @@ from standfast.resources.ocf_agents import PREFIX, agent_name
 from standfast.resources.resource import ResourceKey, ResourceNode, resources_below
 
 AGENT_DIRECTORY = "/usr/share/cluster"
+OWN_AGENT = (
+    "/usr/lib/standfast/agent"  # the package's links in that folder lead here: they are nobody else's agents
+)
 AGENT_PATH = "/sbin:/usr/sbin:/bin:/usr/bin"  # rgmanager gives none; scripts of other people need one
 CANNOT_EXECUTE = 1  # the exit code to report for an agent that is gone or cannot be executed
 NOT_INSTALLED = 5  # exit code: the program behind the resource is not installed

@@ -1,4 +1,4 @@
-"""The Standfast that runs here, copied to where docs/start.md installs it: a node of an image runs the same release."""
+"""The Standfast that runs here, copied to where docs/running.md installs it: a node of an image runs the same release."""
 
 import compileall
 import os
@@ -15,7 +15,7 @@ from standfast.boot.image.manifest import unusable
 HOME = "opt/standfast"  # below the root of a node
 COMMANDS = re.compile(
     r"standfast.*|clu.*|cman_tool|ccs.*|fence_.*|rg_test"
-)  # in everybody's path (docs/start.md)
+)  # in everybody's path (docs/running.md)
 _SCRIPT = """\
 #!/{home}/bin/python3
 import sys
@@ -39,7 +39,7 @@ def check_python(version: str, machine: str = platform.machine()) -> None:
     if ".".join(version.split(".")[:2]) != here or machine != platform.machine():
         raise unusable(
             f"this Standfast runs in Python {here}, and an image has Python {version}: it would not run there; install it "
-            "with the system's own python3, as docs/start.md shows, and build the image with that"
+            "with the system's own python3, as docs/running.md shows, and build the image with that"
         )
 
 

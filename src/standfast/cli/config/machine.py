@@ -30,7 +30,7 @@ from standfast.conf.parse import read
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import AgentError
 from standfast.resources.agent import AgentMetadata
-from standfast.resources.agent_call import AGENT_DIRECTORY
+from standfast.resources.agent_call import AGENT_DIRECTORY, OWN_AGENT
 from standfast.resources.builtin import BUILTIN_AGENTS, CERTAIN_AGENTS
 from standfast.resources.builtin_yielding import YIELDING_TYPES
 from standfast.resources.initscript_knows_status import knows_status
@@ -234,6 +234,7 @@ def _shadowed(folder: Path) -> Mapping[str, str]:
         file.stem.lower(): str(file)
         for file in sorted(_programs(folder))
         if file.stem.lower() in CERTAIN_AGENTS and file.name != "drbd.sh"  # of Debian's drbd-utils
+        if not (file.is_symlink() and file.readlink() == Path(OWN_AGENT))
     }
 
 

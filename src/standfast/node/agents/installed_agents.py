@@ -10,7 +10,7 @@ from msgspec import Struct
 from standfast.conf.fencing.fence_agent_quirks import PREFIX as FENCE_PREFIX
 from standfast.node.agents.metadata_query import Inquiry
 from standfast.resources.agent import AgentMetadata, agents_by_type
-from standfast.resources.agent_call import AGENT_DIRECTORY
+from standfast.resources.agent_call import AGENT_DIRECTORY, OWN_AGENT
 from standfast.resources.builtin import BUILTIN_AGENTS, CERTAIN_AGENTS
 from standfast.resources.ocf_agents import PREFIX as OCF_PREFIX
 from standfast.resources.ocf_agents import ROOT as OCF_ROOT
@@ -130,6 +130,8 @@ def _is_candidate(file: Path) -> bool:
     if file.name.endswith("~") or file.suffix.lower().startswith(".rpm"):
         return False
     try:
+        if file.is_symlink() and file.readlink() == Path(OWN_AGENT):
+            return False
         mode = file.stat().st_mode
     except OSError:
         return False

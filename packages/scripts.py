@@ -1,0 +1,30 @@
+"""What runs when a package is installed, replaced or removed: the pieces of shell in files/, filled in for its contents."""
+
+from pathlib import Path
+
+from packages.contents import AGENT, FILES
+from standfast.agents.catalogue import RESOURCE_AGENTS
+
+UNCOMPILE = "find /usr/lib/standfast/lib -name __pycache__ -prune -exec rm -rf {} +"
+_UNLINK = f"find /usr/share/cluster -maxdepth 1 -lname /{AGENT} -delete"
+_PIECES = ("replacing", "new", "installed", "removing", "removed")
+
+
+def pieces(release: str, folder: Path) -> dict[str, str]:
+    """Return each piece by its name, for the files below a folder."""
+    names = sorted(path.name for path in (folder / "usr/lib/systemd/system").glob("standfast-*.service"))
+    words = {
+        "@RELEASE@": release,
+        "@UNCOMPILE@": UNCOMPILE,
+        "@UNLINK@": _UNLINK,
+        "@AGENTS@": " ".join(RESOURCE_AGENTS) if (folder / AGENT).exists() else "",
+        "@UNITS@": " ".join(name for name in names if "@" not in name),
+        "@TEMPLATES@": " ".join(name for name in names if "@" in name),
+    }
+    found = {}
+    for name in _PIECES:
+        text = (FILES / f"{name}.sh").read_text()
+        for word, filling in words.items():
+            text = text.replace(word, filling)
+        found[name] = text
+    return found
