@@ -28,6 +28,7 @@ OTHERS = {
     "sysusers": "usr/lib/sysusers.d/standfast.conf",
 }
 SHARED_FOLDERS = ("etc/cluster", "usr/share/cluster")
+_FOR_COMPILERS = {".c", ".h", ".pxd", ".pxi"}
 _COMMAND = "#!/{home}/bin/python3\nimport sys\nfrom {module} import {function}\nsys.exit({function}())\n"
 _QUICK = ("clustat", "standfast.cli.start:clustat")  # no entry point: bin/clustat
 
@@ -40,6 +41,8 @@ def lay_out(root: Path, target: Target, share: Path, wheel: Path, folder: Path) 
     packages.mkdir(parents=True)
     libraries.install(root, target, packages)
     shutil.rmtree(packages / "bin", ignore_errors=True)
+    for source in [path for path in packages.rglob("*") if path.suffix in _FOR_COMPILERS]:
+        source.unlink()
     commands = dict((*_unpack(wheel, packages, home), _QUICK))
     (home / "pyvenv.cfg").write_text(
         f"home = /usr/bin\ninclude-system-site-packages = {'true' if target.provided else 'false'}\n"

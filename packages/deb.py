@@ -20,7 +20,7 @@ Architecture: amd64
 Maintainer: {maintainer}
 Installed-Size: {size}
 Depends: {needs}
-Recommends: fence-agents, openssh-client
+Recommends: fence-agents, logrotate, openssh-client
 Suggests: corosync-qdevice, resource-agents
 Section: admin
 Priority: optional

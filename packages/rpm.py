@@ -2,10 +2,12 @@
 
 import shutil
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 from packages.contents import CONFIGURATION, FILES, SHARED_FOLDERS
+from packages.deb import MAINTAINER
 from packages.scripts import pieces
 from packages.targets import Target
 
@@ -15,10 +17,13 @@ Version: {version}
 Release: {release}
 Summary: Keeps services running on a cluster of machines
 License: Apache-2.0
+Group: System Environment/Daemons
+Packager: {maintainer}
 BuildArch: x86_64
 AutoReqProv: no
 {needs}
 Recommends: fence-agents-all
+Recommends: logrotate
 %global __os_install_post %{{nil}}
 %global debug_package %{{nil}}
 %global _build_id_links none
@@ -47,6 +52,10 @@ cp -a {folder}/. %{{buildroot}}/
 %files
 %defattr(-,root,root,-)
 {files}
+
+%changelog
+* {day} {maintainer} - {version}-{release}
+- See the pages in /usr/share/doc/standfast.
 """
 
 
@@ -69,6 +78,8 @@ def build(target: Target, release: str, folder: Path, dist: Path) -> Path:
             version=release,
             release=target.suffix,
             needs=needs,
+            maintainer=MAINTAINER,
+            day=time.strftime("%a %b %d %Y", time.gmtime()),
             folder=folder,
             files="\n".join(_files(folder)),
             **parts,
@@ -77,7 +88,11 @@ def build(target: Target, release: str, folder: Path, dist: Path) -> Path:
     top = folder.with_suffix(".rpmbuild")
     places = {"_topdir": top, "_rpmdir": dist, "_rpmfilename": "%{name}-%{version}-%{release}.%{arch}.rpm"}
     options = [word for name, value in places.items() for word in ("--define", f"{name} {value}")]
-    subprocess.run(("rpmbuild", "-bb", "--quiet", *options, "--target", "x86_64", spec), check=True)
+    subprocess.run(
+        ("rpmbuild", "-bb", "--quiet", *options, "--target", "x86_64", spec),
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
     return dist / f"standfast-{release}-{target.suffix}.x86_64.rpm"
 
 

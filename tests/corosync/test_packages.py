@@ -20,6 +20,7 @@ SITE = '<service name="site"><process name="worker" command="/root/worker"/></se
 WORKER = "#!/bin/sh\necho started >>/var/log/worker.starts\nexec sleep infinity\n"
 UNITS = ("standfastd", "standfast-ricci", "standfast-console")
 APT = "/etc/apt/apt.conf.d/99offline"
+YES = 'APT::Get::Assume-Yes "true";\nAPT::Install-Recommends "false";\n'
 WITH_MANUALS = (
     "path-include /usr/share/man/*\npath-include /usr/share/doc/*\n"  # images of containers leave them out
 )
@@ -46,7 +47,7 @@ def fresh_machines(packages: dict[str, Path]) -> Iterator[Machines]:
     with two_machines() as machines:
         for machine in machines:
             machine.install_system()
-            machine.put(APT, OFFLINE[APT])
+            machine.put(APT, YES + OFFLINE[APT])
             machine.put("/etc/dpkg/dpkg.cfg.d/zz-manuals", WITH_MANUALS)
             machine.put("/usr/local/bin/scp", SCP, 0o755)
             machine.put("/root/worker", WORKER, 0o755)
@@ -118,6 +119,7 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
     with fresh_machines({"/root/first": first, "/root": package}) as machines:
         for machine in machines:
             machine.must("dpkg", "--install", f"/root/first/{first.name}", timeout_s=300)
+            machine.write(APT, YES)
             configure(machine, CONF.format(services=SITE))
             machine.must("standfast", "up", "--no-wait")
         eventually(
