@@ -1,6 +1,9 @@
 # Before another release takes the place of this one: the one that is installed says whether that can work.
 if [ -x /usr/lib/standfast/bin/standfast ]; then
   status=0
-  /usr/lib/standfast/bin/standfast version --back-to @RELEASE@ >/dev/null || status=$?
-  [ "$status" -ne 3 ] || exit 1 # one that does not run any more must not keep its successor out
+  said="$(/usr/lib/standfast/bin/standfast version --back-to @RELEASE@ 2>&1)" || status=$?
+  if [ "$status" -eq 3 ]; then # one that cannot tell, or does not run any more, must not keep its successor out
+    echo "$said" >&2
+    exit 1
+  fi
 fi

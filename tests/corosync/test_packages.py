@@ -112,11 +112,26 @@ def starts(machines: Machines) -> int:
     return sum(machine.run("cat", "/var/log/worker.starts").stdout.count("started") for machine in machines)
 
 
+def traces(machine: BootedMachine) -> set[str]:
+    places = (
+        "/etc",
+        "/usr/bin",
+        "/usr/sbin",
+        "/usr/lib/standfast",
+        "/usr/share/cluster",
+        "/var/lib/standfast",
+    )
+    return set(
+        machine.run("find", *places, "-path", "*standfast*", "-o", "-lname", "*standfast*").stdout.split()
+    )
+
+
 def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp_path: Path) -> None:
     has_history = subprocess.run(("git", "cat-file", "-e", RELEASED), cwd=ROOT, check=False).returncode == 0
     first = build(tmp_path, "--commit", RELEASED) if has_history else package
     upgrade, _without_a_package, _back = commands("docs/running.md", "Upgrading")
     with fresh_machines({"/root/first": first, "/root": package}) as machines:
+        before = traces(machines[0])
         for machine in machines:
             machine.must("dpkg", "--install", f"/root/first/{first.name}", timeout_s=300)
             machine.write(APT, YES)
@@ -151,15 +166,5 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
         node.must("clusvcadm", "-U", "site")
         node.must("dpkg", "--purge", "standfast", timeout_s=300)
         eventually("the service has moved", lambda: owner(other) == other.name)
-        places = (
-            "/etc",
-            "/usr/bin",
-            "/usr/sbin",
-            "/usr/lib/standfast",
-            "/usr/share/cluster",
-            "/var/lib/standfast",
-        )
-        assert node.run(
-            "find", *places, "-path", "*standfast*", "-o", "-lname", "*standfast*"
-        ).stdout.split() == ["/etc/corosync/corosync.conf.before-standfast"]
+        assert traces(node) - before == {"/etc/corosync/corosync.conf.before-standfast"}
         assert node.must("ls", "/etc/cluster/cluster.conf", "/etc/cluster/authkey")

@@ -84,6 +84,24 @@ def test_both_are_updated_and_rebooted_and_nobody_is_fenced(machines: Machines) 
     assert "fence.victim" not in other.must("standfast", "history")
 
 
+def test_only_operators_see_or_begin_one(machines: Machines) -> None:
+    node, _ = at_rest(machines)
+    for words in ((), ("--", "true")):
+        refused = node.run("runuser", "-u", "nobody", "--", "standfast", "rollout", *words)
+        assert (refused.returncode, "standfast rollout: " in refused.stderr, refused.stdout) == (1, True, "")
+
+
+def test_command_that_reboots_by_itself_is_waited_for_and_not_run_again(machines: Machines) -> None:
+    node, other = at_rest(machines)
+    order = ("--no-wait", "--settle", "5", "--without", node.name)
+    node.must("standfast", "rollout", *order, "--", "sh", "-c", "/root/update && systemctl reboot")
+    other.await_end()
+    assert f"a rollout is at {other.name}" in node.must("standfast", "status")
+    other.power_on()
+    node.must("standfast", "rollout", timeout_s=300)
+    assert was_updated_alone(other, node)
+
+
 def test_node_stays_out_until_a_reboot_that_the_command_has_scheduled(machines: Machines) -> None:
     node, other = at_rest(machines)
     node.must(
