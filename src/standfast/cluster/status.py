@@ -10,6 +10,7 @@ from standfast.cluster.service_reason import reason_of
 from standfast.cluster.service_situation import situation
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.status_warnings import releases, unproven_by_deeds, worries
+from standfast.cluster.tour import tour_note
 from standfast.cluster.victim_text import victim_text
 from standfast.conf.model import Cluster
 from standfast.fencing.device_checks import alarms, in_force
@@ -112,8 +113,8 @@ def _note(node: Participant, nodeid: NodeId, time_s: int, *, drained: bool) -> s
     if state is not None and victim is not None:
         is_decided = node.session.quorate is True and has_begun(node.session)
         return victim_text(victim, state, time_s, is_decided=is_decided)
-    if drained:
-        return "it is drained and gets no services"
+    if drained and state is not None:
+        return f"it is drained and gets no services{tour_note(state.tour, state.name_of(nodeid))}"
     return "" if state is None or _is_online(node, nodeid) else fenced_and_away(state, nodeid)
 
 

@@ -86,10 +86,14 @@ def _told(tour: Tour, change: TourChange) -> Tour:
 
 
 def tour_warning(tour: Tour | None) -> tuple[str, ...]:
-    """Return what every user is told of a tour that is not over."""
-    if tour is None or tour.is_over:
+    """Return what every user is told of a tour that waits for a person."""
+    if tour is None or tour.is_over or not tour.stopped:
         return ()
-    if tour.stopped:
-        return (f"a rollout has stopped at {tour.node}: {tour.stopped}; see: standfast rollout",)
-    place = f"{tour.finished + 1} of {len(tour.order.nodes)}"
-    return (f"a rollout is at {tour.node} ({place}, {tour.phase}); see: standfast rollout",)
+    return (f"a rollout has stopped at {tour.node}: {tour.stopped}; see: standfast rollout",)
+
+
+def tour_note(tour: Tour | None, name: str) -> str:
+    """Return what is added to the note of a drained node whose turn it is."""
+    if tour is None or not tour.goes_on or tour.node != name:
+        return ""
+    return f"; it has its turn in a rollout ({tour.finished + 1} of {len(tour.order.nodes)}, {tour.phase})"

@@ -44,7 +44,8 @@ usage: standfast rollout [<options>] [-- <program> ...]
     --may-stop <service>
                        This service may be down meanwhile. Several with commas between them
     --limit <seconds>  Stop where one step of a node takes longer (default: {LIMIT_S})
-    --settle <seconds> For how long a node has to be well (default: {SETTLE_S})
+    --settle <seconds>
+                       For how long a node has to be well (default: {SETTLE_S})
     --no-wait          Do not look on; the cluster goes on by itself
     --continue         Go on with a rollout that has stopped
     --cancel           Give it up; a program that runs is left running

@@ -9,7 +9,7 @@ from standfast.cluster.membership import admit
 from standfast.cluster.operator_decisions import are_kept, decisions_in, with_decisions
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.test_late_entries import state_after
-from standfast.cluster.tour import Toured, tour_warning, toured
+from standfast.cluster.tour import Toured, tour_note, tour_warning, toured
 from standfast.wire.rollout import LINES_MAX, Tour, TourChange, TourOrder, TourPhase, TourVerb
 
 ORDER = TourOrder(id="a", nodes=("vapp2", "vapp1"), command=("update", "secret"), limit_s=60, settle_s=0)
@@ -74,9 +74,12 @@ def test_output_neither_grows_without_end_nor_gives_the_phase_more_time() -> Non
     assert (len(shown.lines), shown.told, shown.step) == (LINES_MAX, 3 * LINES_MAX, 0)
 
 
-def test_every_user_is_told_of_a_tour_but_not_of_its_command() -> None:
-    assert tour_warning(BEGUN) == ("a rollout is at vapp2 (1 of 2, waiting); see: standfast rollout",)
-    assert tour_warning(change(BEGUN, TourVerb.CANCEL)) == ()
+def test_only_a_tour_that_has_stopped_is_a_warning() -> None:
+    stopped = change(BEGUN, TourVerb.STOP, text="no")
+    assert tour_warning(stopped) == ("a rollout has stopped at vapp2: no; see: standfast rollout",)
+    assert (tour_warning(BEGUN), tour_warning(change(stopped, TourVerb.CANCEL))) == ((), ())
+    assert tour_note(BEGUN, "vapp2") == "; it has its turn in a rollout (1 of 2, waiting)"
+    assert tour_note(BEGUN, "vapp1") == ""
 
 
 def test_no_tour_begins_beside_a_node_of_an_earlier_release() -> None:
