@@ -4,9 +4,13 @@ from pathlib import Path
 
 from packages.contents import AGENT, FILES
 from standfast.agents.catalogue import RESOURCE_AGENTS
+from standfast.resources.builtin import CERTAIN_AGENTS
 
 UNCOMPILE = "find /usr/lib/standfast/lib -name __pycache__ -prune -exec rm -rf {} +"
 _UNLINK = f"find /usr/share/cluster -maxdepth 1 -lname /{AGENT} -delete"
+_LINKED = [
+    kind for kind in RESOURCE_AGENTS if kind in CERTAIN_AGENTS
+]  # a site may have its own of the others
 _PIECES = ("replacing", "new", "installed", "removing", "removed")
 
 
@@ -17,7 +21,7 @@ def pieces(release: str, folder: Path) -> dict[str, str]:
         "@RELEASE@": release,
         "@UNCOMPILE@": UNCOMPILE,
         "@UNLINK@": _UNLINK,
-        "@AGENTS@": " ".join(RESOURCE_AGENTS) if (folder / AGENT).exists() else "",
+        "@AGENTS@": " ".join(_LINKED) if (folder / AGENT).exists() else "",
         "@UNITS@": " ".join(name for name in names if "@" not in name),
         "@TEMPLATES@": " ".join(name for name in names if "@" in name),
     }

@@ -3,7 +3,7 @@
 Pure.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from standfast.conf.model import Cluster, ResourceElement
 from standfast.resources.builtin import BUILTIN_AGENTS
@@ -44,15 +44,19 @@ vm: autostart depend depend_mode domain exclusive hypervisor hypervisor_uri max_
 """
 
 
-def unknown_to_it(cluster: Cluster) -> Iterator[tuple[int, str]]:
-    """Yield the line and the words of all that our agents have learnt since, and that this configuration uses."""
+def unknown_to_it(cluster: Cluster, theirs: Collection[str]) -> Iterator[tuple[int, str]]:
+    """Yield the line and the words of all that our agents have learnt since, and that this configuration uses.
+
+    `theirs` are the types for which the site has agents of its own.
+    """
     rows = (row.partition(":") for row in _AGENTS.split(";"))
     known = {kind.strip(): frozenset(names.split()) for kind, _, names in rows}
     rm = cluster.rm
     for element in _all((*rm.resources, *rm.resource_defaults, *(one.element for one in rm.services))):
         kind = element.type.lower()
         if kind in BUILTIN_AGENTS and kind not in known:
-            yield element.line, f"<{kind}>"
+            if kind not in theirs:
+                yield element.line, f"<{kind}>"
         elif kind in BUILTIN_AGENTS:
             later = {one.name for one in BUILTIN_AGENTS[kind].parameters} - known[kind]
             yield from (

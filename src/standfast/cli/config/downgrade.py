@@ -14,7 +14,9 @@ from standfast.cli.version import tell
 from standfast.conf.load import load
 from standfast.conf.parse import BYTES_MAX
 from standfast.errors import UnreachableError
+from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.builtin_yielding import YIELDING_TYPES
 from standfast.resources.first_release import unknown_to_it
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.rollout import GetTour, TourStanding
@@ -69,7 +71,8 @@ def _in_file(path: Path) -> Iterator[str]:
         return  # no release runs with it
     if len(json.encode((data.decode(errors="replace"), cluster))) > FIRST_CONFIG_BYTES_MAX:
         yield f"{path} is too long for that release, which takes about a hundred services; shorten it first"
-    for line, words in sorted(set(unknown_to_it(cluster)))[:10]:
+    theirs = {file.stem.lower() for file in Path(AGENT_DIRECTORY).glob("*")} & set(YIELDING_TYPES)
+    for line, words in sorted(set(unknown_to_it(cluster, theirs)))[:10]:
         yield f"{path}:{line}: that release does not know {words}; take it out first"
 
 
