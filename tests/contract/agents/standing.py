@@ -44,7 +44,13 @@ class Bench:
         # Until then `unshare` runs in its place, and what is mounted would be so on the machine.
         assert eventually(lambda: (server / "cmdline").read_text().startswith(f"{sys.executable}\0"))
         assert not (server / "ns/mnt").samefile("/proc/self/ns/mnt")
-        return ["nsenter", f"--mount={server}/ns/mnt", f"--net={server}/ns/net", *words]
+        return [
+            "nsenter",
+            f"--mount={server}/ns/mnt",
+            f"--net={server}/ns/net",
+            f"--uts={server}/ns/uts",
+            *words,
+        ]
 
     def agent(
         self, kind: str, operation: str, level: int = 0, /, **parameters: str
