@@ -6,12 +6,12 @@ Whoever adds a reader adds it here. test_readers.py finds those that decode and 
 import zlib
 
 from hypothesis import strategies as st
-from msgspec import json
 from tests.fuzz import reading
 from tests.fuzz.boot_readers import BOOT_READERS
+from tests.fuzz.daemon_file_readers import DAEMON_FILE_READERS
 from tests.fuzz.monitoring_readers import MONITORING_READERS
-from tests.fuzz.reader import Reader, files_in, lines_of, made
-from tests.fuzz.reading import BOOT, from_file, from_server, plain
+from tests.fuzz.reader import Reader, files_in, made
+from tests.fuzz.reading import from_file, from_server, plain
 from tests.fuzz.ricci_readers import RICCI_READERS
 
 from standfast.agents.adopt import adoption
@@ -21,7 +21,6 @@ from standfast.agents.network.interfaces import Interface, Route, parse_interfac
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.cli.rollout import note as rollout_note
 from standfast.cluster import entry, packed_entries, recording
-from standfast.cluster.own_ledger_lines import LastSign
 from standfast.conf import parse
 from standfast.console.api.membership import NewCluster
 from standfast.console.refusals import RequestError
@@ -30,26 +29,17 @@ from standfast.decoding import UnreadableError
 from standfast.engine.corosync import group_frames
 from standfast.engine.local import frames, link_faults
 from standfast.errors import AgentError, EngineError, RefusedError, UnreachableError
-from standfast.fencing.two_node_race import Past
 from standfast.ids import Incarnation
 from standfast.lab.client_protocol import MESSAGE_BYTES_MAX, Answer, Call, Report, Signal
 from standfast.lab.layout import LAYOUT_BYTES_MAX, LabLayout, read_layout
 from standfast.lab.machine_protocol import Boot, News, Order
-from standfast.node.agents import installed_agents, metadata_query, output, running_agents
+from standfast.node.agents import installed_agents, metadata_query, output
 from standfast.node.corosync import node_list_sharing, node_list_telling
-from standfast.node.daemon import watchdog_keeper
-from standfast.node.fencing import fencelog, race
+from standfast.node.fencing import race
 from standfast.node.files import (
-    done_this_boot,
-    event_history,
     files,
-    identity,
-    ledger,
-    operator_decisions,
-    sign_of_life,
 )
 from standfast.node.ledger import ledger_sharing
-from standfast.node.services import trees
 from standfast.resources import metadata
 from standfast.resources.pacemaker_only import why_refused
 from standfast.ricci.old import reading as old_ricci
@@ -57,8 +47,7 @@ from standfast.ricci.old.batch import Batch
 from standfast.ricci.old.client_connection import SILENCE_S
 from standfast.ricci.old.document import Tag, write
 from standfast.wire import agents, control, support, surroundings
-from standfast.wire.fencing import FenceRecord
-from standfast.wire.ledger import GAP_FILE, PART_SUFFIX, Gap, LedgerLine
+from standfast.wire.ledger import LedgerLine
 
 AGENT = b"""<?xml version="1.0"?><!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd"><resource-agent name="web" version="1">
 <longdesc lang="en">Serves.</longdesc><parameters><parameter name="port" unique="1" required="1"><shortdesc>Where</shortdesc>
@@ -302,52 +291,12 @@ READERS = (
         covers=("node/fencing/race.py:read_surroundings",),
     ),
     Reader(
-        name="what one of two nodes remembers of the other",
-        writer="an earlier daemon",
-        bytes_max=files.FILE_BYTES_MAX,
-        sound=made(Past),
-        read=from_file(race.read_past),
-        covers=("node/fencing/race.py:read_past",),
-    ),
-    Reader(
         name="the note of a node's turn in a rollout",
         writer="an earlier run of the program that takes it",
         bytes_max=rollout_note.NOTE_BYTES_MAX,
         sound=made(rollout_note.TurnNote),
         read=from_file(rollout_note.read_note),
         covers=("cli/rollout/note.py:read_note",),
-    ),
-    Reader(
-        name="the node's history",
-        writer="an earlier daemon",
-        bytes_max=2 * event_history.FILE_BYTES_MAX,
-        sound=lines_of(control.HistoryLine),
-        read=from_file(lambda path: event_history.NodeHistory(path).last(event_history.LINES_MAX)),
-        covers=("node/files/event_history.py:_read",),
-    ),
-    Reader(
-        name="the ledger",
-        writer="an earlier daemon, or one of a later release",
-        bytes_max=files.FILE_BYTES_MAX,
-        sound=lines_of(LedgerLine),
-        read=from_file(lambda path: ledger.Ledger(path.parent).read(0, 2**60), f"20000-1{PART_SUFFIX}"),
-        covers=("wire/ledger.py:read_lines",),
-    ),
-    Reader(
-        name="what a node lacks of the ledger",
-        writer="an earlier daemon",
-        bytes_max=files.FILE_BYTES_MAX,
-        sound=made(Gap, json.encode),
-        read=from_file(lambda path: ledger.Ledger(path.parent).gap, GAP_FILE),
-        covers=("wire/ledger.py:read_gap",),
-    ),
-    Reader(
-        name="the last sign of life",
-        writer="an earlier daemon",
-        bytes_max=files.FILE_BYTES_MAX,
-        sound=made(LastSign, json.encode),
-        read=from_file(lambda path: sign_of_life.last_sign(path.parent), sign_of_life.SIGN_FILE),
-        covers=("node/files/sign_of_life.py:last_sign",),
     ),
     Reader(
         name="a page of another node's ledger",
@@ -366,79 +315,12 @@ READERS = (
         covers=("wire/support.py:unpacked",),
     ),
     Reader(
-        name="the history of fencings",
-        writer="an earlier daemon",
-        bytes_max=fencelog.FILE_BYTES_MAX,
-        sound=lines_of(FenceRecord),
-        read=from_file(lambda path: fencelog.FenceLog(path).records),
-        covers=("node/fencing/fencelog.py:_read",),
-    ),
-    Reader(
         name="a line of a record, for `standfast replay`",
         writer="a daemon, or who sends it",
         bytes_max=recording.LINE_BYTES_MAX,
         sound=made(recording.Moment | recording.Fingerprint, recording.encode).map(lambda line: line + b"\n"),
         read=from_file(reading.record),
         covers=("cluster/recording.py:decode",),
-    ),
-    Reader(
-        name="the note of what runs here",
-        writer="an earlier daemon",
-        bytes_max=files.FILE_BYTES_MAX,
-        sound=made(trees.StoredTree, boot_id=BOOT),
-        read=from_file(reading.notes_of_trees, "service%3Aweb.json"),
-        covers=("node/services/trees.py:_read",),
-    ),
-    Reader(
-        name="the note of operators' decisions",
-        writer="an earlier daemon",
-        bytes_max=files.FILE_BYTES_MAX,
-        sound=made(operator_decisions._Stored, boot_id=BOOT),
-        read=from_file(lambda path: operator_decisions.read_decisions(path, BOOT)),
-        covers=("node/files/operator_decisions.py:read_decisions",),
-    ),
-    Reader(
-        name="the note of this boot",
-        writer="an earlier daemon",
-        bytes_max=files.FILE_BYTES_MAX,
-        sound=made(done_this_boot.BootNote, boot_id=BOOT),
-        read=from_file(lambda path: done_this_boot.read_note(path, BOOT)),
-        covers=("node/files/done_this_boot.py:read_note",),
-    ),
-    Reader(
-        name="the note of a reset that is due",
-        writer="an earlier daemon",
-        bytes_max=files.FILE_BYTES_MAX,
-        sound=made(watchdog_keeper.Disorder, boot_id=BOOT, since_ms=0, until_ms=2**53),
-        read=from_file(lambda path: watchdog_keeper.refuse_overdue(path, BOOT)),
-        refuses=(RefusedError,),
-        covers=("node/daemon/watchdog_keeper.py:_read_note",),
-    ),
-    Reader(
-        name="the note of an agent at work",
-        writer="an earlier daemon",
-        bytes_max=running_agents.NOTE_BYTES_MAX,
-        sound=st.sampled_from((reading.own_process(), b'- ["/bin/true","start"]', b"999999999 0")),
-        read=from_file(running_agents.noted_pid),
-        refuses=(OSError,),
-        covers=("node/agents/running_agents.py:_find_by_arguments",),
-    ),
-    Reader(
-        name="the notes of what agents said of themselves",
-        writer="an earlier daemon",
-        bytes_max=metadata_query.NOTES_BYTES_MAX,
-        sound=made(list[metadata_query._Said]),
-        read=from_file(reading.agents_words),
-        covers=("node/agents/metadata_query.py:_read",),
-    ),
-    Reader(
-        name="the last epoch",
-        writer="an earlier daemon",
-        bytes_max=files.FILE_BYTES_MAX,
-        depth="1",
-        sound=st.sampled_from((b"7 12\n", b"7\n")),
-        read=from_file(identity.read_epoch),
-        refuses=(OSError,),
     ),
     Reader(
         name="what the processes of a lab tell each other",
@@ -499,6 +381,7 @@ READERS = (
         refuses=(UnreadableError,),
         covers=("agents/adopt/adoption.py:read_adoption",),
     ),
+    *DAEMON_FILE_READERS,
     *RICCI_READERS,
     *BOOT_READERS,
     *MONITORING_READERS,

@@ -1,0 +1,137 @@
+"""What reads the files that an earlier daemon has left, with its limits: part of the list in readers.py."""
+
+from hypothesis import strategies as st
+from msgspec import json
+from tests.fuzz import reading
+from tests.fuzz.reader import Reader, lines_of, made
+from tests.fuzz.reading import BOOT, from_file
+
+from standfast.cluster.own_ledger_lines import LastSign
+from standfast.errors import RefusedError
+from standfast.fencing.two_node_race import Past
+from standfast.node.agents import metadata_query, running_agents
+from standfast.node.daemon import watchdog_keeper
+from standfast.node.fencing import fencelog, race
+from standfast.node.files import (
+    done_this_boot,
+    event_history,
+    files,
+    identity,
+    ledger,
+    operator_decisions,
+    sign_of_life,
+)
+from standfast.node.services import trees
+from standfast.wire import control
+from standfast.wire.fencing import FenceRecord
+from standfast.wire.ledger import GAP_FILE, PART_SUFFIX, Gap, LedgerLine
+
+DAEMON_FILE_READERS = (
+    Reader(
+        name="what one of two nodes remembers of the other",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=made(Past),
+        read=from_file(race.read_past),
+        covers=("node/fencing/race.py:read_past",),
+    ),
+    Reader(
+        name="the node's history",
+        writer="an earlier daemon",
+        bytes_max=2 * event_history.FILE_BYTES_MAX,
+        sound=lines_of(control.HistoryLine),
+        read=from_file(lambda path: event_history.NodeHistory(path).last(event_history.LINES_MAX)),
+        covers=("node/files/event_history.py:_read",),
+    ),
+    Reader(
+        name="the ledger",
+        writer="an earlier daemon, or one of a later release",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=lines_of(LedgerLine),
+        read=from_file(lambda path: ledger.Ledger(path.parent).read(0, 2**60), f"20000-1{PART_SUFFIX}"),
+        covers=("wire/ledger.py:read_lines",),
+    ),
+    Reader(
+        name="what a node lacks of the ledger",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=made(Gap, json.encode),
+        read=from_file(lambda path: ledger.Ledger(path.parent).gap, GAP_FILE),
+        covers=("wire/ledger.py:read_gap",),
+    ),
+    Reader(
+        name="the last sign of life",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=made(LastSign, json.encode),
+        read=from_file(lambda path: sign_of_life.last_sign(path.parent), sign_of_life.SIGN_FILE),
+        covers=("node/files/sign_of_life.py:last_sign",),
+    ),
+    Reader(
+        name="the history of fencings",
+        writer="an earlier daemon",
+        bytes_max=fencelog.FILE_BYTES_MAX,
+        sound=lines_of(FenceRecord),
+        read=from_file(lambda path: fencelog.FenceLog(path).records),
+        covers=("node/fencing/fencelog.py:_read",),
+    ),
+    Reader(
+        name="the note of what runs here",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=made(trees.StoredTree, boot_id=BOOT),
+        read=from_file(reading.notes_of_trees, "service%3Aweb.json"),
+        covers=("node/services/trees.py:_read",),
+    ),
+    Reader(
+        name="the note of operators' decisions",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=made(operator_decisions._Stored, boot_id=BOOT),
+        read=from_file(lambda path: operator_decisions.read_decisions(path, BOOT)),
+        covers=("node/files/operator_decisions.py:read_decisions",),
+    ),
+    Reader(
+        name="the note of this boot",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=made(done_this_boot.BootNote, boot_id=BOOT),
+        read=from_file(lambda path: done_this_boot.read_note(path, BOOT)),
+        covers=("node/files/done_this_boot.py:read_note",),
+    ),
+    Reader(
+        name="the note of a reset that is due",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=made(watchdog_keeper.Disorder, boot_id=BOOT, since_ms=0, until_ms=2**53),
+        read=from_file(lambda path: watchdog_keeper.refuse_overdue(path, BOOT)),
+        refuses=(RefusedError,),
+        covers=("node/daemon/watchdog_keeper.py:_read_note",),
+    ),
+    Reader(
+        name="the note of an agent at work",
+        writer="an earlier daemon",
+        bytes_max=running_agents.NOTE_BYTES_MAX,
+        sound=st.sampled_from((reading.own_process(), b'- ["/bin/true","start"]', b"999999999 0")),
+        read=from_file(running_agents.noted_pid),
+        refuses=(OSError,),
+        covers=("node/agents/running_agents.py:_find_by_arguments",),
+    ),
+    Reader(
+        name="the notes of what agents said of themselves",
+        writer="an earlier daemon",
+        bytes_max=metadata_query.NOTES_BYTES_MAX,
+        sound=made(list[metadata_query._Said]),
+        read=from_file(reading.agents_words),
+        covers=("node/agents/metadata_query.py:_read",),
+    ),
+    Reader(
+        name="the last epoch",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        depth="1",
+        sound=st.sampled_from((b"7 12\n", b"7\n")),
+        read=from_file(identity.read_epoch),
+        refuses=(OSError,),
+    ),
+)
