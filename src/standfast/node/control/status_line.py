@@ -5,6 +5,7 @@ Pure.
 
 from standfast.cluster.participant import Participant, permission
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.ids import ServiceName
 from standfast.services.work import count_in_care, needs_care
 
 
@@ -31,6 +32,15 @@ def standing(node: Participant) -> str:
 def takes_part(node: Participant) -> bool:
     """Whether the node belongs to a quorate cluster and knows its present state."""
     return permission(node).may_act
+
+
+def is_frozen(node: Participant, service: ServiceName) -> bool:
+    """Whether a service is to be left alone; without a state, by what operators had decided before."""
+    state = node.session.state
+    if state is None:
+        return service in node.session.me.decisions.frozen
+    record = state.service(service)
+    return record is not None and record.frozen
 
 
 def is_leaving(node: Participant) -> bool:

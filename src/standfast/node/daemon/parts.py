@@ -24,7 +24,7 @@ from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.last_status import LastWord
 from standfast.node.control.move_plan import MovePlanner
 from standfast.node.control.override_file import OverrideFile, override_path
-from standfast.node.control.status_line import is_leaving, may_run, standing, takes_part
+from standfast.node.control.status_line import is_frozen, is_leaving, may_run, standing, takes_part
 from standfast.node.daemon.actions import Actions
 from standfast.node.daemon.corosync_care import CorosyncCare
 from standfast.node.daemon.doctor_report import report
@@ -141,7 +141,7 @@ class Daemon:
             prefix=place.prefix,
             tell=self._owner.take,
             note=history.add,
-            is_frozen=self._is_frozen,
+            is_frozen=lambda service: is_frozen(self._owner.participant, service),
         )
         self._fencing = FenceCare(
             me,
@@ -353,13 +353,6 @@ class Daemon:
 
     def _unit_fell(self, unit: str) -> None:
         self._workshop.check_now(lambda node: unit_of(node) == unit)
-
-    def _is_frozen(self, service: ServiceName) -> bool:
-        state = self._owner.participant.session.state
-        if state is None:
-            return service in self._setup.me.decisions.frozen
-        record = state.service(service)
-        return record is not None and record.frozen
 
     def _moved(self) -> None:
         """The participant may be another than before."""
