@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from standfast.wire.agents import PACKET_BYTES_MAX, Exited, RunAgent, decode_answer, encode_request
+from standfast.wire.agent_calls import PACKET_BYTES_MAX, Exited, RunAgent, decode_answer, encode_request
 
 RUNS = 50
 # An address that no machine has: status reads the interfaces and answers 7.

@@ -9,8 +9,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.boot.image import base
+from standfast.boot.image.build_tools import pack, run
 from standfast.boot.image.first_stage import Modules, build_first_stage, compressed
-from standfast.boot.image.image_programs import pack, run
 from standfast.boot.image.manifest import Manifest
 from standfast.boot.image.store import ImageStore, next_number, place
 from standfast.boot.settings_store import load_site

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.boot.own_image import copy_programs, own_parts, put_image
 
-from standfast.boot.image.image_programs import run
+from standfast.boot.image.build_tools import run
 from standfast.boot.image.installation import copy_installation
 from standfast.lab.emulated.kernel_package import kernel_in
 

@@ -46,7 +46,7 @@ from standfast.ricci.old import reading as old_ricci
 from standfast.ricci.old.batch import Batch
 from standfast.ricci.old.client_connection import SILENCE_S
 from standfast.ricci.old.document import Tag, write
-from standfast.wire import agents, control, support, surroundings
+from standfast.wire import agent_calls, client_reachability, control, support
 from standfast.wire.ledger import LedgerLine
 
 AGENT = b"""<?xml version="1.0"?><!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd"><resource-agent name="web" version="1">
@@ -197,10 +197,10 @@ READERS = (
     Reader(
         name="a packet between the daemon and the server of its agents",
         writer="the node's daemon, and its server",
-        bytes_max=agents.PACKET_BYTES_MAX,
-        sound=made(agents.Request | agents.Answer),
+        bytes_max=agent_calls.PACKET_BYTES_MAX,
+        sound=made(agent_calls.Request | agent_calls.Answer),
         read=plain(reading.agent_servers_packets),
-        covers=("wire/agents.py:decode_request", "wire/agents.py:decode_answer"),
+        covers=("wire/agent_calls.py:decode_request", "wire/agent_calls.py:decode_answer"),
     ),
     Reader(
         name="cluster.conf",
@@ -284,9 +284,9 @@ READERS = (
     Reader(
         name="what a node sees of the network of its services",
         writer="a program of ours",
-        bytes_max=surroundings.BYTES_MAX,
+        bytes_max=client_reachability.BYTES_MAX,
         time="2 s",
-        sound=made(surroundings.Surroundings),
+        sound=made(client_reachability.Surroundings),
         read=plain(race.read_surroundings),
         covers=("node/fencing/race.py:read_surroundings",),
     ),

@@ -33,7 +33,7 @@ from standfast.node.files.record_reader import RecordReader
 from standfast.node.process_table import start_time
 from standfast.node.services import trees
 from standfast.node.startstop import daemon_call
-from standfast.wire import agents
+from standfast.wire import agent_calls
 from standfast.wire.control import GetStatus
 
 BOOT = BootId("boot-1")
@@ -128,7 +128,7 @@ def sequencers_frames(data: bytes) -> object:
 
 def agent_servers_packets(data: bytes) -> object:
     """Both sides of the socket between the daemon and the server of its agents."""
-    return _all_of(data, agents.decode_request, agents.decode_answer)
+    return _all_of(data, agent_calls.decode_request, agent_calls.decode_answer)
 
 
 def labs_words(data: bytes) -> object:

@@ -17,7 +17,7 @@ from tests.boot.emulated_node import rack_at
 from tests.boot.test_boot_server import FOLDERS, MACS
 
 from standfast.boot.image.build import build_image
-from standfast.boot.image.image_programs import unpack
+from standfast.boot.image.build_tools import unpack
 from standfast.boot.image.store import ImageStore
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import Site

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from enum import IntEnum
 from typing import TextIO
 
-from standfast.wire.agents import DEADLINE_VARIABLE, SHORT, SHORTAGES, TARGET_VARIABLE, WARNING
+from standfast.wire.agent_calls import DEADLINE_VARIABLE, SHORT, SHORTAGES, TARGET_VARIABLE, WARNING
 
 PROGRAM_PATH = (
     "/sbin:/usr/sbin:/bin:/usr/bin"  # where agents look for programs when the environment has no PATH

@@ -1,6 +1,6 @@
 """The warm fork server: it runs our own agents without the cost of starting Python for each of them.
 
-The daemon starts it with a socket as standard input; `standfast.wire.agents` says what passes over it. Each run is a
+The daemon starts it with a socket as standard input; `standfast.wire.agent_calls` says what passes over it. Each run is a
 forked child. The server holds no state that matters: when it or the daemon dies, running agents go on, and the next
 daemon finds them by their pid files.
 """
@@ -27,7 +27,7 @@ from standfast.agents.catalogue import RESOURCE_AGENTS, load_agent
 from standfast.agents.contract import Exit, say, shielded
 from standfast.agents.fence.fence_agent import FenceMain, Streams
 from standfast.decoding import UnreadableError
-from standfast.wire.agents import (
+from standfast.wire.agent_calls import (
     CHECKS,
     DESCRIPTORS,
     LOOK_AROUND,

@@ -22,7 +22,7 @@ from standfast.cli.services.service_state import full_service_name
 from standfast.conf.model import ResourceManager, Service
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
-from standfast.wire.agents import STOP_PROCESSING
+from standfast.wire.agent_calls import STOP_PROCESSING
 from standfast.wire.control import GetStatus, Operated, OperateService, ServiceStatus, Status
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under

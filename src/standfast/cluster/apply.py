@@ -48,6 +48,7 @@ from standfast.cluster.proposal import (
 )
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.request_outcomes import finish
+from standfast.cluster.rollout_state import TOUR_SINCE, Toured, toured
 from standfast.cluster.state import (
     NEWS_SINCE,
     ClusterState,
@@ -56,7 +57,6 @@ from standfast.cluster.state import (
     MemberStatus,
 )
 from standfast.cluster.surroundings import Surrounded
-from standfast.cluster.tour import TOUR_SINCE, Toured, toured
 from standfast.cluster.victim_last_report import last_word
 from standfast.cluster.vote_requests import ballot_after
 from standfast.fencing import domain as fencing

@@ -9,10 +9,10 @@ from msgspec import Struct
 from standfast.cluster.epoch import Epoch
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.remarks import Remarked
+from standfast.cluster.rollout_state import Toured
 from standfast.cluster.state import ClusterState, OperatorRequest
 from standfast.cluster.support_entries import Talk
 from standfast.cluster.surroundings import Surrounded
-from standfast.cluster.tour import Toured
 from standfast.decoding import from_json
 from standfast.fencing.device_checks import CheckReport
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName

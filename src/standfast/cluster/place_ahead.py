@@ -19,9 +19,9 @@ from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, Present, step
 from standfast.membership.quorum_after_failure import would_be_quorate
 from standfast.membership.votes import vote_table
+from standfast.services.node_suitability_text import Verdict, verdicts
 from standfast.services.occupancy import Occupancy
 from standfast.services.placement import Neighbourhood, candidates, dependency_met, occupancy
-from standfast.services.placement_overview import Verdict, verdicts
 from standfast.services.record import ServiceRecord, ServiceState
 
 AT_ONCE = FenceDaemon(post_join_delay_s=0, post_fail_delay_s=0)

@@ -6,11 +6,11 @@ Pure.
 from standfast.cluster.cman_status import Addresses, cluster_id, election, membership_of
 from standfast.cluster.participant import Participant
 from standfast.cluster.replica import coordinator, has_begun
+from standfast.cluster.rollout_state import tour_note
 from standfast.cluster.service_reason import reason_of
 from standfast.cluster.service_situation import situation
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.status_warnings import releases, unproven_by_deeds, worries
-from standfast.cluster.tour import tour_note
 from standfast.cluster.victim_text import victim_text
 from standfast.conf.model import Cluster
 from standfast.fencing.device_checks import alarms, in_force

@@ -6,8 +6,8 @@ Pure.
 from collections.abc import Iterator
 
 from standfast.cluster.replica import Session
+from standfast.cluster.rollout_state import tour_warning
 from standfast.cluster.state import ClusterState
-from standfast.cluster.tour import tour_warning
 from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.device_failures import unmended
 from standfast.ids import NodeId

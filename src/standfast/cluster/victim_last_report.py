@@ -15,8 +15,8 @@ from standfast.cluster.entry import (
     Vacant,
 )
 from standfast.cluster.remarks import Remarked
+from standfast.cluster.rollout_state import Toured
 from standfast.cluster.surroundings import Surrounded
-from standfast.cluster.tour import Toured
 from standfast.services.proposal import (
     Changed,
     Cleared,

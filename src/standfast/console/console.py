@@ -20,7 +20,7 @@ from standfast.console.store.records import Records
 from standfast.console.work.alert_watch import AlertWatch
 from standfast.console.work.boot_servers import BootServers
 from standfast.console.work.commands import Commands
-from standfast.console.work.fencing_watch import FencingWatch
+from standfast.console.work.fence_device_watch import FencingWatch
 from standfast.console.work.hooks import Hooks
 from standfast.console.work.jobs import Jobs
 from standfast.console.work.mail import Mail

@@ -7,13 +7,13 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from standfast.command_wrapper import run_command
 from standfast.manual import agent_page, command_page, conf_page
 from standfast.manual.commands import Command, all_commands
 from standfast.manual.completion import completions
 from standfast.manual.examples import read_examples
 from standfast.release import release
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.run_command import run_command
 
 
 def pages(commands: Sequence[Command], docs: Path) -> Iterator[tuple[str, str]]:

@@ -12,6 +12,7 @@ from standfast.alerting.alerts import Alert
 from standfast.alerting.mail_message import mail_of
 from standfast.cli.client import Ask, daemon_of
 from standfast.cli.options import read_arguments
+from standfast.command_wrapper import run_command
 from standfast.errors import ConfError
 from standfast.monitoring.alert_post import AlertPost, call_hook, read_memory, send_mail
 from standfast.monitoring.alert_settings import AlertSettings, read_settings
@@ -19,7 +20,6 @@ from standfast.monitoring.ledger_digest import LedgerDigest
 from standfast.monitoring.look import Look, look_at, now_ms
 from standfast.monitoring.node_news import EVENTS_BACK_MS, events_in
 from standfast.monitoring.service import WRONG, serve
-from standfast.run_command import run_command
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "standfast alerts"

@@ -12,6 +12,7 @@ from typing import TextIO
 
 from standfast.cli.client import Ask, daemon_of
 from standfast.cli.options import read_arguments
+from standfast.command_wrapper import run_command
 from standfast.errors import StandfastError
 from standfast.monitoring.ledger_digest import LedgerDigest
 from standfast.monitoring.look import look_at, now_ms
@@ -19,7 +20,6 @@ from standfast.monitoring.metrics import render
 from standfast.monitoring.page_server import HEAD_BYTES_MAX, PATH, PageServer
 from standfast.monitoring.past import WINDOWS_MS, Past, past_of
 from standfast.monitoring.service import WRONG, serve
-from standfast.run_command import run_command
 from standfast.wire.monitoring import PORT
 from standfast.wire.paths import PREFIX_VARIABLE
 

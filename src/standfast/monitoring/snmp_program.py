@@ -15,10 +15,10 @@ from typing import BinaryIO, TextIO
 
 from standfast.cli.client import daemon_of
 from standfast.cli.options import read_arguments
+from standfast.command_wrapper import run_command
 from standfast.decoding import one_line
 from standfast.monitoring.look import look_at
 from standfast.monitoring.snmp_objects import Oid, Value, objects_of
-from standfast.run_command import run_command
 
 PROGRAM = "standfast snmp"
 

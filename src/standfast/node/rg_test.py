@@ -11,6 +11,7 @@ from typing import TextIO
 
 from msgspec import Struct
 
+from standfast.command_wrapper import run_command
 from standfast.conf.load import load_services
 from standfast.conf.model import Cluster, EventScript, FailoverDomain
 from standfast.conf.parse import BYTES_MAX
@@ -23,7 +24,6 @@ from standfast.resources.resource import Forest, resources_below
 from standfast.resources.rg_test_delta import Resources, render_changes
 from standfast.resources.tree import build_trees, load_resources
 from standfast.resources.trial import begin, calls_of
-from standfast.run_command import run_command
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "rg_test"

@@ -18,6 +18,7 @@ from standfast.cli.services.clustat_text import printable
 from standfast.cluster.participant import Participant
 from standfast.cluster.recording import Moment
 from standfast.cluster.status import status as status_of
+from standfast.command_wrapper import run_command
 from standfast.errors import ConfError
 from standfast.node.files.place import place_under
 from standfast.node.files.record_reader import RecordReader
@@ -26,7 +27,6 @@ from standfast.replay.moment_text import Shown, shown
 from standfast.replay.player import Player
 from standfast.replay.sharing import write_shared
 from standfast.replay.times import parse_time, render_time
-from standfast.run_command import run_command
 from standfast.wire.control import encode_answer
 from standfast.wire.paths import PREFIX_VARIABLE
 

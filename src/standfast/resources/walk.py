@@ -24,7 +24,7 @@ from standfast.resources.checks import Schedule, begin_round, tolerate
 from standfast.resources.failure_reach import Subtree, independent_subtrees
 from standfast.resources.order import start_order, stop_order
 from standfast.resources.resource import ResourceKey, ResourceNode, resources_below
-from standfast.wire.agents import SERVED_AGENTS
+from standfast.wire.agent_calls import SERVED_AGENTS
 
 
 class RunAgent(Struct, frozen=True, tag=True, kw_only=True):

@@ -15,6 +15,7 @@ from typing import TextIO
 
 from msgspec import json
 
+from standfast.command_wrapper import run_command
 from standfast.errors import RefusedError, StandfastError
 from standfast.node.startstop.service_manager import BOOTED
 from standfast.ricci.consoles import Console, Consoles
@@ -22,7 +23,6 @@ from standfast.ricci.identity import own_identity
 from standfast.ricci.own_node import NAME_VARIABLE, OwnNodeFile
 from standfast.ricci.pairing_code import CODE_S, open_code
 from standfast.ricci.places import RicciPlace, ricci_place
-from standfast.run_command import run_command
 from standfast.wire.pairing import readable_code, readable_fingerprint
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.ricci import PORT

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from standfast.wire.agents import (
+from standfast.wire.agent_calls import (
     PACKET_BYTES_MAX,
     Answer,
     Exited,

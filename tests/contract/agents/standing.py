@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.network import eventually
 
-from standfast.wire.agents import ADDRESSES_VARIABLE, DEADLINE_VARIABLE, RunAgent
+from standfast.wire.agent_calls import ADDRESSES_VARIABLE, DEADLINE_VARIABLE, RunAgent
 
 STANDINS = Path(__file__).with_name("standins")
 

@@ -8,7 +8,7 @@ from tests.contract.agents.fork_server import ForkServer, fork_server
 
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.metadata import parse_metadata
-from standfast.wire.agents import SERVED_AGENTS, RunAgent
+from standfast.wire.agent_calls import SERVED_AGENTS, RunAgent
 
 RESOURCE_AGENTS = tuple(name for name in SERVED_AGENTS if not name.startswith("fence_"))
 FENCE_AGENTS = tuple(name for name in SERVED_AGENTS if name.startswith("fence_"))

@@ -7,8 +7,8 @@ from msgspec import json
 from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.network import Cable, eventually
 
-from standfast.wire.agents import LOOK_AROUND, RunAgent
-from standfast.wire.surroundings import LookAround, Surroundings
+from standfast.wire.agent_calls import LOOK_AROUND, RunAgent
+from standfast.wire.client_reachability import LookAround, Surroundings
 
 ROUTER, OTHER, SERVICE = "10.1.4.202", "10.1.4.203", "10.1.4.150"
 REQUEST = LookAround(services=(SERVICE,), others=(OTHER, "192.0.2.1", "no address"))

@@ -11,7 +11,7 @@ import pytest
 from tests.contract.agents.fork_server import fork_server
 from tests.contract.agents.power_socket import PowerSocket, power_socket
 
-from standfast.wire.agents import Exited, RunAgent
+from standfast.wire.agent_calls import Exited, RunAgent
 
 Ended = tuple[int, str, str]
 

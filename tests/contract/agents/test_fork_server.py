@@ -17,7 +17,7 @@ from tests.contract.agents.network import eventually
 
 import standfast
 from standfast.agents.fork_server import LOAD_ALL_AFTER_S
-from standfast.wire.agents import (
+from standfast.wire.agent_calls import (
     DESCRIPTORS,
     SHORT,
     Exited,

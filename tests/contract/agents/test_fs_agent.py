@@ -13,7 +13,7 @@ import pytest
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.processes.agents.disks import MAKERS, disk
 
-from standfast.wire.agents import DEADLINE_VARIABLE, FULL_DISK, RunAgent
+from standfast.wire.agent_calls import DEADLINE_VARIABLE, FULL_DISK, RunAgent
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 

@@ -11,7 +11,7 @@ from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import Bench
 
-from standfast.wire.agents import TARGET_VARIABLE, RunAgent
+from standfast.wire.agent_calls import TARGET_VARIABLE, RunAgent
 from standfast.wire.paths import paths_under
 
 LVS = {"address": "10.1.4.150", "port": "80", "persistent": "60"}

@@ -15,7 +15,7 @@ from tests.contract.agents.network import Cable, eventually
 from tests.contract.agents.standing import Bench
 
 from standfast.agents.program_stop import Ending
-from standfast.wire.agents import DEADLINE_VARIABLE
+from standfast.wire.agent_calls import DEADLINE_VARIABLE
 from standfast.wire.paths import paths_under
 
 UNIT = {

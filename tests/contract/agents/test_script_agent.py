@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.network import eventually
 
-from standfast.wire.agents import SHORT
+from standfast.wire.agent_calls import SHORT
 
 NO_WRITE_S = 30
 

@@ -12,7 +12,7 @@ from tests.processes.agents.guests import Hosts, libvirts
 from tests.processes.agents.shelter import FIRST, SECOND
 from tests.processes.daemon.town import eventually
 
-from standfast.wire.agents import DEADLINE_VARIABLE
+from standfast.wire.agent_calls import DEADLINE_VARIABLE
 
 pytestmark = [
     pytest.mark.lab,

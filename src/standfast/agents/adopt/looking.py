@@ -11,9 +11,9 @@ from pathlib import Path
 
 from msgspec import Struct, structs
 
-from standfast.agents.adopt import databases, file_servers, machine_facts, units
+from standfast.agents.adopt import databases, machine_facts, units, web_and_other_servers
 from standfast.agents.adopt.adoption import FORMAT, AdoptError, Adoption, Element, Needs, Step, Where, xml_of
-from standfast.agents.adopt.placing import Placing, label_of, outermost, place
+from standfast.agents.adopt.data_disks import Placing, label_of, outermost, place
 from standfast.agents.adopt.running_server import (
     PASSING,
     Running,
@@ -31,7 +31,7 @@ from standfast.agents.storage.disks import known_disk
 from standfast.agents.storage.mounts import mounts
 from standfast.conf.document import Document, walk
 from standfast.conf.parse import BYTES_MAX, read
-from standfast.wire.agents import unit_name
+from standfast.wire.agent_calls import unit_name
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 
@@ -57,11 +57,11 @@ KINDS = (
         databases.redis,
     ),
     Kind(("slapd", "openldap"), ("slapd",), databases.slapd),
-    Kind(("apache", "httpd"), ("apache2", "apache2@*"), file_servers.apache),
-    Kind(("nginx",), ("nginx",), file_servers.nginx),
-    Kind(("tomcat",), ("tomcat[0-9]", "tomcat[0-9][0-9]"), file_servers.tomcat),
-    Kind(("samba",), ("smbd",), file_servers.samba),
-    Kind(("named", "bind"), ("named",), file_servers.named),
+    Kind(("apache", "httpd"), ("apache2", "apache2@*"), web_and_other_servers.apache),
+    Kind(("nginx",), ("nginx",), web_and_other_servers.nginx),
+    Kind(("tomcat",), ("tomcat[0-9]", "tomcat[0-9][0-9]"), web_and_other_servers.tomcat),
+    Kind(("samba",), ("smbd",), web_and_other_servers.samba),
+    Kind(("named", "bind"), ("named",), web_and_other_servers.named),
 )
 
 
@@ -88,7 +88,7 @@ def adopt(wish: Wish) -> Adoption:
                 f"{unit} has a root or mounts of its own; keep it with --unit, and name its --data"
             )
         kind = None
-    survey = kind.survey(server) if kind else file_servers.any_unit(server)
+    survey = kind.survey(server) if kind else web_and_other_servers.any_unit(server)
     if wish.as_unit:
         survey = structs.replace(
             survey, type="systemd", attributes={"unit": unit}, units=(), takes_address=False

@@ -12,7 +12,7 @@ from itertools import islice
 from pathlib import Path
 
 from standfast.agents.adopt.adoption import Account, AccountKind, AdoptError
-from standfast.agents.adopt.placing import Volume
+from standfast.agents.adopt.data_disks import Volume
 from standfast.agents.adopt.running_server import is_below
 from standfast.agents.programs import call
 from standfast.agents.storage.mounts import Mount

@@ -41,7 +41,7 @@ from standfast.agents.servers.server_process import (
     has_main_process_ended,
     note_main_process,
 )
-from standfast.wire.agents import TARGET_VARIABLE
+from standfast.wire.agent_calls import TARGET_VARIABLE
 
 STOP_S_MAX = 60.0  # how long a guest has to shut down where the configuration has no other time-out
 SHUTDOWN_SHARE = 0.75  # of the time for a stop; in the rest a guest that does not shut down is switched off

@@ -15,7 +15,7 @@ from standfast.agents.network.interfaces import Address, Interface
 from standfast.agents.network.iproute import default_route, interfaces
 from standfast.agents.network.neighbours import link_of
 from standfast.decoding import from_json
-from standfast.wire.surroundings import BYTES_MAX, LookAround, Surroundings
+from standfast.wire.client_reachability import BYTES_MAX, LookAround, Surroundings
 
 ADDRESSES_MAX = 8  # of the other node that are asked, all at once
 ROUNDS = 2  # how often a machine that does not answer is asked

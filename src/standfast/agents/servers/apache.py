@@ -10,6 +10,7 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError, parameter, required, run
 from standfast.agents.programs import call, must, said
 from standfast.agents.servers.apache_conf import TooDeepError, configure
+from standfast.agents.servers.default_sockets_and_pid_files import link
 from standfast.agents.servers.listening import Exchange
 from standfast.agents.servers.server_agent import (
     Application,
@@ -21,7 +22,6 @@ from standfast.agents.servers.server_agent import (
     write_checked,
 )
 from standfast.agents.servers.server_process import Command
-from standfast.agents.servers.usual_places import link
 
 PACKAGE = "apache2"
 UNITS = {"/etc/apache2": ("apache2.service",), "/etc/httpd": ("httpd.service",)}

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from standfast.agents.contract import Exit, OperationError, instance, say
 from standfast.agents.servers.cron_job import Job, Memory, due_s, job_of, next_s, recall, remember, shown
-from standfast.wire.agents import DEADLINE_VARIABLE
+from standfast.wire.agent_calls import DEADLINE_VARIABLE
 
 READY = "waits"  # the name of the process when it hears the signals
 LOOK_S_MAX = 30.0  # the clock may be set while it waits

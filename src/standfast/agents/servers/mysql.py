@@ -12,6 +12,7 @@ from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, instance, parameter, run, say
 from standfast.agents.programs import call
+from standfast.agents.servers.default_sockets_and_pid_files import SOCKET_BYTES_MAX, link, take
 from standfast.agents.servers.listening import Exchange
 from standfast.agents.servers.server_agent import (
     Application,
@@ -22,7 +23,6 @@ from standfast.agents.servers.server_agent import (
     service_addresses,
 )
 from standfast.agents.servers.server_process import Command
-from standfast.agents.servers.usual_places import SOCKET_BYTES_MAX, link, take
 from standfast.wire.paths import quoted
 
 PACKAGE = "mariadb-server"

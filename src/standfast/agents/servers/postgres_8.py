@@ -17,6 +17,7 @@ from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, parameter, run, say
 from standfast.agents.programs import call
+from standfast.agents.servers.default_sockets_and_pid_files import SOCKET_BYTES_MAX, take
 from standfast.agents.servers.listening import Exchange
 from standfast.agents.servers.server_agent import (
     Application,
@@ -27,7 +28,6 @@ from standfast.agents.servers.server_agent import (
     service_addresses,
 )
 from standfast.agents.servers.server_process import Command, main_process
-from standfast.agents.servers.usual_places import SOCKET_BYTES_MAX, take
 from standfast.wire.paths import quoted
 
 _DATA_DIRECTORY = re.compile(r"^\s*data_directory\s*=?\s*'([^']+)'", re.MULTILINE | re.IGNORECASE)

@@ -21,7 +21,7 @@ from standfast.agents.servers.server_agent import (
     service_addresses,
 )
 from standfast.agents.servers.server_process import Command, main_process
-from standfast.wire.agents import CHECKS
+from standfast.wire.agent_calls import CHECKS
 from standfast.wire.paths import quoted
 
 PACKAGE = "redis-server"

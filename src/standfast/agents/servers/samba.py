@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, instance, parameter, run
+from standfast.agents.servers.default_sockets_and_pid_files import link
 from standfast.agents.servers.listening import Exchange
 from standfast.agents.servers.server_agent import (
     Application,
@@ -19,7 +20,6 @@ from standfast.agents.servers.server_agent import (
     service_addresses,
 )
 from standfast.agents.servers.server_process import Command, end_server, main_process, start_server
-from standfast.agents.servers.usual_places import link
 
 PACKAGE = "samba"
 USUAL = "/etc/samba/smb.conf"

@@ -27,6 +27,7 @@ from standfast.agents.contract import (
     whole_number,
 )
 from standfast.agents.program_stop import FAILED_S
+from standfast.agents.servers.default_sockets_and_pid_files import give_back
 from standfast.agents.servers.listening import Exchange, endpoints, is_answered
 from standfast.agents.servers.server_process import (
     Command,
@@ -36,9 +37,8 @@ from standfast.agents.servers.server_process import (
     main_process,
     start_server,
 )
-from standfast.agents.servers.unit_stand_in import keep_standing_in, stand_down, stand_in
-from standfast.agents.servers.usual_places import give_back
-from standfast.wire.agents import ADDRESSES_VARIABLE
+from standfast.agents.servers.unit_reload_forwarding import keep_standing_in, stand_down, stand_in
+from standfast.wire.agent_calls import ADDRESSES_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
 ANSWER_DEPTH = 10  # from this depth on, a status check talks to the server

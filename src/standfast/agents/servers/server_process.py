@@ -32,9 +32,9 @@ from standfast.agents.program_output import (
 )
 from standfast.agents.program_stop import FAILED_S, Ending
 from standfast.agents.servers.control_group import enter, make_group, remove_group
+from standfast.agents.servers.default_sockets_and_pid_files import give_back
 from standfast.agents.servers.duplicate_processes import copies, forget_workplace, note_workplace
 from standfast.agents.servers.resource_processes import resource_processes, roots
-from standfast.agents.servers.usual_places import give_back
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 LAST_WORDS_S = 5.0  # how long the processes of a server that has not started may take to write why

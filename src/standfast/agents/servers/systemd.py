@@ -28,7 +28,7 @@ from standfast.agents.programs import call, said
 from standfast.agents.servers.server_process import forget_main_process, main_process, note_main_process
 from standfast.agents.servers.unit_stop import may_kill, return_clock, take_clock
 from standfast.agents.systemd_ordering import UNITS, free_to_stop, stop_after_daemon
-from standfast.wire.agents import UNIT_UP, unit_name
+from standfast.wire.agent_calls import UNIT_UP, unit_name
 
 ANSWER_S_MAX = 20.0  # how long systemd may leave a question unanswered
 INSIST_S = 5.0  # how long it is told again to start or stop a unit, where nothing of it is to be seen

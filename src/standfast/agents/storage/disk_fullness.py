@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import instance, say, warn
-from standfast.wire.agents import FULL_DISK
+from standfast.wire.agent_calls import FULL_DISK
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
 NARROW_PERCENT = 95  # from here on it is told, before the disk is full

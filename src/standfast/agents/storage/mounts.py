@@ -15,7 +15,7 @@ from msgspec import Struct
 from standfast.agents.contract import Exit, OperationError, check_level, parameter, say, time_left_s
 from standfast.agents.programs import must
 from standfast.agents.storage.disk_fullness import tell_fullness
-from standfast.wire.agents import NO_ROOM
+from standfast.wire.agent_calls import NO_ROOM
 
 LIST_DEPTH = 10  # from this depth on, a status check reads the file system's root
 WRITE_DEPTH = 20  # from this one on, it also writes there

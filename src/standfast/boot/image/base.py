@@ -14,8 +14,8 @@ from pathlib import Path
 from msgspec import Struct
 
 from standfast.boot.image.apt import AptState, download, given_to
+from standfast.boot.image.build_tools import pack, run
 from standfast.boot.image.first_stage import Modules
-from standfast.boot.image.image_programs import pack, run
 from standfast.boot.image.manifest import unusable
 
 ROOT = "root.squashfs"

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from standfast.boot.image import base
 from standfast.boot.image.apt import open_apt, renew, versions
+from standfast.boot.image.build_tools import link_or_copy, pack
 from standfast.boot.image.first_stage import build_first_stage, compressed
-from standfast.boot.image.image_programs import link_or_copy, pack
 from standfast.boot.image.installation import check_python, release
 from standfast.boot.image.manifest import Manifest, unusable
 from standfast.boot.image.packages import left_out, removed, wanted_packages

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from standfast.boot.image.build_tools import run
 from standfast.boot.image.cpio import Entry, archive
-from standfast.boot.image.image_programs import run
 from standfast.boot.image.kernel_modules import CARDS, CHANCE, MOUNTING, needed_modules, rows_about
 from standfast.boot.image.manifest import unusable
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from standfast.boot.image import base
-from standfast.boot.image.image_programs import link_or_copy, pack, run, unpack
+from standfast.boot.image.build_tools import link_or_copy, pack, run, unpack
 from standfast.boot.image.manifest import Manifest, unusable
 from standfast.boot.image.store import ImageStore, building, next_number, place
 

@@ -4,7 +4,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from standfast.boot.image.image_programs import link_or_copy, unpack
+from standfast.boot.image.build_tools import link_or_copy, unpack
 from standfast.boot.image.store import ImageStore
 from standfast.boot.site.settings import Root, Site
 

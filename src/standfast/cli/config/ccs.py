@@ -19,6 +19,7 @@ from standfast.cli.config.edit_warnings import slips
 from standfast.cli.config.running_config import editable_conf, running_conf
 from standfast.cli.config.send_while_loading import EarlyProposal, propose_early
 from standfast.cli.options import OptionError, read_options
+from standfast.command_wrapper import run_command
 from standfast.conf.edit import amend, ccs_edits, ccs_tool_edits
 from standfast.conf.findings import Level
 from standfast.conf.load import load
@@ -28,7 +29,6 @@ from standfast.conf.parse import BYTES_MAX, parse
 from standfast.conf.redact import redact_document
 from standfast.conf.write import canonical
 from standfast.errors import ConfError, StandfastError
-from standfast.run_command import run_command
 from standfast.wire.control import Answer, Call, GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
 

@@ -12,13 +12,13 @@ from standfast.cli.config.ccs_tool_usage import USAGE, usage_of
 from standfast.cli.config.conf_file import FileError, Lock, create_file, mend_mode, read_file, replace_file
 from standfast.cli.config.send_while_loading import STATUS_S_MAX, UPDATE_S_MAX, EarlyProposal
 from standfast.cli.options import OptionError, read_options
+from standfast.command_wrapper import run_command
 from standfast.conf.document import Element
 from standfast.conf.edit import ccs_tool_edits
 from standfast.conf.findings import NOWHERE, Level, fatal, render_finding
 from standfast.conf.machine import UNSEEN, Machine
 from standfast.conf.nodes import is_multicast
 from standfast.errors import ConfError, StandfastError
-from standfast.run_command import run_command
 from standfast.wire.control import Answer, Call, GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
 

@@ -10,8 +10,8 @@ from msgspec import json
 from standfast.cli.client import Ask, daemon_of
 from standfast.cli.options import OptionError, read_options
 from standfast.cli.services.clustat_text import printable
+from standfast.command_wrapper import run_command
 from standfast.errors import UnreachableError
-from standfast.run_command import run_command
 from standfast.wire.control import Failure
 from standfast.wire.fencing import AgentRun, Fenced, FenceNode
 

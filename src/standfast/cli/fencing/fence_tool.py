@@ -13,8 +13,8 @@ from msgspec import json
 
 from standfast.cli.client import Ask, daemon_of, status_in
 from standfast.cli.options import OptionError, read_options
+from standfast.command_wrapper import run_command
 from standfast.errors import UnreachableError
-from standfast.run_command import run_command
 from standfast.wire.control import Failure, GetHistory, GetStatus, History, Status
 from standfast.wire.fencing import FenceReport, GetFencing
 

@@ -12,7 +12,7 @@ from standfast.cli.daemon_call import PREFIX_VARIABLE
 from standfast.cli.membership.cman_daemon_call import PROGRAM, StopError, daemon_here
 from standfast.cli.membership.cman_options import UsageError, read_options
 from standfast.cli.membership.cman_text import render_formatted, render_nodes, render_services, render_status
-from standfast.run_command import run_command
+from standfast.command_wrapper import run_command
 
 TYPE_CHECKING = False  # type checkers know this name; the module typing takes 2 ms to load
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from msgspec import json
 
 from standfast.cli.client import Ask
 from standfast.cli.options import read_arguments
+from standfast.command_wrapper import INTERRUPTED
 from standfast.errors import UnreachableError
-from standfast.run_command import INTERRUPTED
 from standfast.wire.control import Acknowledged, Failure, LeaveCluster
 
 PROGRAM = "standfast leave"

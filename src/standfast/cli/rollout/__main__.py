@@ -11,7 +11,7 @@ from pathlib import Path
 
 from standfast.cli.client import daemon_of
 from standfast.cli.rollout.cluster import Cluster
-from standfast.cli.rollout.command import open_log
+from standfast.cli.rollout.operator_command import open_log
 from standfast.cli.rollout.turn import Turn
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 

@@ -16,8 +16,8 @@ from standfast.cli.rollout.cluster import Cluster
 from standfast.cli.rollout.follow import follow, render_end, render_order
 from standfast.cli.services.clustat_text import printable
 from standfast.cli.services.drain import render_plan
+from standfast.command_wrapper import INTERRUPTED
 from standfast.errors import StandfastError, UnreachableError
-from standfast.run_command import INTERRUPTED
 from standfast.wire.control import Status
 from standfast.wire.rollout import (
     WAIT_S_MAX,

@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from standfast.cli.membership import reboot
 from standfast.cli.rollout import machine, obstacles
 from standfast.cli.rollout.cluster import Cluster
-from standfast.cli.rollout.command import LOG, Command, ending, is_alive, open_log
 from standfast.cli.rollout.note import TurnNote, note_path, read_note, write_note
+from standfast.cli.rollout.operator_command import LOG, Command, ending, is_alive, open_log
 from standfast.cli.services.drain import way
 from standfast.errors import StandfastError, UnreachableError
 from standfast.wire.control import Move

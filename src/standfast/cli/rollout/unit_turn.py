@@ -6,7 +6,7 @@ from typing import TextIO
 
 from msgspec.structs import replace
 
-from standfast.cli.rollout import machine, night
+from standfast.cli.rollout import machine, pending_upgrades
 from standfast.cli.rollout.cluster import Cluster
 from standfast.cli.rollout.follow import follow
 from standfast.cli.rollout.note import note_path, read_note, write_note
@@ -26,7 +26,7 @@ def is_outside(environ: Mapping[str, str]) -> bool:
 
 def before(cluster: Cluster, order: TourOrder, out: TextIO) -> None:
     """Return when this node is out, or the unit has nothing to do. Raises StandfastError where it may not run."""
-    if not night.has_work(order.unit):
+    if not pending_upgrades.has_work(order.unit):
         out.write(f"{order.unit} has nothing to install\n")
         return
     tour = follow(cluster, _begin(cluster, order, out), out, until=lambda now: now.phase is TourPhase.RUNNING)

@@ -12,8 +12,8 @@ from msgspec import json
 from standfast.cli.client import Ask
 from standfast.cli.options import read_arguments
 from standfast.cli.services.clustat_text import printable
+from standfast.command_wrapper import INTERRUPTED
 from standfast.errors import UnreachableError
-from standfast.run_command import INTERRUPTED
 from standfast.wire.control import Answer, DrainNode, Failure, GetStatus, Move, Moves, ServiceStatus, Status
 
 ANSWER_S_MAX = 10.0  # longest wait for a plan or a look

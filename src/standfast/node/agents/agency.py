@@ -30,7 +30,7 @@ from standfast.node.agents.running_agents import note_intent, note_pid
 from standfast.node.agents.turns import Turns, turns_here
 from standfast.node.files.files import remove_file
 from standfast.resources.agent_call import CANNOT_EXECUTE
-from standfast.wire.agents import (
+from standfast.wire.agent_calls import (
     CHECKS,
     CONTAINER_AGENT,
     FULL_DISK,

@@ -1,6 +1,6 @@
 """The daemon's side of the warm fork server, which runs our own agents without the cost of starting Python each time.
 
-See standfast.wire.agents for what passes between the two.
+See standfast.wire.agent_calls for what passes between the two.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from standfast.node.agents.memory_privilege import ordinary_children
 from standfast.node.agents.process import Exit, end_group
 from standfast.node.agents.running_agents import read_note
 from standfast.node.files.files import remove_file
-from standfast.wire.agents import (
+from standfast.wire.agent_calls import (
     PACKET_BYTES_MAX,
     SHORT,
     Answer,

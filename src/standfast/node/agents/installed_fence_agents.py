@@ -11,7 +11,7 @@ from standfast.conf.findings import Finding
 from standfast.conf.parse import read
 from standfast.fencing.metadata import AgentMetadata, read_agent_metadata
 from standfast.node.agents.agency import Agency, Order
-from standfast.wire.agents import SERVED_AGENTS
+from standfast.wire.agent_calls import SERVED_AGENTS
 from standfast.wire.paths import PREFIX_VARIABLE
 
 METADATA_MS_MAX = 15_000  # longest wait for an agent's metadata

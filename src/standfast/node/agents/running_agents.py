@@ -1,6 +1,6 @@
 """Which agents are at work, noted on disk, so that a daemon that starts anew finds those that a killed one left.
 
-Each agent at work has one file with the line `PID START`; see standfast.wire.agents. A file without a pid says that an
+Each agent at work has one file with the line `PID START`; see standfast.wire.agent_calls. A file without a pid says that an
 agent was about to be started: `- WORDS` with its arguments as a JSON list.
 """
 
@@ -27,7 +27,7 @@ from standfast.node.agents.process import (
 )
 from standfast.node.files.files import read_file, remove_file, replace_file
 from standfast.node.process_table import process_text, start_time, stat_fields
-from standfast.wire.agents import LINK_BYTES_MAX, NO_ROOM
+from standfast.wire.agent_calls import LINK_BYTES_MAX, NO_ROOM
 from standfast.wire.paths import PREFIX_VARIABLE
 
 NOTE_BYTES_MAX = 4 * 1024 * 1024  # more than the arguments of a process can have

@@ -5,7 +5,7 @@ import resource
 from collections import deque
 
 from standfast.resources.agent_call import AgentOperation
-from standfast.wire.agents import RUNS_MAX
+from standfast.wire.agent_calls import RUNS_MAX
 
 _DESCRIPTORS = 8  # of the daemon's, for each agent: four while it starts, and as many for all else
 

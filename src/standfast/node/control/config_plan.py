@@ -16,7 +16,7 @@ from standfast.conf.parse import read
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.order import stop_order
 from standfast.resources.resource import Finding, Forest
-from standfast.resources.stop_rule import stop_rules
+from standfast.resources.stop_rule_text import stop_rules
 from standfast.wire.config_plan import Plan, ServicePlan
 
 

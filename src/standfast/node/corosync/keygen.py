@@ -10,11 +10,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TextIO
 
+from standfast.command_wrapper import run_command
 from standfast.conf.messaging import KEYFILE_DEFAULT
 from standfast.conf.model import Cluster
 from standfast.errors import StandfastError
 from standfast.node.corosync.corosync_process import key_file, make_key, read_cluster
-from standfast.run_command import run_command
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "standfast keygen"

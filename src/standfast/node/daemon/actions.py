@@ -45,10 +45,10 @@ from standfast.node.daemon.end_reason import Ending, Killed, Left, Refused, Rest
 from standfast.node.daemon.sender import Sender
 from standfast.node.fencing.attempts import Attempts
 from standfast.node.files.addressbook import AddressBook
+from standfast.node.files.boot_and_epoch import write_epoch
 from standfast.node.files.cluster_conf import drop_staged, stage_config, write_config
 from standfast.node.files.conf_versions import has_drifted, keep_version
 from standfast.node.files.event_history import NodeHistory
-from standfast.node.files.identity import write_epoch
 from standfast.node.files.log_rate_limit import Streak
 from standfast.node.files.place import Place
 from standfast.node.services.all_services import Workshop

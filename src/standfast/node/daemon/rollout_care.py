@@ -11,7 +11,7 @@ from time import monotonic
 from standfast.cluster.entry import Observation, encode
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import Delivered, Event
-from standfast.cluster.tour import Toured
+from standfast.cluster.rollout_state import Toured
 from standfast.node.agents.process import OwnProcess
 from standfast.node.control.rollout_desk import RolloutDesk
 from standfast.node.control.who_asks import ASKED_BY_VARIABLE

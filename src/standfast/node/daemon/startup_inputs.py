@@ -23,9 +23,9 @@ from standfast.node.agents.metadata_query import inquiry_at_start
 from standfast.node.control.config_desk import too_long
 from standfast.node.daemon.notify import Notices, wanted_notices
 from standfast.node.daemon.start_signals import StartSignals
+from standfast.node.files.boot_and_epoch import make_room_for_epochs, read_boot_id, read_epoch
 from standfast.node.files.cluster_conf import MODE_MAX
 from standfast.node.files.conf_versions import close_copies, close_file, with_way_back
-from standfast.node.files.identity import make_room_for_epochs, read_boot_id, read_epoch
 from standfast.node.files.operator_decisions import read_decisions
 from standfast.node.files.place import Place, make_folders, place_under, with_own_programs
 from standfast.node.services.dbus import BUS_DEFAULT, BUS_VARIABLE

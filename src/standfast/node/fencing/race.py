@@ -32,8 +32,8 @@ from standfast.ids import NodeId
 from standfast.node.agents.agency import Agency, Order
 from standfast.node.fencing.devices import Devices
 from standfast.node.files.files import put_in_place, read_record
-from standfast.wire.agents import LOOK_AROUND
-from standfast.wire.surroundings import BYTES_MAX, LookAround, Surroundings
+from standfast.wire.agent_calls import LOOK_AROUND
+from standfast.wire.client_reachability import BYTES_MAX, LookAround, Surroundings
 
 ROUTER_S = 30.0  # how often the router is asked while the other node is heard
 TOKENS = 2.5  # and no more often than so many token times: in less, a node that was cut off may not have missed the other

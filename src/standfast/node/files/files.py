@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from standfast.decoding import from_json
-from standfast.wire.agents import NO_ROOM
+from standfast.wire.agent_calls import NO_ROOM
 
 FILE_BYTES_MAX = 16 * 1024 * 1024  # longest file that is read as a whole; ours are much shorter
 

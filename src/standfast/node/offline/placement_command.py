@@ -13,12 +13,12 @@ from typing import TextIO
 from msgspec import Struct, json
 
 from standfast.cluster.place_ahead import Placement, place_services
+from standfast.command_wrapper import run_command
 from standfast.conf.findings import Level
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
 from standfast.ids import NodeId, ServiceName
-from standfast.run_command import run_command
 
 PROGRAM = "standfast place"
 NOT_XML, WRONG_OPTION, INVALID, NO_FILE = 1, 2, 3, 255

@@ -20,7 +20,7 @@ from standfast.cluster.state import ClusterState
 from standfast.conf.model import EventScript
 from standfast.node.agents.agency import Agency, Order
 from standfast.node.agents.output import last_line
-from standfast.wire.agents import STOP_PROCESSING
+from standfast.wire.agent_calls import STOP_PROCESSING
 from standfast.wire.paths import PREFIX_VARIABLE
 
 RUN_MS_MAX = 600_000  # longest run of a script; then SIGKILL, and it is noted

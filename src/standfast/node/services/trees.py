@@ -18,7 +18,7 @@ from standfast.node.files.files import put_in_place, read_record, remove_file, r
 from standfast.resources.agent import Agents
 from standfast.resources.resource import Forest, ResourceNode, Tree, startable, what_is_missing
 from standfast.resources.tree import build_trees
-from standfast.wire.agents import NO_ROOM
+from standfast.wire.agent_calls import NO_ROOM
 from standfast.wire.paths import quoted
 
 _SUFFIX = ".json"

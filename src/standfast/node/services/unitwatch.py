@@ -15,7 +15,7 @@ from jeepney.io.asyncio import DBusConnection
 from standfast.errors import EngineError
 from standfast.node.services.dbus import HUNG_UP, next_message, open_bus
 from standfast.resources.resource import ResourceNode, resources_below
-from standfast.wire.agents import UNIT_UP, unit_name
+from standfast.wire.agent_calls import UNIT_UP, unit_name
 
 RETRY_S = 5.0  # pause before a bus that is away is tried again
 

@@ -40,7 +40,7 @@ from standfast.resources.walk import (
     Walk,
     step,
 )
-from standfast.wire.agents import ADDRESSES_VARIABLE, DEADLINE_VARIABLE, SERVED_AGENTS
+from standfast.wire.agent_calls import ADDRESSES_VARIABLE, DEADLINE_VARIABLE, SERVED_AGENTS
 from standfast.wire.paths import PREFIX_VARIABLE, quoted
 
 TRIES_MAX = 2  # runs of an agent that is lost with the fork server; then it has failed

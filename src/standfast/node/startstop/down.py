@@ -11,14 +11,15 @@ from urllib.parse import unquote
 
 from msgspec import Struct
 
+from standfast.command_wrapper import run_command
 from standfast.errors import EngineError, StandfastError, UnreachableError
 from standfast.ids import BootId
 from standfast.node.agents.running_agents import kill_services, services_above
 from standfast.node.corosync.corosync_conf import is_ours
 from standfast.node.corosync.corosync_process import CONF
 from standfast.node.corosync.running_corosync import RunningCorosync, find_corosync_process
+from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.files import remove_file
-from standfast.node.files.identity import read_boot_id
 from standfast.node.files.place import Place, place_under
 from standfast.node.process_table import process_text
 from standfast.node.services.trees import TreeStore
@@ -35,7 +36,6 @@ from standfast.node.startstop.daemon_call import (
 )
 from standfast.node.startstop.service_manager import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, service_manager
 from standfast.node.startstop.steps import Step, Steps
-from standfast.run_command import run_command
 from standfast.wire.control import Acknowledged, Failure, LeaveCluster
 from standfast.wire.paths import PREFIX_VARIABLE
 

@@ -11,11 +11,11 @@ from typing import TextIO
 
 from msgspec import Struct
 
+from standfast.command_wrapper import run_command
 from standfast.node.files.place import place_under
 from standfast.node.startstop.common import run_steps, seconds
 from standfast.node.startstop.preparation import Preparation
 from standfast.node.startstop.steps import Steps
-from standfast.run_command import run_command
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast up"

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.resource import ResourceNode
-from standfast.resources.stop_rule import stop_rules
+from standfast.resources.stop_rule_text import stop_rules
 from standfast.resources.tests.sample import forest
 
 KILLED = "then it is killed, and what it has not written is lost"

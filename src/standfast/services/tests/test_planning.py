@@ -7,8 +7,8 @@ from msgspec.structs import replace
 from standfast.conf.model import DomainMember, FailoverDomain, ResourceElement, Service
 from standfast.ids import NodeId, ServiceName
 from standfast.services import coordinator_decisions, transitions
+from standfast.services.node_suitability_text import verdicts
 from standfast.services.placement import Neighbourhood, better_node, candidates, occupancy
-from standfast.services.placement_overview import verdicts
 from standfast.services.proposal import Start
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.situation import Situation

@@ -3,8 +3,8 @@
 import pytest
 
 from standfast.agents.adopt.adoption import AdoptError, xml_of
+from standfast.agents.adopt.data_disks import Placing, Volume, place
 from standfast.agents.adopt.machine_facts import lvm_names
-from standfast.agents.adopt.placing import Placing, Volume, place
 from standfast.agents.storage.mounts import Mount, parse_mounts
 
 TABLE = parse_mounts("""\

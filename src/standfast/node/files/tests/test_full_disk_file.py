@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from standfast.cluster.epoch import Epoch
+from standfast.node.files.boot_and_epoch import make_room_for_epochs, read_epoch, write_epoch
 from standfast.node.files.full_disk_file import replace_by_spare
-from standfast.node.files.identity import make_room_for_epochs, read_epoch, write_epoch
 
 
 def on_disk(folder: Path) -> set[tuple[int, int]]:

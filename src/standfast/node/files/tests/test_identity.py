@@ -9,7 +9,7 @@ from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_node
 from standfast.errors import ConfError
-from standfast.node.files.identity import read_boot_id, read_epoch, write_epoch
+from standfast.node.files.boot_and_epoch import read_boot_id, read_epoch, write_epoch
 
 CONF = "/etc/cluster/cluster.conf"
 

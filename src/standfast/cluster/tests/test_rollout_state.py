@@ -7,9 +7,9 @@ from standfast.cluster.entry import Joiner, Observation
 from standfast.cluster.failure_forecast import vital_nodes
 from standfast.cluster.membership import admit
 from standfast.cluster.operator_decisions import are_kept, decisions_in, with_decisions
+from standfast.cluster.rollout_state import Toured, tour_note, tour_warning, toured
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.test_late_entries import state_after
-from standfast.cluster.tour import Toured, tour_note, tour_warning, toured
 from standfast.wire.rollout import LINES_MAX, Tour, TourChange, TourOrder, TourPhase, TourVerb
 
 ORDER = TourOrder(id="a", nodes=("vapp2", "vapp1"), command=("update", "secret"), limit_s=60, settle_s=0)

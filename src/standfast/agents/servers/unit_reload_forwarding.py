@@ -15,7 +15,7 @@ from pathlib import Path
 from standfast.agents.contract import PROGRAM_PATH, OperationError, instance
 from standfast.agents.programs import call, must
 from standfast.agents.systemd_ordering import UNITS, reload_units
-from standfast.wire.agents import DEADLINE_VARIABLE
+from standfast.wire.agent_calls import DEADLINE_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
 _OFF = frozenset(("disabled", "static", "indirect"))
