@@ -5,7 +5,7 @@ import tarfile
 from collections.abc import Iterator
 
 import pytest
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.corosync.booted import CONF, ROOT, BootedMachine, eventually, two_machines
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -57,6 +57,7 @@ def test_full_disk_and_a_user_without_rights_get_a_sentence_and_nothing_else(nod
     assert "No space left on device; it needs " in full.stderr
     assert node.must("ls", "-A", "/full") == ""
 
+    node.must("chmod", "o+x", *map(str, ROOT.parents))  # the checkout may lie in root's home
     other = node.run(
         "setpriv", "--reuid=nobody", "--clear-groups", "standfast", "support", "--yes", "/tmp/help.tar.gz"
     )

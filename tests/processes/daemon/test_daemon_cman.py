@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 import pytest
 from tests.processes.daemon.town import WAIT_S_MAX, Node, Town, eventually, town
+from tests.processes.lab.test_lab_end import can_run
 
 from standfast.engine.local import link_faults
 from standfast.ids import NodeId
@@ -373,6 +374,8 @@ def clustat(node: Node) -> list[list[str]]:
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
 def test_anybody_may_look_and_only_operators_may_change() -> None:
+    if not can_run([sys.executable], user=NOBODY, group=NOBODY):
+        pytest.skip("the checkout lies in a folder that other users cannot enter")
     with town() as cluster:
         cluster.start(founding(cluster))
         first = cluster.nodes[0]
