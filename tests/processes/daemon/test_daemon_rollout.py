@@ -116,7 +116,8 @@ def test_it_goes_on_when_the_daemon_begins_anew_beside_the_command(cluster: Town
     eventually(lambda: updated(cluster), what="the command")
     subprocess.run((*STANDFAST, "daemon", "restart"), check=True, env=vapp2.environment)
     (vapp2.root / "hold").unlink()
-    assert rollout(vapp3).returncode == 0
+    done = rollout(vapp3)
+    assert done.returncode == 0, done.stdout
     assert (updated(cluster), cluster.owner("web").name) == (["vapp2"], "vapp2")
 
 

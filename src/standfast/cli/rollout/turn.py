@@ -45,6 +45,7 @@ class Turn:
         self._moves: tuple[Move, ...] | None = None
         self._well_since_s: float | None = None
         self._is_rebooting = False
+        self._has_asked_again = False
         self._output: tuple[str, ...] = ()
 
     def take(self) -> None:
@@ -68,7 +69,8 @@ class Turn:
     def _look(self, tour: Tour) -> None:
         if self._step != (tour.order.id, tour.step):
             self._step = (tour.order.id, tour.step)
-            self._moves, self._well_since_s, self._is_rebooting = None, None, False
+            self._moves, self._well_since_s = None, None
+            self._is_rebooting = self._has_asked_again = False
         note = read_note(self._path)
         if note.id != tour.order.id:
             note = TurnNote(id=tour.order.id, unit=tour.order.unit)
@@ -205,10 +207,6 @@ class Turn:
         if self._moves is None:
             self._moves = self._cluster.drain(self._name, drained=False).moves
         due = {move.service for move in self._moves if move.target == self._name}
-        if any(
-            move.service in due for move in self._cluster.drain(self._name, drained=False, plan=True).moves
-        ):
-            return  # they have not set out yet
         status = self._cluster.status()
         if found := obstacles.unrest(status):
             self._await(tour, found)
@@ -218,6 +216,10 @@ class Turn:
         )
         if found := next(obstacles.missing(status, note.running), ""):
             self._stop(tour, found)
+        elif astray and not self._has_asked_again:
+            # They may not have set out yet. The coordinator has decided about them when it answers the next request.
+            self._cluster.drain(self._name, drained=False)
+            self._has_asked_again = True
         elif astray:
             self._stop(tour, f"{astray[0]} does not run on it any more; see: standfast why {astray[0]}")
         else:
