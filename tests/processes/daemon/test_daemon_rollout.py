@@ -162,7 +162,8 @@ def test_service_that_would_be_down_or_is_frozen_refuses_it(cluster: Town) -> No
     vapp1 = cluster.nodes[0]
     vapp1.ask(OperateService(operation=Operation.ENABLE, service="service:pinned", target="vapp2"))
     assert "nothing was begun: service:pinned would be down without vapp2" in update(cluster).stderr
-    assert update(cluster, "--may-stop", "pinned", "--without", "vapp1,vapp3").returncode == 0
+    done = update(cluster, "--may-stop", "pinned", "--without", "vapp1,vapp3")
+    assert done.returncode == 0, done.stdout
     assert cluster.owner("pinned").name == "vapp2"
 
     vapp1.ask(OperateService(operation=Operation.FREEZE, service="service:web"))

@@ -214,12 +214,13 @@ class Turn:
         astray = sorted(
             due.intersection(obstacles.running(status)) - {*obstacles.running(status, on=self._name)}
         )
-        if found := next(obstacles.missing(status, note.running), ""):
-            self._stop(tour, found)
-        elif astray and not self._has_asked_again:
+        found = next(obstacles.missing(status, note.running), "")
+        if (found or astray) and not self._has_asked_again:
             # They may not have set out yet. The coordinator has decided about them when it answers the next request.
             self._cluster.drain(self._name, drained=False)
             self._has_asked_again = True
+        elif found:
+            self._stop(tour, found)
         elif astray:
             self._stop(tour, f"{astray[0]} does not run on it any more; see: standfast why {astray[0]}")
         else:
