@@ -57,7 +57,7 @@ def test_full_disk_and_a_user_without_rights_get_a_sentence_and_nothing_else(nod
     assert "No space left on device; it needs " in full.stderr
     assert node.must("ls", "-A", "/full") == ""
 
-    node.must("chmod", "o+x", *map(str, ROOT.parents))  # the checkout may lie in root's home
+    node.must("chmod", "a+x", *map(str, ROOT.parents))  # the checkout may lie in root's home
     other = node.run(
         "setpriv", "--reuid=nobody", "--clear-groups", "standfast", "support", "--yes", "/tmp/help.tar.gz"
     )

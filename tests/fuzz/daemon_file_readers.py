@@ -13,10 +13,10 @@ from standfast.node.agents import metadata_query, running_agents
 from standfast.node.daemon import watchdog_keeper
 from standfast.node.fencing import fencelog, race
 from standfast.node.files import (
+    boot_and_epoch,
     done_this_boot,
     event_history,
     files,
-    identity,
     ledger,
     operator_decisions,
     sign_of_life,
@@ -131,7 +131,7 @@ DAEMON_FILE_READERS = (
         bytes_max=files.FILE_BYTES_MAX,
         depth="1",
         sound=st.sampled_from((b"7 12\n", b"7\n")),
-        read=from_file(identity.read_epoch),
+        read=from_file(boot_and_epoch.read_epoch),
         refuses=(OSError,),
     ),
 )
