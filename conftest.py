@@ -55,9 +55,15 @@ LONGEST = (
 THOROUGH = (
     "test_adopted_servers",
     "test_arbiters",
+    "test_boot_server",
     "test_booted_nodes",
     "test_changes",
     "test_console_journey",
+    "test_console_makes_a_cluster",
+    "test_corosync_engine",
+    "test_daemon_end",
+    "test_daemon_rollout",
+    "test_daemon_votes",
     "test_distribution_units",
     "test_emulated_machines",
     "test_end_of_machines",
@@ -67,9 +73,18 @@ THOROUGH = (
     "test_fencing_of_whole_nodes",
     "test_first_clusters",
     "test_first_start",
+    "test_forecast_is_fate",
+    "test_guests",
+    "test_lab_end",
+    "test_lab_machines",
+    "test_ledgers",
     "test_monitoring_with_systemd",
     "test_night",
     "test_packages",
+    "test_plan_is_deed",
+    "test_readers",
+    "test_recordings",
+    "test_regressions",
     "test_replay",
     "test_rollout",
     "test_seeds",
@@ -82,11 +97,12 @@ THOROUGH = (
     "test_storm_of_two_nodes",
     "test_two_nodes",
     "test_two_releases",
+    "test_up_and_down",
     "test_up_outdated",
     "test_upgrade",
     "test_watched_cluster",
 )
-"""Files that look for what nobody thought of, at length: marked, so that `./run test` can leave them to CI."""
+"""Files that take long, or look for what nobody thought of: marked, so that `./run test` can leave them to CI."""
 
 
 def must_run_all() -> bool:
