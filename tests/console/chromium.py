@@ -108,8 +108,10 @@ class Chromium:
           return all.flatMap((one) => [...one.querySelectorAll("a, button, summary, label")]).find((one) =>
             one.checkVisibility() && !one.disabled && (one.innerText ?? "").trim().replace(/\\s+/g, " ") === text);
         }})({json.dumps(text)}, {json.dumps(part)})"""
-        self.until(f"window.found = {script}", within_s)
-        self.run("window.found.click()")
+        # It may be found on a page that is just being left: then it is looked for on the next one.
+        self.until(script, within_s)
+        while not self.run(f"((found) => (found?.click(), Boolean(found)))({script})"):
+            self.until(script, within_s)
 
     def type_in(self, fields: Mapping[str, str]) -> None:
         """Fill fields by their names, or choose in them."""
