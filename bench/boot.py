@@ -1,23 +1,27 @@
 """How soon two machines without disks are a quorate cluster after power-on, and with corosync alone on the same ones.
 
 As root; on emulated processors, seconds become many. What Standfast costs is the difference; the limit is meant for an idle
-machine.
+machine. It holds until the daemons say so; corosync's own quorum of the two comes before that, and is printed, too.
 """
 
+import re
 import statistics
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
-from standfast.boot.stages import JOINED
+from tests.corosync.waiting import eventually
+
 from standfast.lab.emulated.boot_site import BootSite, open_site, rack_of
 from standfast.lab.story import Narrator
 
-RUNS = 3
+RUNS = 5
 LIMIT_S = 4.0
 OVERLAY = "/etc/cluster/overlay/all"
 NODES = ("vapp1", "vapp2")
+_BOTH = re.compile(r"^\[ *([\d.]+)\].*\[QUORUM\] Members\[2\]", re.MULTILINE)
 UNITS = "/etc/systemd/system"
 ALONE = {
     # It is wanted as before, and starts corosync as before, but does not start itself.
@@ -32,16 +36,27 @@ until corosync-quorumtool -s | grep -q '^Quorate: *Yes'; do sleep 0.1; done
 """What makes of a node one that has corosync alone: the stages of its boot are told as before."""
 
 
-def quorate_s(site: BootSite) -> float:
-    """Switch both machines on, and return how long it takes until both are in a quorate cluster."""
+def quorate_s(site: BootSite) -> tuple[float, float]:
+    """Switch both machines on; returns how soon their corosyncs are quorate together, and `cman_tool` says so on both."""
     for name in NODES:
         site.hall.switch_off(name)
     began = time.time()
     for name in NODES:
         site.hall.switch_on(name)
     site.await_boots(*NODES, since=began)
-    stages = [stage for name in NODES for stage in site.boots(name)[-1].stages]
-    return max(stage.at for stage in stages if stage.word == JOINED) - began
+    joined = {name: site.boots(name)[-1].last for name in NODES}
+    together = (stage.at - stage.uptime_s + together_after_s(site, name) for name, stage in joined.items())
+    return max(together) - began, max(stage.at for stage in joined.values()) - began
+
+
+def together_after_s(site: BootSite, name: str) -> float:
+    """Return how long after its kernel's start a machine's corosync has counted both."""
+
+    def logged() -> re.Match[str] | None:
+        journal = ("journalctl", "--unit=corosync", "--output=short-monotonic")
+        return _BOTH.search(site.nodes[name].run(journal, timeout_s=60).stdout)
+
+    return float(eventually(logged)[1])
 
 
 def leave_corosync_alone(site: BootSite) -> None:
@@ -57,9 +72,13 @@ def leave_corosync_alone(site: BootSite) -> None:
     site.do("standfast", "boot", "apply")
 
 
+def medians_s(site: BootSite) -> Iterator[float]:
+    """Boot again and again, and return the medians of `quorate_s`."""
+    return map(statistics.median, zip(*(quorate_s(site) for _ in range(RUNS)), strict=True))
+
+
 def main() -> int:
-    """Print both medians and the difference; 1 when the limit is passed."""
-    medians = {}
+    """Print the medians and the differences; 1 when the limit is passed."""
     with (
         tempfile.TemporaryDirectory(prefix="standfast-bench-") as folder,
         open_site(Narrator(), Path(folder) / "lab", rack_of(len(NODES))) as site,
@@ -70,16 +89,16 @@ def main() -> int:
         for name in NODES:
             site.add(name)
         quorate_s(site)  # the first boot makes the machines known
-        for what in ("Standfast", "corosync alone"):
-            medians[what] = statistics.median(quorate_s(site) for _ in range(RUNS))
-            if what == "Standfast":
-                leave_corosync_alone(site)
+        ours_s, daemons_s = medians_s(site)
+        leave_corosync_alone(site)
+        alone_s, _ = medians_s(site)
     print(f"two machines, from power-on to a quorate cluster; median of {RUNS}")
-    for what, median_s in medians.items():
-        print(f"{what:20}{median_s:>8.1f} s")
-    difference_s = medians["Standfast"] - medians["corosync alone"]
-    print(f"{'difference':20}{difference_s:>8.1f} s   (limit {LIMIT_S:g} s)")
-    return 0 if difference_s <= LIMIT_S else 1
+    print(f"{'corosync alone':32}{alone_s:>8.1f} s")
+    print(f"{'corosync with Standfast':32}{ours_s:>8.1f} s{ours_s - alone_s:>+8.1f} s")
+    print(
+        f"{'its daemons say so':32}{daemons_s:>8.1f} s{daemons_s - alone_s:>+8.1f} s   (limit {LIMIT_S:g} s)"
+    )
+    return 0 if daemons_s - alone_s <= LIMIT_S else 1
 
 
 if __name__ == "__main__":

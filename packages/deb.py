@@ -13,6 +13,7 @@ from packages.scripts import UNCOMPILE, pieces
 from packages.targets import Target
 
 MAINTAINER = "The Standfast authors <standfast@localhost>"
+# fence-agents is not recommended: on Debian 13 it brings 600 packages, the libraries of all clouds among them.
 _CONTROL = """\
 Package: standfast
 Version: {version}
@@ -20,8 +21,8 @@ Architecture: amd64
 Maintainer: {maintainer}
 Installed-Size: {size}
 Depends: {needs}
-Recommends: fence-agents, logrotate, openssh-client
-Suggests: corosync-qdevice, resource-agents
+Recommends: logrotate, openssh-client
+Suggests: corosync-qdevice, fence-agents, resource-agents
 Section: admin
 Priority: optional
 Description: keeps services running on a cluster of machines
@@ -52,7 +53,7 @@ if [ -z "$2" ]; then
 if [ "$1" = remove ] || [ "$1" = abort-install ]; then
 {restore}fi
 if [ "$1" = purge ]; then
-  rm -rf /var/lib/standfast /run/standfast
+  rm -rf /var/lib/standfast /var/lib/private/standfast /run/standfast
   rm -f /var/log/cluster/standfastd.log* /var/log/cluster/rollout.log* /var/log/cluster/corosync.out*
 fi
 {removed}""",

@@ -1,6 +1,7 @@
 """docs/agents.md names every agent and every attribute, as the agents' own metadata describe them."""
 
 import os
+import re
 from collections import Counter
 from pathlib import Path
 
@@ -88,6 +89,13 @@ def test_page_says_of_every_agent_how_it_was_tested() -> None:
     table = [line.split("|")[1] for line in written.splitlines() if line.startswith("| `")]
     missing = [kind for kind in BUILTIN_AGENTS if not any(f"`{kind}`" in names for names in table)]
     assert missing == ["service"]
+
+
+def test_page_begins_with_a_whole_service_for_each_kind_of_server() -> None:
+    examples = re.findall(r"```xml\n(.*?)```", PAGE.read_text().split("\n## ")[1], re.DOTALL)
+    kinds = {kind for example in examples for kind in re.findall(r"<([\w-]+) ", example)}
+    servers = "postgres-8 mariadb redis apache nginx named openldap samba tomcat cron systemd process"
+    assert kinds == {"service", "fs", "ip", *servers.split()}
 
 
 def test_attributes_of_a_virtual_machine_are_known_beside_the_services() -> None:

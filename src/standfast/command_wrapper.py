@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 
@@ -14,6 +15,9 @@ if TYPE_CHECKING:
 
 BROKEN_PIPE = 141  # what a shell reports of a program that SIGPIPE ended
 INTERRUPTED = 130  # the same of SIGINT
+NEW_OBJECTS_MAX = (
+    50_000  # between two searches for garbage; Python's 700 cost a tenth of the time for a long cluster.conf
+)
 
 
 def run_command(program: str, work: Callable[[TextIO, TextIO], int]) -> int:
@@ -21,6 +25,7 @@ def run_command(program: str, work: Callable[[TextIO, TextIO], int]) -> int:
 
     A reader that went away (`| head`) ends the command silently. A full disk is said on standard error.
     """
+    gc.set_threshold(NEW_OBJECTS_MAX)
     out = sys.stdout if sys.stdout is not None else _nowhere()
     err = sys.stderr if sys.stderr is not None else _nowhere()
     for stream in (out, err):

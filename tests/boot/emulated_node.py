@@ -51,7 +51,9 @@ class Rack:
         self._stack = stack
         self._machines = 0
 
-    def switch_on(self, mac: str, *, serial: str = SERIAL, memory: int = 512, options: str = "") -> Console:
+    def switch_on(
+        self, mac: str, *, serial: str = SERIAL, memory: int = 512, options: str = "", clock: str = "utc"
+    ) -> Console:
         """Boot the machine with this card as its boot loader would."""
         self._machines += 1
         tap, console = f"tap{self._machines}", f"/srv/console{self._machines}"
@@ -63,6 +65,7 @@ class Rack:
             *MACHINE,
             *("-m", str(memory), "-kernel", f"/srv/tftp/{kernel}", "-initrd", f"/srv/tftp/{initrd}"),
             *("-append", f"{line} quiet no_timer_check {options}", "-smbios", f"type=11,value={serial}"),
+            *("-rtc", f"base={clock}"),
             *("-netdev", f"tap,id=n,ifname={tap},script=no,downscript=no"),
             *("-device", f"virtio-net-pci,netdev=n,mac={mac}"),
             *("-chardev", f"file,id=c,path={console}", "-serial", "chardev:c"),

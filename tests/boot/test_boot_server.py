@@ -14,6 +14,11 @@ pytestmark = [
 ]
 CLIENT = str(Path(__file__).with_name("dhcp.py"))
 FOLDERS = ("--tftp", "/srv/tftp", "--www", "/srv/www", "--nfs", "/srv/images")
+FOLLOW = """\
+from standfast.boot.commands.serve import follow_once
+from standfast.boot.site.paths import boot_paths_under
+follow_once(boot_paths_under(""), print)
+"""
 MACS = ("00:0c:29:10:52:d4", "00:0c:29:10:52:d5")
 
 
@@ -124,9 +129,17 @@ def test_settings_that_cannot_be_used_change_nothing(core) -> None:
 def test_nodes_are_in_the_cluster_too(core) -> None:
     core.must("node", "add", "vapp3", "--mac", "00:0c:29:10:52:d6", "--group", "web")
     assert re.findall(rb'clusternode name="(\w+)"', core.read("/etc/cluster/cluster.conf"))[-1] == b"vapp3"
-    core.must("node", "remove", "vapp3")
+    said = core.must("node", "remove", "vapp3")
     assert b"vapp3" not in core.read("/etc/cluster/cluster.conf")
     assert ask(core, "00:0c:29:10:52:d6", 0) == {}
+    assert "two nodes without two_node" in said
+    assert "two nodes without two_node" in core.boot("check").stdout
+
+
+def test_one_machine_is_shown(core) -> None:
+    shown = core.must("node", "show", "VAPP2")
+    assert re.search(r"^ADDRESS +10\.1\.4\.202$", shown, re.MULTILINE)
+    assert "the one that boots next with its card" in shown
 
 
 def test_a_machine_that_asked_and_is_not_listed_is_told(core) -> None:
@@ -153,7 +166,7 @@ def test_a_check_finds_what_is_missing_and_a_second_server(core) -> None:
 
 
 def test_what_a_node_gets_is_shown(core) -> None:
-    assert "/etc/cluster/cluster.conf          640 " in core.must("overlay", "show", "vapp1")
+    assert "/etc/cluster/cluster.conf 640 " in " ".join(core.must("overlay", "show", "vapp1").split())
     assert core.must("overlay", "show", "vapp1", "/etc/hostname") == "vapp1\n"
 
 
@@ -177,6 +190,13 @@ def test_a_second_server_has_all_that_the_first_one_has(core) -> None:
         both = [run("cat", "/var/lib/standfast/boot/site.key").stdout for run in (core.run, core.from_client)]
         assert both[0] == both[1]
         assert core.from_client(PROGRAM, "boot", "apply").stdout == "everything is as the settings say\n"
+        # The first one admits a machine, of which its settings say nothing.
+        admit = (
+            "cd /var/lib/standfast/boot; mkdir -p machines; echo secret >machines/vapp2; rm admissions/vapp2"
+        )
+        assert core.run("sh", "-ec", admit).returncode == 0
+        assert core.from_client(sys.executable, "-c", FOLLOW).returncode == 0
+        assert core.from_client("curl", "-sfI", "http://10.1.4.99/identity/vapp2").returncode == 0
     finally:
         core.run("sh", "-c", "kill $(cat /srv/sshd.pid)")
 
@@ -192,3 +212,19 @@ def test_what_nodes_log_is_kept(core) -> None:
     assert sent.stdout == "202"
     words = ("journalctl", "--directory=/var/log/journal/standfast-nodes", "-o", "cat", "_HOSTNAME=vapp1")
     assert core.run(*words).stdout == "the last words\n"
+
+
+def test_a_check_finds_a_damaged_image_a_name_at_loopback_and_a_member_that_nobody_finds(core) -> None:
+    overlay = core.path("/etc/cluster/overlay/node/vapp1/etc")
+    overlay.mkdir(parents=True)
+    (overlay / "hosts.template").write_text("127.0.1.1 $node\n")
+    conf = core.path("/etc/cluster/cluster.conf")
+    conf.write_text(
+        conf.read_text().replace("</clusternodes>", '<clusternode name="far" nodeid="9"/></clusternodes>')
+    )
+    settings = core.path("/etc/cluster/boot.toml")
+    settings.write_text("image = 7\n" + re.sub(r"(?m)^image = .*\n", "", settings.read_text()))
+    said = core.boot("check").stdout
+    assert "gives to vapp1 puts a node's name at a loopback address" in said
+    assert "far of cluster.conf neither boot from here nor stand in /etc/hosts" in said
+    assert "image 7, which vapp1, vapp2 boot, is missing or damaged" in said

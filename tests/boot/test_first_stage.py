@@ -2,6 +2,7 @@
 
 import os
 import re
+import time
 from hashlib import sha256
 from pathlib import Path
 
@@ -47,9 +48,13 @@ def rack(core, parts):
 
 @pytest.fixture(scope="module")
 def first_boot(core, rack) -> str:
-    """What a new machine says while its boot server comes up late."""
+    """What a new machine says while its boot server comes up late; the battery of its clock is flat."""
+    for layer, name in (("all", "covered"), ("node/vapp1", "covered"), ("all", "unwanted.removed")):
+        file = core.path(f"/etc/cluster/overlay/{layer}/etc/{name}")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(f"of {layer}")
     core.run("sh", "-c", 'kill $(cut -d" " -f1 /run/standfast/boot/standfast-boot-http.pid)')
-    console = rack.switch_on(MACS[0])
+    console = rack.switch_on(MACS[0], clock="2001-01-01")
     console.wait_for("tried again in 4 s", REFUSED)
     core.must("apply")
     return console.wait_for(UP, REFUSED)
@@ -91,6 +96,16 @@ def test_a_new_machine_is_admitted_and_boots_with_its_own_identity(core, first_b
     assert "tiny: /etc/shared: by all" in first_boot
     assert "tiny: can write" in first_boot
     assert re.search(r"vapp1 .*starts its system", core.must("status"))
+
+
+def test_overlays_cover_and_remove_what_the_image_has(first_boot) -> None:
+    assert "tiny: /etc/covered: of node/vapp1" in first_boot
+    assert "tiny: /etc/unwanted" not in first_boot
+
+
+def test_a_machine_has_the_time_of_its_boot_server_before_its_system_starts(first_boot) -> None:
+    assert "and is set to that of 10.1.4.1" in first_boot
+    assert abs(int(re.search(r"tiny: time (\d+)", first_boot)[1]) - time.time()) < 3600
 
 
 @pytest.mark.parametrize(

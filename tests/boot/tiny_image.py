@@ -17,6 +17,7 @@ _INIT = f"""#!/bin/busybox sh
 exec </dev/ttyS0 >/dev/ttyS0 2>&1
 PATH=/bin
 echo "tiny: name $(hostname), address $(ip -4 -o address show eth0 | awk '{{ print $4 }}')"
+echo "tiny: time $(date +%s)"
 for file in /etc/*; do echo "tiny: $file: $(cat $file)"; done
 echo "tiny: room $(df -m / | awk 'END {{ print $2 }}')"
 echo x >/etc/written && echo "tiny: can write"
@@ -35,6 +36,8 @@ def tiny_parts(folder: Path, kernel: Kernel) -> Parts:
     (root / "sbin/init").write_text(_INIT)
     (root / "sbin/init").chmod(0o755)
     (root / "etc/shared").write_text("by all")
+    for name in ("covered", "unwanted"):
+        (root / "etc" / name).write_text("of the image")
     return own_parts(folder, kernel)
 
 

@@ -157,7 +157,8 @@ class Chromium:
             case "Runtime.exceptionThrown":
                 self.complaints.append(str(event["params"]["exceptionDetails"]))
             case "Log.entryAdded" if event["params"]["entry"]["level"] == "error":
-                self.complaints.append(event["params"]["entry"]["text"])
+                entry = event["params"]["entry"]
+                self.complaints.append(f"{entry['text']} {entry.get('url', '')}")
 
     def _hear(self) -> dict[str, Any]:
         while b"\0" not in self._rest:

@@ -204,6 +204,9 @@ class StandIn:
             while True:
                 await say(replace(self.report, time_ms=time.time_ns() // 1_000_000))
                 if self.rushes:
+                    await asyncio.sleep(
+                        0
+                    )  # a connection that was reset takes all at once, and says so only then
                     continue
                 with suppress(TimeoutError):
                     async with asyncio.timeout(HEARTBEAT_S):

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from tests.console.browser import Browser, running_console, signed_in
 from tests.console.stand_ins import StandIn, StandIns, report_of, stand_ins, status_of
+from tests.corosync.waiting import eventually
 
 pytestmark = pytest.mark.lab
 
@@ -125,6 +126,7 @@ def test_work_goes_on_after_a_restart_of_the_console(tmp_path: Path) -> None:
             task = admin.call("/api/create", name="eta", nodes=[typed(node)]).json["id"]
             with admin.events(f"/api/tasks/{task}/events") as events:
                 next(found for _, found in events if '"what":"start","state":"running"' in found)
+            eventually(lambda: len(node.commands) == 2, what="the start's arrival on the node")
         node.holds = ""
         with running_console(data) as lines:
             assert ended(signed_in(data, lines), task)["state"] == "done"

@@ -218,6 +218,7 @@ class BootedMachine:
 
     def journal(self, unit: str = "standfastd") -> str:
         """What a unit has logged in this boot."""
+        self.run("journalctl", "--sync")
         return self.must("journalctl", "--boot", "--no-pager", "--output", "short-precise", "--unit", unit)
 
     def await_end(self) -> None:

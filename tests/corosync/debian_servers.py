@@ -2,23 +2,31 @@
 
 import subprocess
 import threading
+import time
 
 from msgspec import Struct
 
 ZONE = "$TTL 60\n@ SOA ns admin 1 60 60 60 60\n@ NS ns\nns A 10.77.0.9\n"
 LEDGER = """#!/usr/bin/python3
-import socketserver
+import os, signal, socketserver
 book = open("/var/lib/ledger/book", "ab+", buffering=0)
 class Entry(socketserver.StreamRequestHandler):
     def handle(self):
         line = self.rfile.readline()
-        book.write(line.strip(b"?"))
+        if not line.startswith(b"?") and book.write(line) < len(line):
+            return
         book.seek(0)
         self.wfile.write(book.read() if line.startswith(b"?") else b"written")
+signal.signal(signal.SIGHUP, lambda *_: os.mkdir("/run/ledger-reloaded"))
 socketserver.TCPServer.allow_reuse_address = True
 socketserver.TCPServer(("", 7000), Entry).serve_forever()
 """
-LEDGER_UNIT = "[Service]\nExecStart=/usr/local/bin/ledger\n[Install]\nWantedBy=multi-user.target\n"
+LEDGER_UNIT = """[Service]
+ExecStart=/usr/local/bin/ledger
+ExecReload=kill -HUP $MAINPID
+[Install]
+WantedBy=multi-user.target
+"""
 DAV = """<VirtualHost *:8081>
   DocumentRoot /srv/uploads
   <Directory /srv/uploads>
@@ -47,7 +55,8 @@ class Server(Struct, frozen=True, kw_only=True):
     """`word` is said to adopt, and names the service. `before` it starts and `after`, the first machine runs these scripts.
 
     `write` and `read` are a client's commands, with `{at}` for the address; a record is `r{n}`.
-    `process`: the name of its processes.
+    `process`: the name of its processes. `reload` is an administrator's script on its node, which changes its configuration
+    and has that read; `is_reloaded` succeeds there once the change is in force.
     """
 
     word: str
@@ -57,6 +66,8 @@ class Server(Struct, frozen=True, kw_only=True):
     after: str = ""
     write: str
     read: str
+    reload: str
+    is_reloaded: str
 
 
 def _file(path: str, text: str) -> str:
@@ -80,6 +91,8 @@ SERVERS = (
         "-c '\\c shop' -c 'set role shop' -c 'create table t (r text)'",
         write=f"{_PSQL} \"insert into t values ('r{{n}}')\"",
         read=f"{_PSQL} 'select r from t'",
+        reload="pg_conftool 15 main set work_mem 7MB; pg_ctlcluster 15 main reload",
+        is_reloaded=f"{_PSQL} 'show work_mem' | grep -x 7MB",
     ),
     Server(
         word="mariadb",
@@ -92,6 +105,8 @@ SERVERS = (
         "grant all on shop.* to shop identified by 'secret'\"",
         write=f"{_MARIADB} \"insert into t values ('r{{n}}')\"",
         read=f"{_MARIADB} 'select r from t'",
+        reload="mariadb -e 'set global max_connections = 77'; mariadb-admin reload; logrotate -f /etc/logrotate.d/mariadb",
+        is_reloaded=f"{_MARIADB} 'select @@max_connections' | grep -x 77",
     ),
     Server(
         word="redis",
@@ -103,6 +118,8 @@ SERVERS = (
         + _file("/etc/redis/redis.conf", "requirepass secret\nappendonly yes\nappendfsync always\n"),
         write=f"{_REDIS} rpush t r{{n}}",
         read=f"{_REDIS} lrange t 0 -1",
+        reload=f"{_REDIS} config set maxclients 77; {_REDIS} config rewrite",
+        is_reloaded="grep -x 'maxclients 77' /etc/redis/redis.conf",
     ),
     Server(
         word="slapd",
@@ -113,6 +130,9 @@ SERVERS = (
         "printf 'dn: dc=shop\\nobjectClass: domain\\n' | ldapadd " + LDAP.format(at="127.0.0.1"),
         write=f"printf 'dn: ou=r{{n}},dc=shop\\nobjectClass: organizationalUnit\\n' | ldapadd {LDAP}",
         read=f"ldapsearch {LDAP} -b dc=shop dn",
+        reload="printf 'dn: cn=config\\nchangetype: modify\\nreplace: olcIdleTimeout\\nolcIdleTimeout: 77\\n' | "
+        "ldapmodify -QY EXTERNAL -H ldapi:///",
+        is_reloaded="ldapsearch -QY EXTERNAL -H ldapi:/// -b cn=config -s base | grep -x 'olcIdleTimeout: 77'",
     ),
     Server(
         word="apache",
@@ -122,6 +142,9 @@ SERVERS = (
         + _file("/etc/apache2/sites-enabled/uploads.conf", DAV),
         write=f"{_CURL} -X PUT -d x http://{{at}}:8081/r{{n}}",
         read=f"{_CURL} http://{{at}}:8081/",
+        reload="echo Alias /new /srv/uploads >/etc/apache2/conf-available/new.conf; a2enconf -q new; "
+        "systemctl reload apache2; logrotate -f /etc/logrotate.d/apache2",
+        is_reloaded=f"{_CURL} http://{{at}}:8081/new/ && grep PUT /var/log/apache2/other_vhosts_access.log",
     ),
     Server(
         word="nginx",
@@ -131,6 +154,9 @@ SERVERS = (
         + _file("/etc/nginx/sites-enabled/drop", SITE),
         write=f"{_CURL} -X PUT -d x http://{{at}}:8082/r{{n}}",
         read=f"{_CURL} http://{{at}}:8082/",
+        reload="echo 'server {{ listen 8083; return 200; }}' >/etc/nginx/sites-enabled/new; "
+        "systemctl reload nginx; logrotate -f /etc/logrotate.d/nginx",
+        is_reloaded=f"{_CURL} http://{{at}}:8083/ && grep PUT /var/log/nginx/access.log",
     ),
     Server(
         word="tomcat",
@@ -142,6 +168,8 @@ SERVERS = (
         + _file("/etc/default/tomcat10", 'JAVA_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"\n'),
         write=f"{_CURL} -X PUT -d x http://{{at}}:8080/drop/r{{n}}",
         read=f"{_CURL} http://{{at}}:8080/drop/",
+        reload="echo '<Context docBase=\"/usr/share/common-licenses\"/>' >/etc/tomcat10/Catalina/localhost/new.xml",
+        is_reloaded=f"{_CURL} http://{{at}}:8080/new/",
     ),
     Server(
         word="samba",
@@ -152,6 +180,9 @@ SERVERS = (
         + _file("/etc/samba/smb.conf", "[files]\npath = /srv/files\nread only = no\n"),
         write=f"{_SMB} 'put /etc/debian_version r{{n}}'",
         read=f"{_SMB} ls",
+        reload="printf '[new]\\npath = /srv/files\\n' >>/etc/samba/smb.conf; "
+        "systemctl reload smbd; smbcontrol smbd reload-config",
+        is_reloaded=f"{_SMB.replace('files', 'new')} ls",
     ),
     Server(
         word="named",
@@ -166,6 +197,12 @@ SERVERS = (
         ),
         write="printf 'server {at}\\nzone shop\\nadd r{n}.shop 60 A 10.77.0.9\\nsend\\n' | nsupdate -v -t 2",
         read="dig @{at} shop axfr",
+        reload="".join(
+            f"""echo 'zone "{zone}" {{{{ type primary; file "/etc/bind/db.local"; }}}};' """
+            f">>/etc/bind/named.conf.local; {tell}\n"
+            for zone, tell in (("one", "systemctl reload named"), ("other", "rndc reconfig"))
+        ),
+        is_reloaded="dig +short @{at} one | grep -x 127.0.0.1 && dig +short @{at} other | grep -x 127.0.0.1",
     ),
     Server(
         word="ledger",
@@ -177,6 +214,8 @@ SERVERS = (
         + "chmod +x /usr/local/bin/ledger",
         write="bash -c 'exec 3<>/dev/tcp/{at}/7000; echo r{n} >&3; grep -q written <&3'",
         read="bash -c 'exec 3<>/dev/tcp/{at}/7000; echo ? >&3; cat <&3'",
+        reload="systemctl reload ledger",
+        is_reloaded="test -d /run/ledger-reloaded",
     ),
 )
 
@@ -187,6 +226,8 @@ class Client:
     def __init__(self, server: Server, address: str, network: tuple[str, ...]) -> None:
         """`network`: the words before a command that is to run in the machines' network."""
         self.acknowledged: list[int] = []
+        self.times: list[float] = []  # when each of those was
+        self.pause_s = 0.2
         self.last_words = ""
         self._address, self._network = address, network
         self._server = server
@@ -220,5 +261,6 @@ class Client:
             self.last_words = ended.stdout + ended.stderr
             if ended.returncode == 0:
                 self.acknowledged.append(self._number)
-            if self._is_over.wait(0.2):
+                self.times.append(time.monotonic())
+            if self._is_over.wait(self.pause_s):
                 return

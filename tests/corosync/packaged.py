@@ -28,26 +28,26 @@ for word; do case $word in /*) echo "$word" ;; esac; done | tar -cPf /root/sent.
 """
 
 
-def released_source(folder: Path) -> Path:
-    """Return a folder with the source of the oldest release, from the checkout's history.
+def reaches_release() -> bool:
+    """Whether the checkout's history has the oldest release. Where not, as in a shallow clone, a warning says so."""
+    words = ("git", "-C", str(ROOT), "cat-file", "-e", RELEASED)
+    if subprocess.run(words, capture_output=True, check=False).returncode == 0:
+        return True
+    warnings.warn(
+        f"the history of this checkout does not reach {RELEASED}: the upgrade begins with HEAD instead, and no nodes "
+        f"of two releases meet; git fetch --unshallow brings the rest",
+        stacklevel=2,
+    )
+    return False
 
-    Where that is cut off, as in a shallow clone, a warning says so, and this release takes its place.
-    """
+
+def released_source(folder: Path) -> Path:
+    """Return a folder with the source of the oldest release; of this one, where the history does not reach that."""
     folder.mkdir()
-    archive = _archive(RELEASED)
-    if archive.returncode != 0:
-        warnings.warn(
-            f"the history of this checkout does not reach {RELEASED}: the upgrade begins with HEAD instead, and no nodes "
-            f"of two releases meet; git fetch --unshallow brings the rest",
-            stacklevel=2,
-        )
-        archive = _archive("HEAD")
+    words = ("git", "-C", str(ROOT), "archive", RELEASED if reaches_release() else "HEAD")
+    archive = subprocess.run(words, capture_output=True, check=False)
     subprocess.run(("tar", "--extract", "--directory", str(folder)), input=archive.stdout, check=True)
     return folder
-
-
-def _archive(commit: str) -> subprocess.CompletedProcess[bytes]:
-    return subprocess.run(("git", "-C", str(ROOT), "archive", commit), capture_output=True, check=False)
 
 
 def commands(page: str, heading: str, kind: str = "bash") -> tuple[str, ...]:

@@ -19,6 +19,7 @@ ORDINARY = (
     "[WD    ]",  # corosync's own watchdog, which is not used
     "has no active links",  # said by corosync of every node until it hears it
     "Corosync main process was not scheduled",  # this machine is busy with something else
+    "daemon.woke",  # the same
     "fence_daemon/@post_join_delay",  # these tests are in a hurry
     "has no link",  # a machine whose power goes may notice that its wire is dead
 )

@@ -3,6 +3,7 @@
 import os
 import shutil
 import socket
+import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
@@ -15,7 +16,7 @@ from tests.corosync.storm_town import SERVICE, Town
 from tests.corosync.waiting import WAIT_S_MAX
 
 from standfast.lab.cluster import Lab, Wanted
-from standfast.lab.layout import corosync_daemon_command
+from standfast.lab.layout import COROSYNC_DAEMON
 
 TOTEM = '<totem token="1500"/>'
 ADDRESS = "10.1.4.150"
@@ -83,11 +84,13 @@ def storm_town(
     start: bool = True,
     agent: str = "",
     more: str = "",
+    python: str = sys.executable,
 ) -> Iterator[Town]:
     """Make a cluster on corosync whose service runs; everything goes away with the block.
 
     `switch`: decides, given the lab's own, how each request to the power switch is answered. `start`: with daemons.
     `agent`: the text of one more resource agent, the program `stubborn`. `more`: services beside the one.
+    `python` runs the daemons.
     """
     folder = Path(tempfile.mkdtemp(prefix="sf-storm-", dir="/tmp"))
     folder.chmod(0o755)
@@ -106,7 +109,7 @@ def storm_town(
                 more=more,
             )
         )
-        daemon = (*corosync_daemon_command(), *(("--agents", str(folder / "agents")) if agent else ()))
+        daemon = (python, *COROSYNC_DAEMON, *(("--agents", str(folder / "agents")) if agent else ()))
         if agent:
             _install(folder / "agents/stubborn", agent)
         wanted = Wanted(

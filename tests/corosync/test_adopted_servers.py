@@ -1,201 +1,36 @@
-"""Servers that Debian's packages have set up are taken in as `standfast adopt` says, word for word, and lose nothing.
-
-The machines have disks that both reach. A machine that dies here has still written what it held in memory for them.
-"""
+"""Servers that `standfast adopt` has taken in lose nothing, whatever happens to them while their clients write."""
 
 import json
 import re
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
+from functools import partial
 from typing import Any
 
 import pytest
-from tests.corosync import waiting
-from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
-from tests.corosync.debian_servers import SERVERS, Client, Server
+from tests.corosync.adopted_shop import WAIT_S, Shop, address_of, adopted_shop, main_process, processes, shell
+from tests.corosync.booted import CONF, BootedMachine, eventually
+from tests.corosync.debian_servers import SERVERS, Server
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
-WAIT_S = 240.0
-DISK_BYTES = 400 * 1024 * 1024  # of each service; the file is sparse
-PATIENT = CONF.replace('token="1000"', 'token="8000"')  # ten servers that start keep the processors busy
-JOB = '<cron name="tick" schedule="* * * * * *" path="/srv/ledger" command="/usr/local/bin/tick"/>'
-TICK = '#!/bin/sh\necho "$STANDFAST_DUE $STANDFAST_AGAIN $(hostname)" >>/srv/ledger/ticks\n'
+# What root may take beyond others, too; the last blocks go to small files.
+FILL = """mkdir {point}/filler; cd {point}/filler; fallocate -l 1G most || true
+n=0; while head -c 1024 /dev/zero >$n; do n=$((n + 1)); done 2>&1"""
 each = pytest.mark.parametrize("server", SERVERS, ids=lambda server: server.word)
-
-
-class Shop:
-    """Two machines, the servers' disks, and what adopt has said."""
-
-    def __init__(
-        self, machines: tuple[BootedMachine, BootedMachine], disks: dict[str, tuple[str, str]]
-    ) -> None:
-        self.first, self.second = self.machines = machines
-        self.disks = disks
-        network = ("nsenter", "--target", str(self.first.switch), "--net")
-        subprocess.run((*network, "ip", "address", "add", "10.77.0.9/24", "dev", "net0"), check=True)
-        self.clients = {server.word: Client(server, address_of(server), network) for server in SERVERS}
-        self.found: dict[str, Any] = {}
-        self.lacked: dict[str, subprocess.CompletedProcess[str]] = {}
-        self.changed = ""
-
-    def owner(self, word: str) -> BootedMachine | None:
-        """The machine where a service is started."""
-        shown = next(machine for machine in reversed(self.machines) if machine.is_on).run("clustat").stdout
-        return next(
-            (one for one in self.machines if re.search(rf":{word} +{one.name} +started", shown)), None
-        )
-
-    def await_records(self, word: str) -> None:
-        """Wait until its client, who writes, has had two more acknowledged: one may have been under way."""
-        client = self.clients[word]
-        count = len(client.acknowledged)
-        try:
-            eventually(f"{word} takes records", lambda: len(client.acknowledged) >= count + 2, WAIT_S)
-        except AssertionError:
-            print(client.last_words, *(one.journal() for one in self.machines if one.is_on), sep="\n")
-            raise
-
-    def missing(self, word: str) -> set[int]:
-        """The records that were acknowledged, and that the server does not have."""
-        client = self.clients[word]
-        text = waiting.eventually(client.read, what=f"{word} tells its records", within_s=WAIT_S)
-        return set(client.acknowledged) - {int(number) for number in re.findall(r"\br(\d+)", text)}
-
-    def move(self, word: str, machine: BootedMachine) -> None:
-        """See that a service runs on a machine, and takes records there."""
-        if (
-            waiting.eventually(lambda: self.owner(word), what=f"{word} starts", within_s=WAIT_S)
-            is not machine
-        ):
-            machine.must("clusvcadm", "-r", word, "-m", machine.name, timeout_s=WAIT_S)
-        self.await_records(word)
-
-
-def address_of(server: Server) -> str:
-    return f"10.77.0.{50 + SERVERS.index(server)}"
-
-
-def shell(machine: BootedMachine, script: str) -> str:
-    return machine.must("sh", "-ec", script, timeout_s=WAIT_S)
-
-
-@contextmanager
-def partitions(image: Path) -> Iterator[dict[str, tuple[str, str]]]:
-    """A disk for each server, by its path and its numbers: parts of one loop device, of which there are few."""
-    with image.open("wb") as file:
-        file.truncate(DISK_BYTES * len(SERVERS))
-    words = ("losetup", "--find", "--show", "--partscan", str(image))
-    loop = subprocess.run(words, check=True, capture_output=True, text=True).stdout.strip()
-    try:
-        disks, sectors = {}, DISK_BYTES // 512
-        for number, server in enumerate(SERVERS, 1):
-            subprocess.run(
-                ("addpart", loop, *map(str, (number, (number - 1) * sectors, sectors))), check=True
-            )
-            numbers = Path(f"/sys/class/block/{Path(loop).name}p{number}/dev").read_text()
-            disks[server.word] = (f"{loop}p{number}", numbers.strip().replace(":", " "))
-        yield disks
-    finally:
-        subprocess.run(("losetup", "--detach", loop), check=True)
-        image.unlink()
-
-
-def boot(shop: Shop, machine: BootedMachine) -> None:
-    machine.install(conf=PATIENT)
-    machine.put("/usr/local/bin/tick", TICK, 0o755)
-    machine.power_on()
-    shell(machine, "\n".join(f"mknod {path} b {numbers}" for path, numbers in shop.disks.values()))
-    eventually("it is up", lambda: "Quorate" in machine.run("clustat").stdout, WAIT_S)
-    # As on a machine that is no container, init scripts have units and logrotate may call them; each costs systemctl time.
-    shell(
-        machine,
-        "find /etc/init.d -type f ! -name slapd ! -name nginx -delete; "
-        "rm -f /usr/sbin/policy-rc.d /etc/systemd/system-generators/*; systemctl daemon-reload",
-    )
-
-
-def set_up(shop: Shop) -> None:
-    """The first machine runs all servers, PostgreSQL on a disk of its own; the second has only their packages."""
-    own = shop.disks["postgresql"][0]
-    shell(
-        shop.first,
-        f"mkfs.ext4 -q {own}; mount {own} /mnt; cp -a /var/lib/postgresql/. /mnt; umount /mnt; "
-        f"echo '{own} /var/lib/postgresql ext4 defaults,noatime' >/etc/fstab; mount /var/lib/postgresql",
-    )
-    shell(shop.first, "\n".join(server.before for server in SERVERS))
-    units = [server.unit for server in SERVERS]
-    shop.first.must("systemctl", "enable", "--now", *units, "nmbd", timeout_s=WAIT_S)
-    shop.second.must("systemctl", "enable", *(unit for unit in units if unit != "ledger"))
-    shell(
-        shop.first,
-        "systemctl start postgresql@15-main slapd\n" + "\n".join(server.after for server in SERVERS),
-    )
-    eventually("Tomcat has started", lambda: shop.first.run("curl", "-fs", "127.0.0.1:8080").stdout, WAIT_S)
-
-
-def take_in(shop: Shop) -> None:
-    """Do what adopt says. Packages are there already, and files go from machine to machine without ssh."""
-    for word, found in shop.found.items():
-        for step in found["steps"]:
-            for command in step["commands"]:
-                if command.startswith("rsync"):
-                    copy = command.replace(" /", f" {shop.first.seen('')}/./").replace(
-                        "NODE:", str(shop.second.seen(""))
-                    )
-                    subprocess.run(("sh", "-c", copy), check=True)
-                    shell(shop.second, "systemctl daemon-reload")
-                elif not command.startswith("apt-get"):
-                    for machine in shop.machines if step["where"] == "everywhere" else (shop.first,):
-                        shell(machine, command.replace("/dev/SHARED-DISK", shop.disks[word][0]))
-    shop.first.write("/etc/fstab", "")
-    shell(shop.second, "groupadd -g 4321 alice; useradd -u 4321 -g alice alice")
-
-
-def fingerprint(machine: BootedMachine) -> str:
-    return shell(
-        machine, "find /etc /srv /usr/local -printf '%p %C@\\n'; cat /proc/mounts; ip -br -4 address"
-    )
 
 
 @pytest.fixture(scope="module", name="shop")
 def _shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
-    with ExitStack() as stack:
-        if not Path("/dev/loop-control").exists():
-            pytest.skip("there are no loop devices here")
-        machines = stack.enter_context(two_machines())
-        shop = Shop(machines, stack.enter_context(partitions(tmp_path_factory.mktemp("disks") / "all.img")))
-        for machine in machines:
-            stack.callback(machine.close)  # before their disks go
-            boot(shop, machine)
-        set_up(shop)
-        before = fingerprint(shop.first)
-        for server in SERVERS:
-            told = shop.first.must(
-                "standfast", "adopt", server.word, "--address", address_of(server), "--json"
-            )
-            shop.found[server.word] = json.loads(told)
-            shop.second.write(f"/root/{server.word}.json", told)
-        shop.changed = "\n".join(set(before.splitlines()) ^ set(fingerprint(shop.first).splitlines()))
-        for word in ("postgresql", "samba", "ledger"):
-            shop.lacked[word] = shop.second.run("standfast", "adopt", "--check", f"/root/{word}.json")
-        for word in ("postgresql.service", "nothing", "redis"):
-            shop.lacked[f"asked {word}"] = shop.first.run("standfast", "adopt", word)
-        take_in(shop)
-        services = "".join(found["service"] for found in shop.found.values())
-        services = services.replace('<systemd name="ledger"', f'{JOB}<systemd name="ledger"')
-        shop.first.write(
-            "/root/new.conf", PATIENT.format(services=services).replace('version="1"', 'version="2"')
-        )
-        for server in SERVERS:
-            shop.lacked[f"after {server.word}"] = shop.second.run(
-                "standfast", "adopt", "--check", f"/root/{server.word}.json"
-            )
-        shop.first.must("standfast", "apply", "--yes", "/root/new.conf", timeout_s=WAIT_S)
+    with adopted_shop(tmp_path_factory.mktemp("disks")) as shop:
         yield shop
+
+
+@pytest.fixture(autouse=True)
+def _nothing_runs_twice(shop: Shop) -> Iterator[None]:
+    yield
+    assert shop.watch.take_overlaps() == []
 
 
 def test_looking_changes_nothing(shop: Shop) -> None:
@@ -204,7 +39,7 @@ def test_looking_changes_nothing(shop: Shop) -> None:
 
 def test_person_is_told_the_service_what_is_in_its_way_and_what_to_do(shop: Shop) -> None:
     told = shop.lacked["asked redis"].stdout
-    assert '<redis name="redis" config_file="/etc/redis/redis.conf" directory="/var/lib/redis"/>' in told
+    assert '<redis name="redis" config_file="/etc/redis/redis.conf" directory="/var/lib/redis" ' in told
     assert "name a free one with --address" in told
     assert "systemctl disable --now redis-server.service" in told
     assert "secret" not in told + json.dumps(shop.found)
@@ -256,33 +91,114 @@ def test_check_has_nothing_against_the_services(shop: Shop) -> None:
 
 @each
 def test_server_is_moved_and_killed_and_has_all_that_it_acknowledged(shop: Shop, server: Server) -> None:
-    def processes(machine: BootedMachine) -> set[str]:
-        return set(machine.run("pgrep", "-x", server.process).stdout.split())
-
     with shop.clients[server.word]:
         shop.await_records(server.word)
-        shop.move(server.word, shop.second)
-        shop.move(server.word, shop.first)
-        old = processes(shop.first)
+        for machine in (shop.second, shop.first):
+            shop.move(server.word, machine)
+            shop.await_records(server.word)
+        old = processes(shop.first, server)
         shop.first.must("kill", "-9", min(old, key=int))
-        eventually("its workers are gone", lambda: old.isdisjoint(processes(shop.first)), WAIT_S)
+        eventually("its workers are gone", lambda: old.isdisjoint(processes(shop.first, server)), WAIT_S)
         shop.await_records(server.word)
-    assert (shop.missing(server.word), processes(shop.second)) == (set(), set())
+    assert (shop.missing(server.word), processes(shop.second, server)) == (set(), set())
+    wanted = ["vapp2", "vapp1", "vapp1"]
+    eventually("each run was seen", lambda: shop.watch.machines(server.process)[-3:] == wanted)
 
 
-def test_nginx_is_reloaded_by_systemctl_and_its_logs_are_rotated(shop: Shop) -> None:
-    eventually("it is started", lambda: shop.owner("nginx"), WAIT_S)
-    node = shop.owner("nginx")
-    assert node is not None
-    master = node.unit("nginx", "MainPID")
-    with shop.clients["nginx"]:
-        shop.await_records("nginx")
-        node.write("/etc/nginx/sites-enabled/new", "server { listen 8083; return 200 new; }\n")
-        shell(node, "systemctl reload nginx; logrotate -f /etc/logrotate.d/nginx")
-        eventually("the new site is there", lambda: node.run("curl", "-s", "127.0.0.1:8083").stdout == "new")
-        eventually("the new log is written", lambda: "PUT" in node.must("cat", "/var/log/nginx/access.log"))
-    assert node.unit("nginx", "MainPID") == master
-    assert "the cluster runs nginx.service already" in node.run("standfast", "adopt", "nginx").stderr
+def test_server_that_ran_twice_would_be_seen(shop: Shop) -> None:
+    shop.move("ledger", shop.first)
+    shop.second.must(
+        "systemd-run", "--unit=twice", "--property=StateDirectory=ledger", "/usr/local/bin/ledger"
+    )
+    try:
+        eventually("it is seen", shop.watch.take_overlaps)
+    finally:
+        shop.second.must("systemctl", "stop", "twice")
+
+
+def test_server_of_the_cluster_is_not_adopted_again(shop: Shop) -> None:
+    assert "the cluster runs nginx.service already" in shop.first.run("standfast", "adopt", "nginx").stderr
+
+
+@contextmanager
+def all_write(shop: Shop) -> Iterator[None]:
+    """All servers run on the first machine, while their clients write; afterwards each runs once, and lacks nothing."""
+    with ExitStack() as stack:
+        for client in shop.clients.values():
+            client.pause_s = 1
+            stack.enter_context(client)
+        for word in shop.clients:
+            shop.move(word, shop.first)
+        shop.await_records(*shop.clients)
+        yield
+        shop.await_records(*shop.clients)
+    assert {word: shop.missing(word) for word in shop.clients} == {word: set() for word in shop.clients}
+    for server in SERVERS:
+        family = shop.first.must("ps", "-C", server.process, "-o", "pid=,ppid=").splitlines()
+        parents = dict(map(str.split, family))
+        leaders = [pid for pid, parent in parents.items() if parent not in parents]
+        assert (len(leaders), processes(shop.second, server)) == (1, set()), server.word
+
+
+def main_processes(shop: Shop) -> dict[str, str]:
+    return {server.word: main_process(shop.first, server) for server in SERVERS}
+
+
+def outages(shop: Shop) -> list[dict[str, Any]]:
+    found: list[dict[str, Any]] = json.loads(shop.first.must("standfast", "report", "--json"))["outages"]
+    return found
+
+
+def test_servers_are_reloaded_as_their_administrators_do_it_and_run_on(shop: Shop) -> None:
+    with all_write(shop):
+        before = main_processes(shop)
+        for server in SERVERS:
+            shell(shop.first, server.reload.format(at=address_of(server)))
+        for server in SERVERS:
+            look = partial(shop.first.run, "sh", "-c", server.is_reloaded.format(at=address_of(server)))
+            eventually(f"{server.word} is reloaded", lambda look=look: look().returncode == 0, WAIT_S)  # type: ignore[misc]
+    assert main_processes(shop) == before
+
+
+def test_suspended_servers_are_noticed_and_end_in_order_and_start_anew(shop: Shop) -> None:
+    with all_write(shop):
+        known, killed = len(outages(shop)), shop.first.journal().count("stop.warning")
+        old = [pid for server in SERVERS for pid in processes(shop.first, server)]
+        shop.first.run("kill", "-STOP", *old)  # one that served a client may have ended
+        eventually("they have ended", lambda: not shop.first.run("ps", "-o", "pid=", *old).stdout, WAIT_S)
+    told = {
+        one["service"]: "is suspended by a signal" in one["why"] and one["unsure_ms"] > 0
+        for one in outages(shop)[known:]
+    }
+    assert told == {f"service:{word}": True for word in shop.clients}
+    assert shop.first.journal().count("stop.warning") == killed
+
+
+def test_servers_stay_beside_their_full_disks_and_go_on_when_there_is_room(shop: Shop) -> None:
+    disks = {
+        word: re.findall(r'<fs .*?mountpoint="(.*?)"', found["service"])[0]
+        for word, found in shop.found.items()
+    }
+
+    def are_told() -> bool:
+        said = shop.first.run("standfast", "status").stdout
+        return all(re.search(rf"{point} is (100 % )?full", said) for point in disks.values())
+
+    with all_write(shop):
+        stops = shop.first.journal().count("service.stopping")
+        for point in disks.values():
+            assert "No space left on device" in shell(shop.first, FILL.format(point=point))
+        for word in ("apache", "nginx"):  # each record of theirs needs a new block
+            client = shop.clients[word]
+            eventually(f"{word} refuses a record", lambda c=client: "error: 50" in c.last_words)  # type: ignore[misc]
+        eventually("each is told to be full", are_told, WAIT_S)
+        # PostgreSQL has room in its log for a while, and none for a start.
+        shop.first.must("kill", "-9", main_process(shop.first, SERVERS[0]))
+        waits = "postgres-8:postgresql waits for room"
+        eventually("it waits", lambda: waits in shop.first.run("standfast", "status").stdout, WAIT_S)
+        shop.first.must("rm", "-r", *(f"{point}/filler" for point in disks.values()))
+    assert shop.first.journal().count("service.stopping") == stops
+    eventually("none is said to be down", lambda: all(one["until_ms"] for one in outages(shop)), WAIT_S)
 
 
 def test_disk_of_another_service_is_not_offered_for_a_copy(shop: Shop) -> None:
@@ -302,6 +218,7 @@ def test_node_dies_and_nothing_that_was_acknowledged_is_missing_and_no_job_ran_t
             stack.enter_context(client)
         for word in shop.clients:
             shop.move(word, shop.first)
+        shop.await_records(*shop.clients)
         await_job(shop.first)
         shop.first.close()
         eventually(
@@ -309,10 +226,11 @@ def test_node_dies_and_nothing_that_was_acknowledged_is_missing_and_no_job_ran_t
             lambda: shop.second.run(f"{sys.prefix}/bin/fence_ack_manual", "-O", "vapp1").returncode == 0,
             WAIT_S,
         )
-        for word in shop.clients:
-            shop.await_records(word)
+        shop.await_records(*shop.clients)
     assert {word: shop.missing(word) for word in shop.clients} == {word: set() for word in shop.clients}
+    assert {shop.watch.machines(server.process)[-1] for server in SERVERS} == {"vapp2"}
     await_job(shop.second)
-    runs = [line.split() for line in shop.second.must("cat", "/srv/ledger/ticks").splitlines()]
-    firsts = [due for due, again, _ in runs if again == "0"]
+    # The full disk has cut a line short.
+    firsts = re.findall(r"(\S{25}) 0 vapp", shop.second.must("cat", "/srv/ledger/ticks"))
+    assert firsts
     assert firsts == sorted(set(firsts))

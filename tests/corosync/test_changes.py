@@ -2,6 +2,7 @@
 
 import pytest
 from tests.corosync.by_hand import TOKEN_MS, town_by_hand
+from tests.corosync.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -137,6 +138,7 @@ def test_node_that_was_away_follows_when_it_is_back() -> None:
 def test_two_nodes_become_three_and_two_again_by_one_command() -> None:
     with town_by_hand(3) as town:
         pair = town.start(town.conf(2), 2)
+        eventually(lambda: "started" in pair[0].run("clustat").stdout, what="the service's start")
         trio = town.conf(3, version=2)
         done = town.reconfigure(pair[0], trio)
         assert "two_node is removed, vapp3 is added (quorum 1 becomes 2)" in done.stdout

@@ -10,6 +10,9 @@ from tests.console.chromium import PROGRAM, Chromium, running_chromium
 from tests.corosync.booted import BootedMachine, eventually, some_machines
 from tests.corosync.power_strip import power_strip
 
+from standfast.console.pages.looks import TASKS
+from standfast.console.work.task import TaskState
+
 pytestmark = [
     pytest.mark.lab,
     pytest.mark.timeout(400),
@@ -22,10 +25,10 @@ TASK_S_MAX = 120.0
 
 def finish(page: Chromium) -> None:
     """Wait for what a dialog or a page has begun, and close it."""
+    ends = json.dumps([look.word for state, look in TASKS.items() if state is not TaskState.RUNNING])
     page.until(
-        "document.querySelector('.task .verdict') && document.querySelector('.task .verdict').innerText !== 'Under way'",
-        TASK_S_MAX,
-    )
+        f"{ends}.includes(document.querySelector('.task .verdict')?.innerText)", TASK_S_MAX
+    )  # or half loaded
     said = page.run("document.querySelector('.task').innerText")
     assert page.run("document.querySelector('.task .verdict').innerText") == "Done", said
     page.press("Close")

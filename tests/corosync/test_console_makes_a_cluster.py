@@ -60,22 +60,22 @@ def test_console_makes_a_cluster_lets_it_grow_and_shrink_and_ends_it() -> None:
             for machine in machines
         ]
         task = ask(first, "/api/create", name="fresh", nodes=nodes[:1])
-        assert task["state"] == "done", task
+        assert task["state"] == "done", task["text"]
         task = ask(first, "/api/clusters/fresh/nodes", **nodes[1])
-        assert (task["state"], "2 nodes need corosync" in task["text"]) == ("failed", True), task
+        assert (task["state"], "2 nodes need corosync" in task["text"]) == ("failed", True), task["text"]
         assert not second.seen("/etc/cluster/cluster.conf").exists()
         task = ask(first, "/api/clusters/fresh/nodes", **nodes[1], stops=True)
-        assert task["state"] == "done", task
+        assert task["state"] == "done", task["text"]
         eventually("both are members", lambda: second.must("clustat").count("Online") == 2)
         assert 'name="fresh"' in second.seen("/etc/cluster/cluster.conf").read_text()
         task = ask(first, "/api/clusters/fresh/nodes/vapp2/remove")
-        assert (task["state"], "two_node cannot change" in task["text"]) == ("failed", True), task
+        assert (task["state"], "two_node cannot change" in task["text"]) == ("failed", True), task["text"]
         eventually("it is a member again", lambda: first.must("clustat").count("Online") == 2)
         task = ask(first, "/api/clusters/fresh/nodes/vapp2/remove", stops=True)
-        assert task["state"] == "done", task
+        assert task["state"] == "done", task["text"]
         assert not second.seen("/etc/cluster/cluster.conf").exists()
         task = ask(first, "/api/clusters/fresh/end")
-        assert task["state"] == "done", task
+        assert task["state"] == "done", task["text"]
         assert not first.seen("/etc/cluster/cluster.conf").exists()
         assert first.unit("standfastd", "ActiveState") == "inactive"
         assert first.unit("standfastd", "UnitFileState") == "disabled", (

@@ -9,6 +9,7 @@ import pytest
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_lab import need_corosync, storm_town
 from tests.corosync.storm_town import Town
+from tests.corosync.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -91,7 +92,7 @@ def test_three_that_are_switched_on_again_have_the_newest_file_that_one_has(firs
         for name in first:
             town.lab.power_on(name)
         town.audit()
-        assert (versions(town), files(town)) == ([2, 2, 2], {newest})
+        eventually(lambda: (versions(town), files(town)) == ([2, 2, 2], {newest}), what="the newest file")
 
 
 def test_two_of_three_with_an_old_file_go_on_and_take_the_newer_one_of_the_third() -> None:
@@ -102,7 +103,7 @@ def test_two_of_three_with_an_old_file_go_on_and_take_the_newer_one_of_the_third
             town.lab.power_on(name)
         town.logs("fence.done subject=vapp3")  # which switches it on
         town.audit()
-        assert (versions(town), files(town)) == ([2, 2, 2], {newest})
+        eventually(lambda: (versions(town), files(town)) == ([2, 2, 2], {newest}), what="the newest file")
         assert town.events("vapp1").count(("fence.done", "vapp3")) == 1
 
 
@@ -113,7 +114,7 @@ def test_one_of_two_with_an_old_file_goes_on_and_takes_the_newer_one_of_the_othe
         town.lab.power_on("vapp1")
         town.logs("fence.done subject=vapp2")
         town.audit()
-        assert (versions(town), files(town)) == ([2, 2], {newest})
+        eventually(lambda: (versions(town), files(town)) == ([2, 2], {newest}), what="the newest file")
         assert town.events("vapp1").count(("fence.done", "vapp2")) == 1
 
 
@@ -123,7 +124,7 @@ def test_node_that_is_fenced_comes_back_with_an_old_file_and_gets_the_one_in_for
         victim = town.owner()
         town.begin().lab.kill(victim)
         town.audit(explained=lost(victim))
-        assert (versions(town), files(town)) == ([2, 2, 2], {newest})
+        eventually(lambda: (versions(town), files(town)) == ([2, 2, 2], {newest}), what="the newest file")
 
 
 def test_newer_file_that_corosync_cannot_take_while_it_runs_is_kept_and_told() -> None:

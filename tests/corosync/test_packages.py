@@ -11,7 +11,17 @@ from pathlib import Path
 
 import pytest
 from tests.corosync.booted import CONF, ROOT, BootedMachine, eventually, reason_against, two_machines
-from tests.corosync.packaged import OFFLINE, RELEASED, SCP, carry, commands, configure, type_in, warned
+from tests.corosync.packaged import (
+    OFFLINE,
+    RELEASED,
+    SCP,
+    carry,
+    commands,
+    configure,
+    reaches_release,
+    type_in,
+    warned,
+)
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -120,6 +130,7 @@ def traces(machine: BootedMachine) -> set[str]:
         "/usr/lib/standfast",
         "/usr/share/cluster",
         "/var/lib/standfast",
+        "/var/lib/private",
     )
     return set(
         machine.run("find", *places, "-path", "*standfast*", "-o", "-lname", "*standfast*").stdout.split()
@@ -127,7 +138,7 @@ def traces(machine: BootedMachine) -> set[str]:
 
 
 def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp_path: Path) -> None:
-    has_history = subprocess.run(("git", "cat-file", "-e", RELEASED), cwd=ROOT, check=False).returncode == 0
+    has_history = reaches_release()
     first = build(tmp_path, "--commit", RELEASED) if has_history else package
     upgrade, _without_a_package, _back = commands("docs/running.md", "Upgrading")
     with fresh_machines({"/root/first": first, "/root": package}) as machines:
@@ -161,6 +172,7 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
 
         # Its removal: not from a node that may not leave; else the service goes elsewhere first.
         node.must("systemctl", "enable", "standfastd", "standfast-ask@apt-daily-upgrade")
+        node.write("/var/lib/private/standfast/console/client.pem", "as systemd keeps it for the console")
         node.must("clusvcadm", "-Z", "site")
         assert "nothing was removed" in node.run("dpkg", "--remove", "standfast", timeout_s=300).stderr
         node.must("clusvcadm", "-U", "site")

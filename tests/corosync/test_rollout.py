@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 
 import pytest
+from tests.corosync import repositories
 from tests.corosync.booted import BootedMachine, eventually, two_machines
 from tests.corosync.packaged import commands, type_in
 
@@ -16,14 +17,7 @@ UPDATE = """#!/bin/sh
 clustat >>/var/log/updates
 standfast status | grep drained >>/var/log/updates
 [ ! -e /root/harmful ] || systemd-run --unit harmed --wait false || true
-"""
-NIGHT = "[Service]\nExecStartPre=\n"  # there is no network to wait for
-UPGRADER = """#!/bin/sh
-# Stands for unattended-upgrade, and has something to install as long as /root/pending is there.
-case "$*" in
-*--download-only*) echo "pkgs that look like they should be upgraded: $(cat /root/pending)" ;;
-*) [ ! -e /root/pending ] || { /root/update; rm /root/pending; } ;;
-esac
+[ ! -e /root/failing ]
 """
 
 
@@ -33,14 +27,11 @@ def _machines() -> Iterator[Machines]:
         for machine in machines:
             machine.install(SITE)
             machine.put("/root/update", UPDATE, 0o755)
-            machine.put("/usr/local/sbin/unattended-upgrade", UPGRADER, 0o755)
-            machine.put(
-                "/etc/apt/apt.conf.d/20auto-upgrades", 'APT::Periodic::Unattended-Upgrade "always";\n'
-            )
-            machine.put("/etc/apt/apt.conf.d/zz-on", 'APT::Periodic::Enable "1";\n')
-            machine.put("/etc/systemd/system/apt-daily-upgrade.service.d/here.conf", NIGHT)
+            repositories.set_up(machine)
             machine.put("/etc/default/standfast", "STANDFAST_ROLLOUT_OPTIONS=--settle 1\n")
             machine.power_on()
+        for machine in machines:
+            repositories.install_deb(machine)
         yield machines
         for machine in machines:
             print(machine.journal(), machine.journal("standfast-ask@*"))
@@ -133,26 +124,75 @@ def test_unit_that_has_failed_since_stops_it(machines: Machines) -> None:
     assert (stopped.returncode, "it is not well, since harmed.service failed" in stopped.stdout) == (1, True)
 
     type_in(node, commands("docs/updating.md", "Updates at night")[0])
-    node.write("/root/pending", "libssl3")
+    repositories.offer_deb(node, 2)
+    node.must("systemctl", "start", "apt-daily")
     assert node.run("systemctl", "start", "apt-daily-upgrade").returncode != 0
-    assert node.must("cat", "/root/pending") == "libssl3"  # nor is the next node updated at night
+    assert repositories.deb_version(node) == "1"  # nor is the next node updated at night
 
     other.must("systemctl", "reset-failed")
     node.must("standfast", "rollout", "--continue", timeout_s=300)
 
 
-def test_updates_at_night_take_turns_and_move_nothing_without_need(machines: Machines) -> None:
+def moves_nothing(node: BootedMachine, unit: str) -> bool:
+    last = node.must("standfast", "rollout", "--json")
+    node.must("systemctl", "start", unit)
+    return node.must("standfast", "rollout", "--json") == last
+
+
+def test_unattended_upgrades_take_turns_and_move_nothing_without_need(machines: Machines) -> None:
     node, other = at_rest(machines)
     for machine in machines:
         type_in(machine, commands("docs/updating.md", "Updates at night")[0])
-        machine.write("/root/pending", "libssl3")
+        repositories.offer_deb(machine, 3)
+    for machine in machines:  # both timers ring at once, as after a boot: the lists are not fetched yet
+        machine.must("systemctl", "start", "--no-block", "apt-daily", "apt-daily-upgrade")
     for machine in machines:
-        machine.must("systemctl", "start", "--no-block", "apt-daily-upgrade")
-    for machine in machines:
-        eventually("it is updated", lambda m=machine: m.run("test", "-e", "/root/pending").returncode, 300)
+        eventually("it is updated", lambda m=machine: repositories.deb_version(m) == "3", 300)
     node.must("standfast", "rollout", timeout_s=300)
     assert (was_updated_alone(node, other), was_updated_alone(other, node)) == (True, True)
+    assert moves_nothing(node, "apt-daily-upgrade")
+    assert "apt-daily.service" in node.unit("standfast-ask@apt-daily-upgrade", "After").split()
 
-    last = node.must("standfast", "rollout", "--json")
-    node.must("systemctl", "start", "apt-daily-upgrade")
-    assert node.must("standfast", "rollout", "--json") == last
+
+@pytest.mark.parametrize(
+    "setting", ['APT::Periodic::Enable "0";', 'Unattended-Upgrade::Update-Days {"no day of the week";};']
+)
+def test_nothing_moves_in_a_night_without_unattended_upgrades(machines: Machines, setting: str) -> None:
+    node, _ = at_rest(machines)
+    type_in(node, commands("docs/updating.md", "Updates at night")[0])
+    repositories.offer_deb(node, 4)
+    node.must("systemctl", "start", "apt-daily")
+    node.write("/etc/apt/apt.conf.d/zzz-not-now", f"{setting}\n")
+    is_quiet = moves_nothing(node, "apt-daily-upgrade")
+    node.must("rm", "/etc/apt/apt.conf.d/zzz-not-now")
+    assert (is_quiet, repositories.deb_version(node) == "4") == (True, False)
+
+
+def test_package_that_is_left_half_installed_at_night_keeps_its_node_out(machines: Machines) -> None:
+    node, other = at_rest(machines)
+    type_in(other, commands("docs/updating.md", "Updates at night")[0])
+    repositories.offer_deb(other, 5)
+    other.write("/root/failing", "")
+    other.must("systemctl", "start", "apt-daily", "apt-daily-upgrade", timeout_s=300)
+    stopped = node.run("standfast", "rollout", timeout_s=300)
+    other.must("rm", "/root/failing")
+    assert (stopped.returncode, "such as trifle; see: dpkg --audit" in stopped.stdout) == (1, True)
+
+    other.must("dpkg", "--configure", "trifle")
+    node.must("standfast", "rollout", "--continue", timeout_s=300)
+
+
+def test_dnf_automatic_takes_its_node_out_only_for_what_it_installs(machines: Machines) -> None:
+    node, other = at_rest(machines)
+    node.must("systemctl", "enable", "standfast-ask@dnf-automatic")
+    repositories.install_rpm_and_offer_next(node)
+    for settings in ("apply_updates = no", "apply_updates = yes\nupgrade_type = security"):
+        node.write("/etc/dnf/automatic.conf", repositories.AUTOMATIC.format(settings))
+        assert moves_nothing(node, "dnf-automatic")
+
+    node.write("/etc/dnf/automatic.conf", repositories.AUTOMATIC.format("apply_updates = yes"))
+    node.must("systemctl", "start", "dnf-automatic", timeout_s=300)
+    node.must("standfast", "rollout", timeout_s=300)
+    assert (node.must("rpm", "--query", "trifle"), owner(other)) == ("trifle-2-1.noarch\n", node.name)
+    assert was_updated_alone(node, other)
+    assert moves_nothing(node, "dnf-automatic")

@@ -1,11 +1,14 @@
 """corosync or the daemon dies or hangs on a node, and nodes leave: the service goes on, or moves, and never doubles."""
 
+from contextlib import suppress
+
 import pytest
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_lab import need_corosync, storm_town
 from tests.corosync.storm_town import Town, now_ms
 from tests.corosync.waiting import eventually
 
+from standfast.errors import StandfastError
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.layout import corosync_daemon_command
 
@@ -164,8 +167,9 @@ def test_service_stops_without_quorum_and_starts_with_it(trio: Town) -> None:
     assert trio.web_servers(owner) == []
     assert "fence.began" not in trio.log()
     for name in trio.others(owner):
-        trio.lab.power_on(name)
-    # When there is a quorum again, a node that died and has not come back by then is fenced.
+        # When there is a quorum again, a node that died and has not come back by then is fenced, also while it boots.
+        with suppress(StandfastError):
+            trio.lab.power_on(name)
     trio.audit(
         explained=(f"quorum.lost subject={owner}",), possible=(*lost(*trio.others(owner)), "member.away")
     )

@@ -56,7 +56,7 @@ def test_three_nodes_start_one_after_the_other_stop_and_start_again(three: tuple
     )
     assert "Waiting for quorum... done" in second.must(*UP)
     assert "members vapp1, vapp2, vapp3" in third.must(*UP)
-    assert first.members() == ["vapp1", "vapp2", "vapp3"]
+    eventually(lambda: first.members() == ["vapp1", "vapp2", "vapp3"], what="the membership")
     assert "vapp1 was up already\n[  OK  ]\nNext: " in first.must(*UP)
 
     for machine in (third, second, first):
@@ -65,7 +65,7 @@ def test_three_nodes_start_one_after_the_other_stop_and_start_again(three: tuple
     assert first.must(*DOWN).endswith("this node was down already\n[  OK  ]\n")
 
     start_all(three)
-    assert first.members() == ["vapp1", "vapp2", "vapp3"]
+    eventually(lambda: first.members() == ["vapp1", "vapp2", "vapp3"], what="the membership")
 
 
 def test_services_go_elsewhere_before_their_node_is_down(two: tuple[Machine, ...]) -> None:
@@ -127,6 +127,30 @@ def test_corosync_that_is_about_to_end_is_waited_for(two: tuple[Machine, ...]) -
     first.must("standfast", "leave")
     said = first.must("sh", "-c", f"corosync-cfgtool -H >/dev/null; exec {' '.join(UP)}")
     assert "vapp1 is up\n[  OK  ]\nNext: " in said
+
+
+def test_daemon_that_is_leaving_is_waited_for_and_another_one_started(
+    two: tuple[Machine, ...], tmp_path: Path
+) -> None:
+    add_service(two)
+    start_all(two)
+    owner = eventually(lambda: owner_of(two[0]), what="the service's start")
+    machine = next(one for one in two if one.name == owner)
+    said = tmp_path / "out"
+    script = machine.root / "etc/init.d/web"
+    script.write_text(
+        script.read_text().replace("stop)", "stop) until [ -e /run/gate ]; do sleep 0.1; done;")
+    )
+    with said.open("wb+") as out, Path(os.devnull).open("rb") as nothing:
+        node, files = machine.lab.node(machine.name), {"stdin": nothing.fileno(), "stdout": out.fileno()}
+        leave = node.start(("standfast", "leave"), stderr=out.fileno(), **files)
+        eventually(lambda: "stopping" in machine.must("clustat"), what="the service's stop")
+        up = node.start(UP, stderr=out.fileno(), **files)
+        eventually(lambda: ", to leave" in said.read_text(), what="the wait for the daemon")
+        machine.must("touch", "/run/gate")
+        assert (leave.wait(60.0), up.wait(60.0)) == (0, 0), said.read_text()
+    assert f"{machine.name} is up\n" in said.read_text()
+    assert machine.members() == ["vapp1", "vapp2"]
 
 
 def test_machine_that_is_up_as_another_node_says_so(two: tuple[Machine, ...]) -> None:
@@ -268,3 +292,8 @@ def test_node_comes_back_with_its_service_though_its_disks_are_full(one: Machine
     one.must(*up)
     eventually(lambda: owner_of(one) == one.name, what="the service's start")
     one.must(*DOWN)
+
+
+def test_up_says_that_two_nodes_without_two_node_need_each_other(two: tuple[Machine, ...]) -> None:
+    two[0].edit('<cman expected_votes="1" two_node="1"/>', "<cman/>")
+    assert "two nodes without two_node" in two[0].must("standfast", "up", "--no-wait")

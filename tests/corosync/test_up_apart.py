@@ -30,7 +30,7 @@ def test_node_that_does_not_reach_a_member_waits_for_the_link() -> None:
         )
         third.lab.heal()
         assert "vapp3 is up\n[  OK  ]\nNext: " in starting.result().stdout
-        assert first.members() == ["vapp1", "vapp2", "vapp3"]
+        eventually(lambda: first.members() == ["vapp1", "vapp2", "vapp3"], what="the membership")
 
 
 def test_node_that_hears_no_udp_of_a_member_waits_although_tcp_leads_there() -> None:
@@ -51,4 +51,4 @@ def test_node_that_hears_no_udp_of_a_member_waits_although_tcp_leads_there() -> 
         assert (third.corosync_conf.exists(), second.members()) == (False, ["vapp1", "vapp2"])
         third.must("nft", "delete", "table", "inet", "wall")
         assert "vapp3 is up\n[  OK  ]\nNext: " in starting.result().stdout
-        assert first.members() == ["vapp1", "vapp2", "vapp3"]
+        eventually(lambda: first.members() == ["vapp1", "vapp2", "vapp3"], what="the membership")

@@ -79,14 +79,15 @@ def test_node_that_was_added_meanwhile_is_known_before_corosync_starts(four: tup
     )
     added.conf.write_text(first.conf.read_text())
     added.must(*UP)
-    assert first.members() == ["vapp1", "vapp2", "vapp4"]
+    eventually(lambda: first.members() == ["vapp1", "vapp2", "vapp4"], what="the membership")
 
     said = late.must(*UP)
     assert re.search(
         r"Asking the other nodes for a newer list of nodes... done: vapp\d has version 2, which is used", said
     )
-    assert first.members() == ["vapp1", "vapp2", "vapp3", "vapp4"]
-    assert (late.conf.read_text(), times_fenced(first)) == (first.conf.read_text(), 0)
+    eventually(lambda: first.members() == ["vapp1", "vapp2", "vapp3", "vapp4"], what="the membership")
+    eventually(lambda: late.conf.read_text() == first.conf.read_text(), what="the file there")
+    assert times_fenced(first) == 0
 
 
 def test_node_that_was_removed_meanwhile_is_told_so(three: tuple[Machine, ...]) -> None:
@@ -133,7 +134,7 @@ def test_node_that_finds_other_addresses_for_the_names_is_told_which(three: tupl
     others[0].must("ccs_tool", "delnode", "vapp3")
     update(others[0], given_back.replace('config_version="2"', 'config_version="3"'))
     third.must(*UP)
-    assert others[0].members() == ["vapp1", "vapp2", "vapp3"]
+    eventually(lambda: others[0].members() == ["vapp1", "vapp2", "vapp3"], what="the membership")
 
 
 def write_hosts(machine: Machine, text: str) -> None:
@@ -180,7 +181,7 @@ def test_corosync_that_runs_with_a_newer_list_of_nodes_keeps_it(three: tuple[Mac
     said = third.must(*UP)
     assert "with the newer version 2 of cluster.conf" in said
     assert setting(third, "runtime.config.totem.token") == "1600"
-    assert third.conf.read_text() == second.conf.read_text()
+    eventually(lambda: third.conf.read_text() == second.conf.read_text(), what="the file there")
 
 
 def test_preparation_for_a_service_manager_starts_nothing(three: tuple[Machine, ...]) -> None:

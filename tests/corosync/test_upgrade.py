@@ -89,6 +89,10 @@ def test_service_goes_on_while_its_cluster_is_upgraded(
     eventually("it is adopted", lambda: both_see(node.name))
     assert starts() == 1
     eventually("the new release's token is in force", lambda: timers(machines) == ["3000", "3000"])
+    for machine in machines:
+        assert machine.must("corosync-cmapctl", "-g", "runtime.config.totem.seqno_unchanged_const").endswith(
+            "= 10\n"
+        )
     assert [machine.unit("standfastd", "ActiveState") for machine in machines] == ["active", "active"]
 
     found = f"service:site was started on {node.name}"  # by the older release, which kept no ledger
@@ -98,7 +102,12 @@ def test_service_goes_on_while_its_cluster_is_upgraded(
         )
 
     node.must("clusvcadm", "-r", "site", "-m", other.name)
-    assert both_see(other.name)
+    eventually("both see it there", lambda: both_see(other.name))
     assert starts() == 2
-    trouble = re.compile(r" (WARNING|ERROR) (?!config\.finding|memory\.|member\.away)")
+    by_hand = (
+        r"fence\.would-fail .*fence_manual"  # the older release says so, where it gets to check its devices
+    )
+    trouble = re.compile(
+        rf" (WARNING|ERROR) (?!config\.finding|memory\.|member\.away|daemon\.woke|{by_hand})"
+    )
     assert [line for m in machines for line in m.journal().splitlines() if trouble.search(line)] == []

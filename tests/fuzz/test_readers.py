@@ -18,6 +18,7 @@ DECODERS = {"from_json", "from_msgpack", "fromstring", "loads", "read_record"}
 NOT_LISTED = {
     "boot/identity/identities.py": "a note of its own; a damaged one counts as missing",
     "boot/own_address.py": "a report of iproute2, by from_json alone",
+    "boot/running_nodes.py": "a command's output, by from_json alone",
     "cli/events.py": "an event script's input, which the daemon writes",
     "cli/config/machine.py": "a report of iproute2, by from_json alone",
     "cli/subcommand_process.py": "a program of ours",

@@ -19,13 +19,13 @@ COLD_STARTS = int(os.environ.get("STANDFAST_COLD_STARTS", "2"))
 
 
 @contextmanager
-def site_of(machines: Sequence[Hardware]) -> Iterator[BootSite]:
+def site_of(machines: Sequence[Hardware], *packages: str) -> Iterator[BootSite]:
     """A boot server with an image and a cluster.conf, and these machines, which are off."""
     with (
         tempfile.TemporaryDirectory(prefix="sfhall") as folder,
         open_site(Narrator(), Path(folder) / "lab", machines) as site,
     ):
-        site.become_boot_server()
+        site.become_boot_server(*packages)
         site.build_image()
         site.describe_cluster()
         for machine in machines:

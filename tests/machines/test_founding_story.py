@@ -57,8 +57,7 @@ def test_node_whose_cable_is_pulled_is_fenced_and_the_two_others_go_on(three: Bo
     owner, since = three.await_answer(*three.nodes), time.time()
     three.hall.unplug(owner)
     three.await_answer(*others(three, owner))
-    three.hall.plug_in(owner)
-    await_all(three, owner, since=since)
+    await_all(three, owner, since=since)  # an emulator that is switched on has its cable again
 
 
 def test_nodes_go_on_and_fence_while_the_boot_server_is_stopped(three: BootSite) -> None:
@@ -99,8 +98,38 @@ def test_nodes_that_boot_with_an_older_configuration_get_the_one_in_force(three:
         three.await_answer(*three.nodes)
 
 
+def test_member_is_not_switched_off_by_mistake(three: BootSite) -> None:
+    said = three.core.run(("standfast", "boot", "node", "off", "vapp2"), timeout_s=WAIT_S)
+    assert (said.returncode, "in the cluster, and perhaps at work: vapp2" in said.stderr) == (1, True)
+    assert three.hall.is_on("vapp2")
+
+
+def test_edit_on_the_boot_server_comes_in_force_and_nodes_know_a_new_one_by_themselves(
+    three: BootSite,
+) -> None:
+    three.wait(
+        "the boot server is up to date",
+        lambda: version_of(three.do("cat", CONF)) == version_on(three, "vapp1"),
+    )
+    three.do("ccs", "-f", CONF, "--incversion")
+    version = version_of(three.do("cat", CONF))
+    assert f"version {version} of cluster.conf is in force" in three.show("standfast", "boot", "apply")
+    assert version_on(three, "vapp3") == version
+    fence = ("--fence", "ipmi", "--fence-option", "ipaddr=10.1.4.114")
+    three.show("standfast", "boot", "node", "add", "vapp4", "--mac", "00:0c:29:10:52:d7", *fence)
+    assert "10.1.4.204 vapp4" in three.nodes["vapp2"].run(("cat", "/etc/hosts"), timeout_s=WAIT_S).stdout
+    three.show("standfast", "boot", "node", "remove", "vapp4")
+
+
+def test_own_files_are_brought_to_a_node_that_runs(three: BootSite) -> None:
+    three.write("/etc/cluster/overlay/node/vapp3/etc/motd.template", "this is $node\n")
+    three.show("standfast", "boot", "overlay", "push", "vapp3")
+    assert three.nodes["vapp3"].run(("cat", "/etc/motd"), timeout_s=WAIT_S).stdout == "this is vapp3\n"
+
+
 def test_rollout_brings_a_new_image_to_all_nodes_and_the_service_goes_on(three: BootSite) -> None:
     three.build_image()
+    three.show("standfast", "boot", "image", "use", "2")
     three.show("standfast", "boot", "rollout")
     assert {three.boots(name)[-1].image for name in three.nodes} == {2}
     three.await_members(*three.nodes)

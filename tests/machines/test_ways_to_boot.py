@@ -35,6 +35,14 @@ PXELINUX = "#!ipxe\nset 210:string tftp://10.1.4.1/\nchain tftp://10.1.4.1/pxeli
 """For a card whose own program would load pxelinux: those of the emulator have iPXE, which the boot server knows."""
 
 
+def serve_roots(site: BootSite) -> None:
+    """Have nfs-ganesha serve the roots, since no kernel's server runs in namespaces."""
+    site.do("mount", "-t", "tmpfs", "roots", ROOTS)
+    site.write("/etc/ganesha/ganesha.conf", SERVER)
+    own = ("-p", "/run/ganesha.pid", "-L", "/var/log/ganesha.log", "-f", "/etc/ganesha/ganesha.conf")
+    site.do("ganesha.nfsd", *own)
+
+
 @pytest.fixture(scope="module")
 def site(kernel: Kernel) -> Iterator[BootSite]:
     """A machine with a BIOS, and two with UEFI, of which the last has no iPXE."""
@@ -51,10 +59,7 @@ def site(kernel: Kernel) -> Iterator[BootSite]:
         site.become_boot_server()
         site.do("env", f"PYTHONPATH={ROOT}", sys.executable, "-m", "tests.boot.tiny_image", str(kernel.tree))
         site.show("standfast", "boot", "image", "use", "1")
-        site.do("mount", "-t", "tmpfs", "roots", ROOTS)
-        site.write("/etc/ganesha/ganesha.conf", SERVER)
-        own = ("-p", "/run/ganesha.pid", "-L", "/var/log/ganesha.log", "-f", "/etc/ganesha/ganesha.conf")
-        site.do("ganesha.nfsd", *own)
+        serve_roots(site)
         for name in site.nodes:
             site.do("standfast", "boot", "node", "add", name, "--mac", site.machine(name).card)
         yield site

@@ -71,7 +71,7 @@ class TwoReleases(Machine):
         self._become(node)
         state = self.daemon.session.state
         assert state is None or core["state"].digest(state) == digest(state)
-        return tuple(_ours(effect, core) for effect in effects)
+        return tuple(our_effect(effect, core) for effect in effects)
 
     def _become(self, node: Any) -> None:
         """The world looks into a daemon by today's names."""
@@ -84,7 +84,7 @@ class TwoReleases(Machine):
         return None if local_ms is None else max(world_ms + 1, self.clock.world_ms(local_ms))
 
 
-def _ours(effect: Any, core: dict[str, ModuleType]) -> Effect:
+def our_effect(effect: Any, core: dict[str, ModuleType]) -> Effect:
     if type(effect).__name__ == "Send":
         return Send(entry=decode(core["entry"].encode(effect.entry)))
     (kind,) = (

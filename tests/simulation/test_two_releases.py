@@ -1,20 +1,26 @@
 """Nodes of release 0.1.0 and of this one in one cluster, in virtual time: in every order of nodes, forth and back.
 
 The world of the stories judges each step: one owner, and the same state on all nodes at the same place of the log.
+The seeded simulator judges by all its rules, amid its faults.
 """
 
+import os
 from itertools import permutations
 from types import ModuleType
 
 import pytest
 from tests.corosync.packaged import released_source
 from tests.simulation.first_release import TwoReleases, load_core
+from tests.simulation.mixed_world import FirstCore, MixedWorld, draw_mixed
 
+from standfast.cluster import participant
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_world import state_of
+from standfast.simulation.run import Kind, run_world
 
 Core = dict[str, ModuleType]
 ORDERS = list(permutations((1, 2, 3)))
+SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "20"))  # of each kind
 SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")
 
 
@@ -90,3 +96,12 @@ def test_mixed_cluster_obeys_operators_and_survives_each_node(
     cluster.tell(f"dies {lost}", "time 20000", f"boots {lost}", "time 20000")
     assert sorted(cluster.owners()) == ["db", "ftp", "mail", "web"]
     assert {state_of(machine).config.config_version for machine in cluster.machines.values()} == {2}
+
+
+@pytest.mark.parametrize("kind", [Kind.ANY, Kind.GUESTS, Kind.DEVICES], ids=str)
+def test_no_seed_with_two_releases_breaks_a_rule(first: Core | None, kind: Kind) -> None:
+    """But for C1: a node of the first release keeps a newer file to itself when it comes late."""
+    core = participant if first is None else FirstCore(first)
+    seeds = range(list(Kind).index(kind) * SEEDS + 1, (list(Kind).index(kind) + 1) * SEEDS + 1)
+    results = [run_world(MixedWorld(*draw_mixed(seed, kind), core)) for seed in seeds]
+    assert [(r.seed, line) for r in results for line in r.violations if not line.startswith("C1")] == []

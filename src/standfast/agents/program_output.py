@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, TextIO
 
-from standfast.agents.contract import instance, say
+from standfast.agents.contract import instance, say, warn
 from standfast.agents.failure_reason import reason_in
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
@@ -69,7 +69,7 @@ def open_output(path: Path, out: TextIO) -> BinaryIO:
         output = os.fdopen(os.open(path, _APPEND | os.O_CREAT, 0o600), "a+b", buffering=0)
         _cut(path, output)
     except OSError as error:
-        say(out, f"{path}: {error.strerror}; the output of the program is lost")
+        warn(out, f"{path}: {error.strerror}; the output of the program is lost")
         return Path(os.devnull).open("a+b", buffering=0)
     return output
 

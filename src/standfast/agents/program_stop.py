@@ -139,9 +139,10 @@ class Ending:
     def _kill(self, users: list[tuple[Process, int]]) -> None:
         new = [process for process, _ in users if _mark(process) not in self._killed]
         if new:
+            within = f"{self.wait_s:.1f}" if 0 < self.wait_s < 1 else f"{self.wait_s:.0f}"
             warn(
                 self._out,
-                f"{names_of(new)} on {os.uname().nodename} did not end within {self.wait_s:.0f} s, and was killed; "
+                f"{names_of(new)} on {os.uname().nodename} did not end within {within} s, and was killed; "
                 "what it had not written yet is lost",
             )
         self._killed.update(_mark(process) for process in new)

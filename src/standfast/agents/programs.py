@@ -1,7 +1,10 @@
 """Running another program to its end, and saying in one sentence why it did not do what it should."""
 
 import os
+import select
+import selectors
 import subprocess
+import time
 from collections.abc import Mapping, Sequence
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError
@@ -9,6 +12,11 @@ from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError
 RUN_S_MAX = 30.0  # longest run of a program that only asks or tells the kernel something
 REPORT_BYTES_MAX = 64 * 1024 * 1024  # longest report for programs, such as of all addresses, that is read
 _WORDS_MAX = 400  # how much of what a program said is repeated, from its end
+_PIECE_BYTES = 64 * 1024
+
+
+class _EndlessError(Exception):
+    """A program has printed more than any report has."""
 
 
 def call(
@@ -23,9 +31,9 @@ def call(
 ) -> subprocess.CompletedProcess[str]:
     """Run a program and return how it ended, whatever its exit status.
 
-    Raises OperationError where it is not installed (`package` is Debian's, for the advice), cannot be run, or takes longer
-    than `limit_s`; then it is killed, and its end waited for, unless it is left behind: what hangs in the kernel stays.
-    `shown` stands for the words in messages, where they may hold a password.
+    Raises OperationError where it is not installed (`package` is Debian's, for the advice), cannot be run, prints without
+    end, or takes longer than `limit_s`; then it is killed, and its end waited for, unless it is left behind: what hangs in
+    the kernel stays. `shown` stands for the words in messages, where they may hold a password.
     """
     shown = shown or " ".join(words)
     try:
@@ -34,13 +42,11 @@ def call(
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
-            text=True,
-            errors="replace",
             env={"PATH": os.environ.get("PATH") or PROGRAM_PATH, "LC_ALL": "C.UTF-8", **(environment or {})},
         )
         try:
-            output, errors = process.communicate(given, timeout=limit_s)
-        except subprocess.TimeoutExpired:
+            output, errors = _converse(process, given.encode(errors="replace"), limit_s)
+        except (subprocess.TimeoutExpired, _EndlessError):
             process.kill()
             if not leave_behind:
                 process.wait()
@@ -55,8 +61,55 @@ def call(
         raise OperationError(
             Exit.GENERIC, f'"{shown}" did not end within {limit_s:g} s; see the kernel log: dmesg'
         ) from None
+    except _EndlessError:
+        text = (
+            f'"{shown}" has printed more than {REPORT_BYTES_MAX // 2**20} MiB, and was ended; try it by hand'
+        )
+        raise OperationError(Exit.GENERIC, text) from None
     except OSError as error:
         raise OperationError(Exit.GENERIC, f'cannot run "{shown}": {error.strerror}') from None
+
+
+def _converse(process: subprocess.Popen[bytes], given: bytes, limit_s: float) -> tuple[str, str]:
+    """As Popen.communicate, but not without end. Raises TimeoutExpired, _EndlessError."""
+    assert process.stdin
+    assert process.stdout
+    assert process.stderr
+    give_up = time.monotonic() + limit_s
+    output, errors, left = bytearray(), bytearray(), memoryview(given)
+    with selectors.PollSelector() as selector, process.stdin, process.stdout, process.stderr:
+        selector.register(process.stdin, selectors.EVENT_WRITE)
+        selector.register(process.stdout, selectors.EVENT_READ, output)
+        selector.register(process.stderr, selectors.EVENT_READ, errors)
+        while selector.get_map():
+            if (left_s := give_up - time.monotonic()) <= 0:
+                raise subprocess.TimeoutExpired(process.args, limit_s)
+            for key, _ in selector.select(left_s):
+                if key.fileobj is process.stdin:
+                    left = _written(key.fd, left)
+                    if not left:
+                        selector.unregister(process.stdin)
+                        process.stdin.close()
+                elif data := os.read(key.fd, _PIECE_BYTES):
+                    key.data.extend(data)
+                else:
+                    selector.unregister(key.fileobj)
+            if len(output) + len(errors) > REPORT_BYTES_MAX:
+                raise _EndlessError
+    process.wait(max(0.0, give_up - time.monotonic()))
+    return _text(output), _text(errors)
+
+
+def _written(pipe: int, data: memoryview) -> memoryview:
+    """Write as much as a pipe that is ready takes at once; returns the rest, nothing where nobody reads."""
+    try:
+        return data[os.write(pipe, data[: select.PIPE_BUF]) :]
+    except BrokenPipeError:
+        return data[:0]
+
+
+def _text(data: bytearray) -> str:
+    return data.decode(errors="replace").replace("\r\n", "\n").replace("\r", "\n")
 
 
 def must(

@@ -32,11 +32,17 @@ def stop_after_daemon(unit: str, units: Path = UNITS) -> None:
 
 def free_to_stop(unit: str, units: Path = UNITS) -> None:
     """Take its place away again, before the cluster stops it."""
+    if take_place_away(unit, units):
+        reload_units()
+
+
+def take_place_away(unit: str, units: Path = UNITS) -> bool:
+    """The same from systemd's next reload on; False where it has none."""
     try:
         (units / f"{unit}.d" / DROP_IN).unlink()
     except OSError:
-        return  # it has none
-    reload_units()
+        return False
+    return True
 
 
 def unit_of_script(script: Path, units: Path = UNITS) -> str:

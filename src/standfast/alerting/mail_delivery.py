@@ -1,5 +1,6 @@
 """Hands a mail to a mail server, and says in a sentence why it was not taken."""
 
+import base64
 import smtplib
 import ssl
 from email.message import EmailMessage
@@ -10,6 +11,8 @@ from standfast.alerting.mail_settings import MailSettings, Protection
 from standfast.decoding import one_line
 
 ANSWER_S = 20.0
+LOGGED_IN = 235
+WRONG_NAME = {62, 64}  # OpenSSL's X509_V_ERR_HOSTNAME_MISMATCH and X509_V_ERR_IP_ADDRESS_MISMATCH
 AGAIN_MS = 60_000  # after a mail that could not be sent
 
 
@@ -20,6 +23,10 @@ class Delivery(Struct, frozen=True):
     fault: str = ""
 
 
+class _OnlyAsciiError(Exception):
+    """The server takes logins, but none that can have other letters."""
+
+
 def deliver(settings: MailSettings, mail: EmailMessage) -> Delivery:
     """Send it, and wait for the server."""
     where = "{}:{}".format(*settings.server)
@@ -28,7 +35,7 @@ def deliver(settings: MailSettings, mail: EmailMessage) -> Delivery:
             if settings.protection is Protection.STARTTLS:
                 server.starttls(context=ssl.create_default_context())
             if settings.user:
-                server.login(settings.user, settings.password)
+                _log_in(server, settings)
             refused = server.send_message(mail)
     except smtplib.SMTPAuthenticationError as failure:
         fault = f"{where}: it does not take the password of {settings.user}: {_said(failure.smtp_error)}"
@@ -37,9 +44,18 @@ def deliver(settings: MailSettings, mail: EmailMessage) -> Delivery:
     except smtplib.SMTPResponseException as failure:
         fault = f"{where}: it refuses the mail: {failure.smtp_code} {_said(failure.smtp_error)}"
     except ssl.SSLCertVerificationError as failure:
-        fault = f"{where}: its certificate is not trusted here: {failure.verify_message}; write the name that it is for"
+        cure = (
+            "write the name that it is for"
+            if failure.verify_code in WRONG_NAME
+            else "have it renewed, or add its issuer to the authorities that this machine trusts"
+        )
+        fault = f"{where}: its certificate is not trusted here: {failure.verify_message.rstrip('.')}; {cure}"
     except ssl.SSLError as failure:
         fault = f"{where}: no encrypted connection comes about ({failure.reason}); choose another encryption or port"
+    except _OnlyAsciiError:
+        fault = (
+            f"{where}: it offers no login with letters beyond ASCII; choose a user and a password in ASCII"
+        )
     except smtplib.SMTPNotSupportedError as failure:
         fault = f"{where}: {one_line(str(failure), 200)}; choose another encryption, or no user"
     except (OSError, smtplib.SMTPException, ValueError) as failure:
@@ -58,6 +74,22 @@ def _connected(settings: MailSettings) -> smtplib.SMTP:
     if settings.protection is Protection.TLS:
         return smtplib.SMTP_SSL(host, port, timeout=ANSWER_S, context=ssl.create_default_context())
     return smtplib.SMTP(host, port, timeout=ANSWER_S)
+
+
+def _log_in(server: smtplib.SMTP, settings: MailSettings) -> None:
+    """Log in; smtplib does so in ASCII only. Source: RFC 4954, and RFC 4616, by which PLAIN has UTF-8."""
+    if f"{settings.user}{settings.password}".isascii():
+        server.login(settings.user, settings.password)
+        return
+    server.ehlo_or_helo_if_needed()
+    if not server.has_extn("auth"):
+        raise smtplib.SMTPNotSupportedError("it offers no login")
+    if "PLAIN" not in server.esmtp_features["auth"].upper().split():
+        raise _OnlyAsciiError
+    words = base64.b64encode(f"\0{settings.user}\0{settings.password}".encode()).decode()
+    code, said = server.docmd("AUTH", f"PLAIN {words}")
+    if code != LOGGED_IN:
+        raise smtplib.SMTPAuthenticationError(code, said)
 
 
 def _refusals(refused: dict[str, tuple[int, bytes]]) -> str:

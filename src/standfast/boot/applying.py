@@ -36,6 +36,7 @@ def wanted_files(paths: BootPaths, site: Site) -> dict[str, bytes]:
         run_dir=paths.run_dir,
         additions=paths.additions,
         exports=f"{paths.prefix}{EXPORTS}",
+        is_exported=Path(f"{paths.prefix}{EXPORTS}").exists(),
         user=_first_known(pwd.getpwnam, "www-data", "nobody"),
         group=_first_known(grp.getgrnam, "www-data", "nogroup"),
     )

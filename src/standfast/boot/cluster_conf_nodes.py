@@ -8,10 +8,12 @@ from pathlib import Path
 
 from standfast.boot.site.paths import BootPaths
 from standfast.conf.edit.ccs_tool_edits import Draft, NewNode, add_node, create, find_named, remove_node
+from standfast.conf.findings import render_finding
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.nodes import NODEID_MAX
 from standfast.conf.parse import parse
+from standfast.conf.single_failures import check_survivors
 from standfast.conf.values import read_integer
 from standfast.errors import ConfError
 from standfast.node.corosync.corosync_process import key_file, make_key
@@ -56,6 +58,12 @@ def without_nodes(text: str, names: Sequence[str]) -> str:
             text = remove_node(draft, name)
     _check(text)
     return text
+
+
+def single_failures(text: str) -> tuple[str, ...]:
+    """Return the warnings that one node's failure stops all, as after the third of three was removed."""
+    root = load(FILE, text.encode()).document
+    return () if root is None else tuple(render_finding(FILE, one) for one in check_survivors(root.root))
 
 
 def new_configuration(cluster: str) -> str:

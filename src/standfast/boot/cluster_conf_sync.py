@@ -12,16 +12,20 @@ from standfast.boot.cluster_conf_nodes import read_configuration, write_configur
 from standfast.boot.node_ssh import find_member, run_on, ssh_command
 from standfast.boot.settings_store import alone, load_site
 from standfast.boot.site.paths import BootPaths
-from standfast.boot.site.settings import BootNode, Site
+from standfast.boot.site.settings import BootNode, Site, refuse
 from standfast.conf.load import load
 from standfast.conf.parse import BYTES_MAX
 from standfast.decoding import UnreadableError, from_json
-from standfast.errors import StandfastError
+from standfast.errors import ConfError, StandfastError
 from standfast.node.files.cluster_conf import version_of
+from standfast.node.files.files import read_file, replace_file
+from standfast.wire.paths import VERSION_SUFFIX, paths_under
 
 AGAIN_S = 10.0  # between two looks for a member that answers
 LINE_BYTES_MAX = 2 * BYTES_MAX
+NEVER_IN_FORCE = ".never-in-force"  # the ending of a file that has lost against the one in force
 _UPDATE = "umask 077; f=/run/standfast/from-boot-server.conf; cat >$f && ccs_tool update $f"
+_NEWEST = f'cd {paths_under("").versions} && cat "$(ls [0-9]*{VERSION_SUFFIX} | sort -n | tail -n 1)"'
 
 
 class _InForce(Struct, frozen=True):
@@ -30,12 +34,24 @@ class _InForce(Struct, frozen=True):
 
 
 def keep(paths: BootPaths, text: str) -> bool:
-    """Keep a cluster.conf that is in force where it is newer than ours; returns whether it was. Raises OSError."""
-    theirs = version_of(text.encode()) or 0
+    """Keep a cluster.conf that is in force; returns whether it took the place of ours. Raises OSError.
+
+    Ours stays where it is newer and the cluster has not changed since it was made. One that loses, and that the cluster
+    has refused or never seen, stays beside it.
+    """
+    if load("cluster.conf", text.encode()).cluster is None:
+        return False
     with alone(str(Path(paths.settings).parent)):
-        ours = version_of(read_configuration(paths).encode()) or 0
-        if theirs <= ours or load("cluster.conf", text.encode()).cluster is None:
+        own, before = read_configuration(paths), _last_in_force(paths)
+        ours, theirs = _version(own), _version(text)
+        has_changed = bool(before) and theirs > _version(before)
+        if has_changed or not before or theirs >= ours:
+            _note_in_force(paths, text)
+        is_draft = theirs < ours or bool(before and own and not ours)  # or has a typing error
+        if text == own or (is_draft and not has_changed):
             return False
+        if own != before if before else theirs == ours:
+            replace_file(Path(f"{paths.cluster_conf}{NEVER_IN_FORCE}"), own.encode(), mode=0o640)
         write_configuration(paths, text)
         return True
 
@@ -57,22 +73,78 @@ def follow(
         ended.wait(AGAIN_S)
 
 
-def activate(paths: BootPaths, site: Site, text: str) -> str:
-    """Make a new cluster.conf active where the cluster runs; returns why that failed, "" where it did not."""
-    member = find_member(paths, site)
-    if member is None:
-        return ""
+def activate(paths: BootPaths, member: BootNode, text: str) -> str:
+    """Make a new cluster.conf active; returns why that failed, "" where it did not. Raises OSError."""
     said = run_on(paths, member, (_UPDATE,), text.encode(), limit_s=120.0)
-    return "" if said.exit_code == 0 else said.error or said.output or f"it ended with {said.exit_code}"
+    if said.exit_code != 0:
+        return said.error or said.output or f"it ended with {said.exit_code}"
+    _note_in_force(paths, text)
+    return ""
 
 
-def fetch_newest(paths: BootPaths, site: Site) -> bool:
-    """Take over what is in force before it is edited here; returns whether ours was older. Raises OSError."""
+def fetch_newest(paths: BootPaths, site: Site) -> BootNode | None:
+    """Take over what is in force before it is edited here; returns a member, None where none answers. Raises OSError."""
     member = find_member(paths, site)
-    if member is None:
-        return False
-    said = run_on(paths, member, ("cat", "/etc/cluster/cluster.conf"))
-    return said.exit_code == 0 and keep(paths, said.output)
+    if member is not None:
+        keep(paths, _in_force(paths, member))
+    return member
+
+
+def compare(paths: BootPaths, site: Site, say: Callable[[str], None]) -> BootNode | None:
+    """Hold our cluster.conf against the one in force; returns a member where ours is to come in force.
+
+    Raises ConfError where ours was edited and has the same version, or none; OSError.
+    """
+    member = None if site.mirror_of else find_member(paths, site)
+    if member is None or not (theirs := _in_force(paths, member)):
+        return None
+    ours = read_configuration(paths)
+    if ours and not _version(ours):
+        raise ConfError("\n".join(load(paths.cluster_conf, ours.encode()).lines), code="conf-invalid")
+    if ours != theirs == _last_in_force(paths) and _version(ours) == _version(theirs):
+        raise refuse(
+            f"{paths.cluster_conf} differs from version {_version(theirs)} that is in force, and has the same number; "
+            f"nothing was changed. Raise it: ccs -f {paths.cluster_conf} --incversion"
+        )
+    was_edited = _last_in_force(paths) not in {"", ours}
+    if keep(paths, theirs):
+        lost = f"; what was edited here is in {paths.cluster_conf}{NEVER_IN_FORCE}" if was_edited else ""
+        say(
+            f"the cluster has got version {_version(theirs)} of cluster.conf meanwhile, which is taken over{lost}"
+        )
+        return None
+    return member if _version(theirs) < _version(ours) else None
+
+
+def bring_in_force(paths: BootPaths, member: BootNode, say: Callable[[str], None]) -> int:
+    """Have the cluster take our cluster.conf, and tell how that went; returns the exit status. Raises OSError."""
+    text = read_configuration(paths)
+    if reason := activate(paths, member, text):
+        say(f"the running cluster does not take the new {paths.cluster_conf}:\n{reason.strip()}")
+        say("If it needs a full stop, copy that file to a node and run there: standfast reconfigure FILE")
+        return 1
+    say(f"version {_version(text)} of cluster.conf is in force")
+    return 0
+
+
+def _in_force(paths: BootPaths, member: BootNode) -> str:
+    """Return what is in force on a member, "" where it does not tell; its cluster.conf may be somebody's draft."""
+    said = run_on(paths, member, (_NEWEST,))
+    return said.output if said.exit_code == 0 else ""
+
+
+def _last_in_force(paths: BootPaths) -> str:
+    file = Path(paths.last_in_force)
+    return read_file(file).decode(errors="replace") if file.exists() else ""
+
+
+def _note_in_force(paths: BootPaths, text: str) -> None:
+    Path(paths.state_dir).mkdir(mode=0o700, parents=True, exist_ok=True)
+    replace_file(Path(paths.last_in_force), text.encode(), mode=0o600)
+
+
+def _version(text: str) -> int:
+    return version_of(text.encode()) or 0
 
 
 def _listen(paths: BootPaths, member: BootNode, take: Callable[[str], None]) -> None:

@@ -3,6 +3,7 @@
 Source: rsync(1), ssh(1).
 """
 
+import time
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -18,9 +19,11 @@ from standfast.boot.site.settings_file import read_settings
 from standfast.errors import StandfastError
 
 COPY_S_MAX = 3600.0  # of images, over a slow line
+PULLED = "mirror-pulled"  # a file whose time is that of the last whole copy
 OWN = (
     "mirror-key*",
     "mirror-hosts",
+    PULLED,
     "placed.json",
     f"*{STARTED}",
     "dnsmasq.conf",
@@ -49,7 +52,16 @@ def pull(paths: BootPaths, first: str, interface: str, address: str) -> Site:
     site = replace(theirs, interface=interface, address=address, mirror_of=first)
     if not Path(paths.settings).exists() or load_site(paths) != site:
         create_site(paths, site)
+    (state / PULLED).touch()
     return site
+
+
+def behind_s(paths: BootPaths, site: Site) -> float:
+    """Return how long ago the first boot server was copied; 0 where this is the first. Raises OSError."""
+    if not site.mirror_of:
+        return 0.0
+    file = Path(paths.state_dir, PULLED)
+    return time.time() - (file if file.exists() else Path(paths.settings)).stat().st_mtime
 
 
 def network_of(paths: BootPaths, first: str) -> str:

@@ -9,17 +9,17 @@ from standfast.cluster import leaving, staging
 from standfast.cluster.entry import ConfigWritten
 from standfast.cluster.founding import new_services
 from standfast.cluster.plan_staleness import MOVED, standing_of
-from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishRollout
+from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
 from standfast.cluster.request_outcomes import finish
 from standfast.cluster.sparing import by_new_delays
 from standfast.cluster.state import (
     OUTCOMES_MAX,
     ClusterState,
     ConfigRequest,
+    Distribution,
     Halt,
     HaltRequest,
     Outcome,
-    Rollout,
 )
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
@@ -65,7 +65,7 @@ def activate(state: ClusterState, proposal: ActivateConfig) -> ClusterState:
         staging=None,
         unheard=tuple(n for n in state.unheard or () if n != request.asked_by) if request.brought else None,
         requests=tuple(r for r in state.requests if r.id != request.id),
-        rollout=Rollout(
+        distribution=Distribution(
             version=new.config_version,
             old_version=old.config_version,
             request=request.id,
@@ -88,7 +88,7 @@ def begin_halt(state: ClusterState, proposal: BeginHalt) -> ClusterState:
         staging=None,
         halt=Halt(version=version, document=request.document, asked_by=request.asked_by),
         requests=tuple(r for r in state.requests if r.id != request.id),
-        rollout=Rollout(
+        distribution=Distribution(
             version=version,
             old_version=state.config.config_version,
             request=request.id,
@@ -150,36 +150,36 @@ def _redefine(state: ClusterState, new: Cluster) -> tuple[ServiceRecord, ...]:
 
 def written(state: ClusterState, fact: ConfigWritten, sender: NodeId) -> ClusterState:
     """Fold what a member says of the active configuration's way onto its disk."""
-    rollout = state.rollout
-    if rollout is None or rollout.version != fact.version or sender not in rollout.waiting:
+    distribution = state.distribution
+    if distribution is None or distribution.version != fact.version or sender not in distribution.waiting:
         return state
-    failures = tuple((n, text) for n, text in rollout.failures if n != sender)
+    failures = tuple((n, text) for n, text in distribution.failures if n != sender)
     if fact.ok:
-        waiting = tuple(n for n in rollout.waiting if n != sender)
-        written = tuple(sorted((*rollout.written, sender)))
-        done = replace(rollout, waiting=waiting, written=written, failures=failures)
-        return replace(state, rollout=done)
+        waiting = tuple(n for n in distribution.waiting if n != sender)
+        written = tuple(sorted((*distribution.written, sender)))
+        done = replace(distribution, waiting=waiting, written=written, failures=failures)
+        return replace(state, distribution=done)
     failures = tuple(sorted((*failures, (sender, fact.text))))
-    return replace(state, rollout=replace(rollout, failures=failures))
+    return replace(state, distribution=replace(distribution, failures=failures))
 
 
-def finish_rollout(state: ClusterState, proposal: FinishRollout) -> ClusterState:
+def finish_distribution(state: ClusterState, proposal: FinishDistribution) -> ClusterState:
     """Tell who asked for the configuration on which members' disks it is."""
-    rollout = state.rollout
-    if rollout is None or rollout.version != proposal.version:
+    distribution = state.distribution
+    if distribution is None or distribution.version != proposal.version:
         return state
     answered = {n for n, _ in proposal.failed}
-    if any(nodeid not in answered for nodeid in rollout.waiting):
+    if any(nodeid not in answered for nodeid in distribution.waiting):
         return state  # somebody joined meanwhile
     failed = ", ".join(f"{state.name_of(n)}: {text}" for n, text in proposal.failed)
     outcome = Outcome(
-        request=rollout.request,
-        asked_by=rollout.asked_by,
+        request=distribution.request,
+        asked_by=distribution.asked_by,
         code=Code.FAIL if failed else Code.SUCCESS,
         text=failed,
         reason="not-written" if failed else "",
-        old_version=rollout.old_version,
-        new_version=rollout.version,
+        old_version=distribution.old_version,
+        new_version=distribution.version,
     )
-    state = replace(state, rollout=None, outcomes=(*state.outcomes, outcome)[-OUTCOMES_MAX:])
+    state = replace(state, distribution=None, outcomes=(*state.outcomes, outcome)[-OUTCOMES_MAX:])
     return state if state.halt is None else leaving.halt(state, goes_on=not failed)

@@ -33,7 +33,7 @@ from standfast.cluster.proposal import (
     CancelLeave,
     DeclareVictim,
     Evict,
-    FinishRollout,
+    FinishDistribution,
     Kill,
     Override,
     Proposal,
@@ -48,7 +48,7 @@ from standfast.cluster.proposal import (
 )
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.request_outcomes import finish
-from standfast.cluster.rollout_state import TOUR_SINCE, Toured, toured
+from standfast.cluster.rollout_state import ROLLOUT_SINCE, RolloutReported, after_report
 from standfast.cluster.state import (
     NEWS_SINCE,
     ClusterState,
@@ -91,7 +91,7 @@ from standfast.services.proposal import (
 )
 from standfast.services.record import ServiceRecord
 from standfast.services.repeated_failures import with_failure, without_service
-from standfast.services.sorted_records import with_record, without
+from standfast.services.sorted_records import part_of, with_part, with_record, without
 from standfast.wire.fencing import AgentRun
 from standfast.wire.operations import Code
 
@@ -107,6 +107,9 @@ def apply_snapshot(state: ClusterState, snapshot: Snapshot) -> ClusterState:
 def apply_decision(state: ClusterState, decision: Decision, coordinator: NodeId) -> ClusterState:
     """Fold what the coordinator decided, in its order."""
     state = _advance(state, decision.now_ms, decision.wall_s)
+    placings = [proposal for proposal in decision.proposals if isinstance(proposal, Start | Evaluated)]
+    if 1 < len(placings) == len(decision.proposals):
+        return _apply_placings(state, placings)
     for proposal in decision.proposals:
         state = _apply_proposal(state, proposal, coordinator, decision.view_id)
     return state
@@ -152,8 +155,12 @@ def apply_observation(state: ClusterState, observation: Observation, sender: Nod
             )
         case Surrounded(seen=seen):
             return membership.surrounded(state, state.member(sender) or member, seen)
-        case Toured():
-            return state if state.protocol < TOUR_SINCE else replace(state, tour=toured(state.tour, fact))
+        case RolloutReported():
+            return (
+                state
+                if state.protocol < ROLLOUT_SINCE
+                else replace(state, rollout=after_report(state.rollout, fact))
+            )
         case EpochKept():
             if fact.epoch != state.present_epoch or sender in state.kept:
                 return state
@@ -200,8 +207,8 @@ def _apply_proposal(
             if state.staging is not None and state.staging.request == proposal.request:
                 state = replace(state, staging=None)
             return finish(state, proposal.request, Code.FAIL, text=proposal.because, reason=proposal.reason)
-        case FinishRollout():
-            return activation.finish_rollout(state, proposal)
+        case FinishDistribution():
+            return activation.finish_distribution(state, proposal)
         case BeginHalt():
             return activation.begin_halt(state, proposal)
         case BeginLeave():
@@ -238,6 +245,16 @@ def _apply_proposal(
             return _apply_service_proposal(state, proposal)
         case _:
             assert_never(proposal)
+
+
+def _apply_placings(state: ClusterState, proposals: list[Start | Evaluated]) -> ClusterState:
+    """Each looks at its own service alone, and there may be thousands of others."""
+    records = state.services
+    part = part_of(records, (proposal.service for proposal in proposals))
+    state = replace(state, services=part)
+    for proposal in proposals:
+        state = _apply_service_proposal(state, proposal)
+    return replace(state, services=with_part(records, part, state.services))
 
 
 def _apply_service_proposal(state: ClusterState, proposal: ServiceProposal) -> ClusterState:

@@ -5,7 +5,7 @@ Pure.
 
 from collections.abc import Iterator, Sequence
 
-from standfast.cluster.planned_actions import Action, Deed
+from standfast.cluster.planned_actions import Action, Deed, by_service
 from standfast.cluster.request_forecast import Forecast
 from standfast.cluster.state import ClusterState
 from standfast.services.record import ServiceRecord, ServiceState, is_guest
@@ -32,8 +32,7 @@ def plan_of(state: ClusterState, forecast: Forecast, *, version: int) -> Plan:
 
 def _services(state: ClusterState, forecast: Forecast) -> Iterator[ServicePlan]:
     """What becomes of each service, in the order in which it begins."""
-    for name in dict.fromkeys(deed.service for deed in forecast.deeds):
-        deeds = [deed for deed in forecast.deeds if deed.service == name]
+    for name, deeds in by_service(forecast.deeds).items():
         record = state.service(name)
         if all(deed.action is Action.CHANGE for deed in deeds):
             change = _changed(state, record, deeds[-1])

@@ -11,7 +11,7 @@ from standfast.cluster.proposal import (
     ActivateConfig,
     BeginHalt,
     BeginStaging,
-    FinishRollout,
+    FinishDistribution,
     Proposal,
     RejectConfig,
 )
@@ -105,20 +105,20 @@ def _halt(state: ClusterState, request: HaltRequest) -> BeginHalt | RejectConfig
     return RejectConfig(request=request.id, reason="lost-race", because=text)
 
 
-def rollout_end(state: ClusterState, now_ms: int) -> tuple[FinishRollout, ...]:
+def distribution_end(state: ClusterState, now_ms: int) -> tuple[FinishDistribution, ...]:
     """Return the end of the writing of the new file, when every member has answered or is too late."""
-    rollout = state.rollout
-    if rollout is None:
+    distribution = state.distribution
+    if distribution is None:
         return ()
-    why = dict(rollout.failures)
-    if now_ms < rollout.deadline_ms and any(nodeid not in why for nodeid in rollout.waiting):
+    why = dict(distribution.failures)
+    if now_ms < distribution.deadline_ms and any(nodeid not in why for nodeid in distribution.waiting):
         return ()
     silent = (
         f"it did not write the file within {staging.WRITE_MS_MAX // 1000} s; look at its disk and its log"
     )
-    failures = tuple((n, why.get(n, silent)) for n in rollout.waiting)
-    if not failures and not is_majority(state.ballot, rollout.written):
+    failures = tuple((n, why.get(n, silent)) for n in distribution.waiting)
+    if not failures and not is_majority(state.ballot, distribution.written):
         return ()  # an update that a minority has could be lost with it
-    is_answered = all(nodeid in why for nodeid in rollout.waiting)
+    is_answered = all(nodeid in why for nodeid in distribution.waiting)
     because = "every member has answered" if is_answered else "the time for it is over"
-    return (FinishRollout(version=rollout.version, failed=failures, because=because),)
+    return (FinishDistribution(version=distribution.version, failed=failures, because=because),)

@@ -9,11 +9,12 @@ from standfast.cluster import decide as policy
 from standfast.cluster.entry import Decision, Entry, Snapshot
 from standfast.cluster.replica import (
     Session,
-    checkpoint,
+    checkpoint_for_all,
     cluster_now_ms,
     coordinator,
     fingerprinted,
     has_begun,
+    place_in_snapshot,
 )
 from standfast.cluster.service_situation import look
 from standfast.cluster.view_opening import founding, opening
@@ -58,7 +59,7 @@ def _coordinate(session: Session, local_ms: int, wall_s: int) -> tuple[Session, 
                 now_ms=now_ms,
                 wall_s=wall_s,
                 proposals=proposals,
-                checkpoint=checkpoint(session),
+                checkpoint=checkpoint_for_all(session),
             )
             entries.append(decision)
             session = replace(session, deciding=True)
@@ -68,7 +69,7 @@ def _coordinate(session: Session, local_ms: int, wall_s: int) -> tuple[Session, 
             entries.append(
                 Snapshot(
                     view_id=view.view_id,
-                    as_of=session.position,
+                    as_of=place_in_snapshot(session, state, joiners),
                     joiners=joiners,
                     synced=session.synced,
                     state=state,

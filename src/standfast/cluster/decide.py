@@ -5,7 +5,7 @@ Pure.
 
 from msgspec import Struct
 
-from standfast.cluster.configuring import HALTING, next_of_config, rollout_end
+from standfast.cluster.configuring import HALTING, distribution_end, next_of_config
 from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.leaving import stuck_on
 from standfast.cluster.membership import may_run_anything
@@ -77,7 +77,7 @@ def decide(
         *_cluster_requests(state, seen, now_ms),
         *_cancelled_leaves(state),
         *_removals(state),
-        *rollout_end(state, now_ms),
+        *distribution_end(state, now_ms),
         *coordinator_decisions.decide((services or look(state, now_ms)).situation),
     ]
     if not proposals and fencing.needs_stamp(state.fence):
@@ -118,12 +118,12 @@ def next_deadline_ms(state: ClusterState) -> int | None:
     """Return the cluster time at which `decide` may have something new although nothing happens; None: never."""
     deadlines = [
         None if state.staging is None else state.staging.deadline_ms,
-        None if state.rollout is None else state.rollout.deadline_ms,
+        None if state.distribution is None else state.distribution.deadline_ms,
         fencing.next_deadline_ms(state.fence),
         coordinator_decisions.next_deadline_ms(state.services),
-        *(m.away_until_ms for m in state.members if m.status is MemberStatus.AWAY),
+        *[m.away_until_ms for m in state.members if m.status is MemberStatus.AWAY],
     ]
-    return min((d for d in deadlines if d is not None), default=None)
+    return min([d for d in deadlines if d is not None], default=None)
 
 
 def _fencing(state: ClusterState, seen: SeenView, me: NodeId, now_ms: int) -> tuple[Proposal, ...]:
@@ -131,6 +131,8 @@ def _fencing(state: ClusterState, seen: SeenView, me: NodeId, now_ms: int) -> tu
 
     A victim that is there and may come in gets its snapshot now; it is not fenced in the same moment.
     """
+    if not state.fence.victims:
+        return ()
     able = [
         m.nodeid
         for m in state.members
@@ -145,6 +147,8 @@ def _fencing(state: ClusterState, seen: SeenView, me: NodeId, now_ms: int) -> tu
 
 
 def _daemons_that_stay_away(state: ClusterState, seen: SeenView, now_ms: int) -> tuple[DeclareVictim, ...]:
+    if all(m.away_until_ms is None for m in state.members):
+        return ()
     returning = {joiner.nodeid for joiner in joiners(state, seen)}
     return tuple(
         DeclareVictim(
@@ -177,18 +181,20 @@ def _must_restart(state: ClusterState, hello: Hello) -> bool:
     return victim is not None and victim.incarnation == hello.incarnation
 
 
-def _unsynced(seen: SeenView) -> tuple[Hello, ...]:
-    return tuple(h for h in seen.hellos if h.nodeid not in seen.synced and h.nodeid in seen.members)
+def _unsynced(seen: SeenView) -> list[Hello]:
+    return [h for h in seen.hellos if h.nodeid not in seen.synced and h.nodeid in seen.members]
 
 
 def _cluster_requests(state: ClusterState, seen: SeenView, now_ms: int) -> tuple[Proposal, ...]:
     """The first pending request of each kind that is about the cluster as a whole."""
+    if not state.requests:
+        return ()
     proposals: list[Proposal] = []
     pleas = [r for r in state.requests if isinstance(r, QuorumRequest)]
     if pleas:  # the second is judged when the first is folded
         proposals.append(judge(state.ballot, seen.members, pleas[0]))
     configs = [r for r in state.requests if isinstance(r, ConfigRequest | HaltRequest)]
-    if configs and state.rollout is None:  # one at a time
+    if configs and state.distribution is None:  # one at a time
         proposals.extend(next_of_config(state, configs[0], now_ms))
     for request in state.requests:
         if isinstance(request, LeaveRequest):

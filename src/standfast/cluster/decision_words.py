@@ -16,7 +16,7 @@ from standfast.cluster.proposal import (
     CancelLeave,
     DeclareVictim,
     Evict,
-    FinishRollout,
+    FinishDistribution,
     Kill,
     Override,
     Proposal,
@@ -155,7 +155,7 @@ def _of_cluster(
     | BeginStaging
     | ActivateConfig
     | RejectConfig
-    | FinishRollout
+    | FinishDistribution
     | BeginHalt
     | SetExpected
     | AcceptFencing
@@ -173,7 +173,7 @@ def _of_cluster(
             return "the new configuration is in force"
         case RejectConfig(reason=reason):
             return f"the new configuration is not taken ({reason})"
-        case FinishRollout(version=version):
+        case FinishDistribution(version=version):
             return f"version {version} of the configuration has reached the disks"
         case BeginHalt():
             return "the cluster is to stop for a new configuration"

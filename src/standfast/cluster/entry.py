@@ -9,7 +9,7 @@ from msgspec import Struct
 from standfast.cluster.epoch import Epoch
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.remarks import Remarked
-from standfast.cluster.rollout_state import Toured
+from standfast.cluster.rollout_state import RolloutReported
 from standfast.cluster.state import ClusterState, OperatorRequest
 from standfast.cluster.support_entries import Talk
 from standfast.cluster.surroundings import Surrounded
@@ -140,7 +140,7 @@ class EpochKept(Struct, frozen=True, tag=True, kw_only=True):
     epoch: Epoch
 
 
-NodeFact = ConfigStaged | ConfigWritten | Vacant | EpochKept | Remarked | Surrounded | Toured
+NodeFact = ConfigStaged | ConfigWritten | Vacant | EpochKept | Remarked | Surrounded | RolloutReported
 Fact = ServiceFact | FenceResult | FenceChecked | NodeFact
 
 

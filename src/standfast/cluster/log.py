@@ -22,7 +22,16 @@ from standfast.cluster.entry import (
 )
 from standfast.cluster.ledger_sharing_entries import LedgerAsked, LedgerPage
 from standfast.cluster.proposal import Evict, Kill, Refuse
-from standfast.cluster.replica import Session, Unfolded, compared, coordinator, forget_state, greeting
+from standfast.cluster.releases import is_unknown_to_first
+from standfast.cluster.replica import (
+    Session,
+    Unfolded,
+    compared,
+    coordinator,
+    forget_state,
+    greeting,
+    place_in_snapshot,
+)
 from standfast.cluster.state import ClusterState
 from standfast.cluster.support_entries import SupportAsked, SupportPage
 from standfast.cluster.view_opening import founder, open_view, take_hello, try_open
@@ -43,6 +52,7 @@ def on_view(session: Session, view: View, local_ms: int) -> tuple[Session, tuple
         quorate=None,
         synced=synced,
         position=0,
+        uncounted=0,
         backlog=(),
         since_ms=local_ms,
         deciding=False,
@@ -65,7 +75,8 @@ def on_view(session: Session, view: View, local_ms: int) -> tuple[Session, tuple
 
 def on_message(session: Session, sender: NodeId, entry: Entry, local_ms: int) -> Session:
     """Take one message in, at its place of the order."""
-    session = replace(session, position=session.position + 1)
+    is_uncounted = is_unknown_to_first(entry.fact if isinstance(entry, Observation) else entry)
+    session = replace(session, position=session.position + 1, uncounted=session.uncounted + is_uncounted)
     view = session.view
     assert view is not None
     match entry:
@@ -84,7 +95,7 @@ def on_message(session: Session, sender: NodeId, entry: Entry, local_ms: int) ->
             session = _heed(session, entry)
             if session.state is not None:
                 return _fold(session, sender, entry, local_ms)
-            kept = (*session.backlog, Unfolded(session.position, sender, entry))
+            kept = (*session.backlog, Unfolded(session.position, sender, entry, session.uncounted))
             session = replace(session, backlog=kept)
             return _on_snapshot(session, sender, entry, local_ms) if isinstance(entry, Snapshot) else session
         case LedgerAsked() | LedgerPage() | SupportAsked() | SupportPage():
@@ -162,7 +173,7 @@ def _install(session: Session, snapshot: Snapshot, local_ms: int) -> Session:
     if not snapshot.synced:
         return _admit(session, snapshot, local_ms)
     for delivered in backlog:
-        if delivered.position > snapshot.as_of:
+        if place_in_snapshot(delivered, snapshot.state, snapshot.joiners) > snapshot.as_of:
             session = _fold(session, delivered.sender, delivered.entry, local_ms)
     return session
 

@@ -176,10 +176,10 @@ def admit(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState:
     protocol = min(m.protocol for m in members)
     if protocol < NEWS_SINCE:  # an earlier release drops them, and hands the state on without them
         members = tuple(replace(m, remarks=(), surroundings="") for m in members)
-        state = replace(state, relapses=(), tour=None, fence=replace(state.fence, device_failures=()))
-    rollout = state.rollout
-    if rollout is not None and nodeid not in rollout.waiting:
-        rollout = replace(rollout, waiting=tuple(sorted((*rollout.waiting, nodeid))))
+        state = replace(state, relapses=(), rollout=None, fence=replace(state.fence, device_failures=()))
+    distribution = state.distribution
+    if distribution is not None and nodeid not in distribution.waiting:
+        distribution = replace(distribution, waiting=tuple(sorted((*distribution.waiting, nodeid))))
     return replace(
         state,
         members=members,
@@ -187,7 +187,7 @@ def admit(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState:
         protocol=protocol,
         unheard=state.unheard if protocol >= BROUGHT_SINCE else None,
         staging=None if state.staging is None else staging.joined(state.staging, nodeid),
-        rollout=rollout,
+        distribution=distribution,
         ballot=step(state.ballot, Present(tuple(sorted({nodeid, *state.ballot.present})))),
     )
 
@@ -222,10 +222,11 @@ def take_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) ->
     ):
         return state
     records = []
+    running, broken = frozenset(inventory.running), frozenset(inventory.broken)
     for record in state.services:
-        if record.name in inventory.running:
+        if record.name in running:
             folded = transitions.adopted(record, sender)
-        elif record.name in inventory.broken:
+        elif record.name in broken:
             folded = _broken(record, sender, state.wall_s)
         else:
             folded = transitions.not_found(
@@ -378,8 +379,8 @@ def with_member(state: ClusterState, member: Member) -> ClusterState:
 
 
 def _without_member(state: ClusterState, nodeid: NodeId) -> ClusterState:
-    rollout = state.rollout
-    if rollout is not None:
-        rollout = replace(rollout, waiting=tuple(n for n in rollout.waiting if n != nodeid))
+    distribution = state.distribution
+    if distribution is not None:
+        distribution = replace(distribution, waiting=tuple(n for n in distribution.waiting if n != nodeid))
     staged = None if state.staging is None else staging.without(state.staging, nodeid)
-    return replace(state, members=_others(state, nodeid), staging=staged, rollout=rollout)
+    return replace(state, members=_others(state, nodeid), staging=staged, distribution=distribution)

@@ -5,7 +5,7 @@ Pure; the cluster's own functions are run ahead.
 
 from msgspec.structs import replace
 
-from standfast.cluster.planned_actions import Action, Deed
+from standfast.cluster.planned_actions import Action, Deed, by_service
 from standfast.cluster.request_forecast import forecast_request
 from standfast.cluster.state import ClusterState, DrainRequest
 from standfast.ids import NodeId
@@ -21,10 +21,7 @@ def moves_by(state: ClusterState, request: DrainRequest | ServiceRequest) -> Mov
     A drained node's frozen services are told, too, and all that would move but for a lock: they stay.
     """
     forecast = forecast_request(replace(state, locked=False), request, {}, {})
-    moves = [
-        _move(state, request, forecast.after, [deed for deed in forecast.deeds if deed.service == name])
-        for name in dict.fromkeys(deed.service for deed in forecast.deeds)
-    ]
+    moves = [_move(state, request, forecast.after, deeds) for deeds in by_service(forecast.deeds).values()]
     if state.locked:
         moves = [replace(m, target=m.source, because=f"it stays while {LOCKED}") for m in moves if m.source]
     if isinstance(request, DrainRequest) and request.drained:

@@ -4,14 +4,14 @@ Pure. Where a member of the cluster is left, its state has all of this; only whe
 state begin with what its founder remembers of this boot.
 """
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from standfast.cluster.state import ClusterState, Drained
 from standfast.ids import ServiceName
 from standfast.services.record import Flag, ServiceRecord, ServiceState
 from standfast.services.sorted_records import changed
-from standfast.wire.rollout import Tour
+from standfast.wire.rollout import Rollout
 
 
 class Decisions(Struct, frozen=True, kw_only=True):
@@ -22,7 +22,7 @@ class Decisions(Struct, frozen=True, kw_only=True):
     frozen: tuple[ServiceName, ...] = ()
     locked: bool = False
     drained: tuple[Drained, ...] = ()
-    tour: Tour | None = None
+    rollout: Rollout | None = field(default=None, name="tour")
 
 
 def decisions_in(state: ClusterState) -> Decisions:
@@ -35,7 +35,7 @@ def decisions_in(state: ClusterState) -> Decisions:
         frozen=tuple(record.name for record in state.services if record.frozen),
         locked=state.locked,
         drained=state.drained,
-        tour=state.tour,
+        rollout=state.rollout,
     )
 
 
@@ -46,7 +46,7 @@ def are_kept(before: ClusterState, after: ClusterState) -> bool:
     )
     return (
         is_same
-        and before.tour is after.tour
+        and before.rollout is after.rollout
         and len(before.services) == len(after.services)
         and all(
             (old := before.service(record.name)) is not None
@@ -60,10 +60,10 @@ def are_kept(before: ClusterState, after: ClusterState) -> bool:
 def with_decisions(state: ClusterState, decided: Decisions) -> ClusterState:
     """Return a new cluster's state with what was decided before it began."""
     services = tuple(_decided(record, decided) for record in state.services)
-    tour = decided.tour
-    if tour is not None and tour.goes_on:  # others may have taken it further since
-        tour = replace(tour, step=tour.step + 1, stopped="all daemons began anew at once")
-    return replace(state, services=services, locked=decided.locked, drained=decided.drained, tour=tour)
+    rollout = decided.rollout
+    if rollout is not None and rollout.goes_on:  # others may have taken it further since
+        rollout = replace(rollout, step=rollout.step + 1, stopped="all daemons began anew at once")
+    return replace(state, services=services, locked=decided.locked, drained=decided.drained, rollout=rollout)
 
 
 def _decided(record: ServiceRecord, decided: Decisions) -> ServiceRecord:

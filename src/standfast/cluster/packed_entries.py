@@ -9,7 +9,6 @@ Pure.
 import zlib
 
 from standfast.cluster.entry import ENTRY_BYTES_MAX, Barrier, Entry, decode, encode
-from standfast.cluster.replica import Session
 from standfast.decoding import UnreadableError
 from standfast.ids import Incarnation
 
@@ -18,12 +17,6 @@ PACK_BYTES = 64 * 1024  # what is longer is compressed
 PLAIN_BYTES_MAX = 1024 * 1024  # as much as the engines of earlier releases take in one message
 UNPACKED_BYTES_MAX = 128 * 1024 * 1024  # longest entry, before it is compressed
 COMPRESSION = 1  # zlib's level: the next ones take longer for little
-
-
-def spoken(session: Session) -> int:
-    """Return the highest version of the protocol that everybody in the view speaks; 1 while somebody has not said it."""
-    told = {hello.nodeid: hello.protocol for hello in session.hellos}
-    return min((told.get(nodeid, 1) for nodeid in session.view.members), default=1) if session.view else 1
 
 
 def bytes_max(protocol: int) -> int:

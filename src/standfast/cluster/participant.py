@@ -57,10 +57,12 @@ from standfast.cluster.replica import (
     ballot_of,
     coordinator,
     has_begun,
+    is_last,
+    spoken,
 )
 from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.state import GRACE_MS, ClusterState
-from standfast.cluster.state_change_text import changes, warnings
+from standfast.cluster.state_change_text import Change, changes, warnings
 from standfast.cluster.view_opening import OPEN_WAIT_MS
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
@@ -140,7 +142,7 @@ def next_wake_ms(node: Participant, local_ms: int) -> int | None:
     """Return this node's clock time at which it wants TimePassed, None while only events matter."""
     if node.ended:
         return None
-    times: list[int] = []
+    times: list[int | None] = []
     session = node.session
     if not session.opened and session.view is not None:
         times.append(session.since_ms + OPEN_WAIT_MS)
@@ -150,9 +152,10 @@ def next_wake_ms(node: Participant, local_ms: int) -> int | None:
         deadline = policy.next_deadline_ms(session.state)
         if deadline is not None:
             times.append(session.anchor_ms + deadline - session.state.now_ms)
-    times.extend(t for t in node_work.pauses(node.own_work) if t is not None)
+    times += node_work.pauses(node.own_work)
     # What is already due was looked at in the last step; it waits for an event.
-    return min((t for t in times if t > local_ms), default=None)
+    ahead = [t for t in times if t is not None and t > local_ms]
+    return min(ahead) if ahead else None
 
 
 def permission(node: Participant) -> Permission:
@@ -170,20 +173,8 @@ def permission(node: Participant) -> Permission:
         may_act=may_act,
         must_stop=must_stop,
         evicted=bool(session.evicted),
-        is_last=_is_last(session),
-    )
-
-
-def _is_last(session: Session) -> bool:
-    """Whether no other member of the state is here any more, but for one that has begun anew."""
-    if session.view is None or session.state is None:
-        return True
-    said = {hello.nodeid: hello.incarnation for hello in session.hellos}
-    return all(
-        m.nodeid == session.me.nodeid
-        or m.nodeid not in session.view.members
-        or said.get(m.nodeid, m.incarnation) != m.incarnation
-        for m in session.state.members
+        is_last=session.state is not None and session.state.halt is not None and is_last(session),
+        spoken=spoken(session),
     )
 
 
@@ -201,7 +192,7 @@ def _take(node: Participant, event: Event, local_ms: int, wall_s: int) -> tuple[
             session = log.on_message(node.session, sender, entry, local_ms)
             told = () if sender == session.me.nodeid else warnings(node.session.state, entry)
             node, effects = _after_message(replace(node, session=inquorate.hear(session, sender, entry)))
-            return node, [*(Note(event=c.event, subject=c.subject, text=c.text) for c in told), *effects]
+            return node, [*map(_note, told), *effects]
         case Asked():
             own_work, effects = pending_requests.take(node.own_work, node.session, event.request)
             return replace(node, own_work=own_work), effects
@@ -274,7 +265,7 @@ def _after_message(node: Participant) -> tuple[Participant, list[Effect]]:
     me, diverged = node.session.me, node.session.diverged
     notes = [Note(event="state.diverged", subject=me.name, text=diverged)] if diverged else []
     session, entries = log.overdue(node.session)
-    return replace(node, session=session), [*notes, *(Send(entry=entry) for entry in entries)]
+    return replace(node, session=session), [*notes, *[Send(entry=entry) for entry in entries]]
 
 
 def _quorum_seen(node: Participant, seen: QuorumSeen, local_ms: int) -> tuple[Participant, list[Effect]]:
@@ -335,8 +326,11 @@ def _news(before: ClusterState | None, session: Session) -> list[Effect]:
     effects: list[Effect] = []
     if after is not None and (before is None or before.config is not after.config):
         effects.append(UseConfig(cluster=after.config, document=after.document))
-    effects.extend(Note(event=c.event, subject=c.subject, text=c.text) for c in changes(before, session))
-    return effects
+    return [*effects, *map(_note, changes(before, session))]
+
+
+def _note(change: Change) -> Note:
+    return Note(event=change.event, subject=change.subject, text=change.text)
 
 
 def _lead(node: Participant, local_ms: int, wall_s: int) -> tuple[Participant, list[Effect]]:
@@ -391,6 +385,8 @@ def _report(node: Participant, entries: tuple[Entry, ...]) -> tuple[Participant,
     """Send what is not yet on its way in this view."""
     view = node.session.view
     assert view is not None
+    if not entries and not node.reported and node.reported_in == view.view_id:
+        return node, []
     on_their_way = node.reported if node.reported_in == view.view_id else ()
     labels = {encode(entry): entry for entry in entries}
     # What is not wanted any more has arrived; forgetting it lets the same report be made again later.

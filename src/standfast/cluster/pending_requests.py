@@ -60,7 +60,7 @@ def answers(own_work: NodeWork, session: Session) -> tuple[NodeWork, list[Effect
 
 def _recorded(state: ClusterState) -> set[str]:
     recorded = {r.id for r in state.requests} | {o.request for o in state.outcomes}
-    return recorded if state.rollout is None else recorded | {state.rollout.request}
+    return recorded if state.distribution is None else recorded | {state.distribution.request}
 
 
 def _stated_failure(request: OperatorRequest, code: Code, text: str) -> AnswerRequest:

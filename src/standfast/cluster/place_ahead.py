@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from standfast.cluster import apply as folding
 from standfast.cluster.entry import Inventory, Joiner, Snapshot
 from standfast.cluster.founding import form
-from standfast.cluster.run_ahead import ClusterAhead
+from standfast.cluster.run_ahead import ROUNDS_MAX, ClusterAhead
 from standfast.cluster.service_situation import situation
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState
 from standfast.conf.model import Cluster, FenceDaemon
@@ -48,17 +48,21 @@ class Places(Struct, frozen=True):
 
 
 def place_services(
-    cluster: Cluster, online: Collection[NodeId], running: Mapping[ServiceName, NodeId]
+    cluster: Cluster,
+    online: Collection[NodeId],
+    running: Mapping[ServiceName, NodeId],
+    decisions_max: int = ROUNDS_MAX,
 ) -> Places:
     """Return where the services go; `running` are those that are started, and where.
 
     What runs on a node that is not online goes elsewhere when that has been fenced.
+    `decisions_max` is that of `ClusterAhead`, and changes nothing but the time that this takes.
     """
     everybody = tuple(sorted(node.nodeid for node in cluster.nodes))
     ballot = step(Ballot(table=vote_table(cluster)), Present(everybody))
     quorate = would_be_quorate(cluster, ballot, online)
     before = _begun(replace(cluster, fence_daemon=AT_ONCE), everybody, ballot, running)
-    ahead = ClusterAhead(before, fence_ms=lambda _victim: 0)
+    ahead = ClusterAhead(before, fence_ms=lambda _victim: 0, decisions_max=decisions_max)
     ahead.lose(*(nodeid for nodeid in everybody if nodeid not in online))
     if quorate:
         ahead.run()

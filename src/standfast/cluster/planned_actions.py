@@ -3,7 +3,7 @@
 Pure.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import assert_never
 
@@ -43,6 +43,14 @@ class Deed(Struct, frozen=True, kw_only=True):
     stops: tuple[str, ...] = ()
     starts: tuple[str, ...] = ()
     tells: tuple[str, ...] = ()
+
+
+def by_service(deeds: Iterable[Deed]) -> dict[ServiceName, list[Deed]]:
+    """Return the deeds of each service, in the order in which they begin."""
+    found: dict[ServiceName, list[Deed]] = {}
+    for deed in deeds:
+        found.setdefault(deed.service, []).append(deed)
+    return found
 
 
 def deed_of(nodeid: NodeId, task: Deedful, record: ServiceRecord | None, old: Trees, new: Trees) -> Deed:

@@ -64,7 +64,7 @@ class RejectConfig(Struct, frozen=True, tag=True, kw_only=True):
     because: str
 
 
-class FinishRollout(Struct, frozen=True, tag=True, kw_only=True):
+class FinishDistribution(Struct, frozen=True, tag="FinishRollout", kw_only=True):
     """The active configuration is on every disk that matters, or some could not take it (`failed`)."""
 
     version: int
@@ -184,7 +184,7 @@ Proposal = (
     | BeginStaging
     | ActivateConfig
     | RejectConfig
-    | FinishRollout
+    | FinishDistribution
     | BeginHalt
     | BeginLeave
     | CancelLeave

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from standfast.cluster.brought_config import next_offer
 from standfast.cluster.entry import (
+    ConfigStaged,
     ConfigWritten,
     Entry,
     EpochKept,
@@ -23,9 +24,7 @@ from standfast.cluster.entry import (
 )
 from standfast.cluster.node_work import NodeWork, is_idle
 from standfast.cluster.participant_effects import (
-    DropStaged,
     KeepEpoch,
-    StageConfig,
     TakeInventory,
     Task,
     WriteConfig,
@@ -34,7 +33,7 @@ from standfast.cluster.remarks import Remarked
 from standfast.cluster.replica import Identity
 from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.staging import reconcile_staging, wanted_file
-from standfast.cluster.state import NEWS_SINCE, ClusterState, Member, MemberStatus, is_kept
+from standfast.cluster.state import NEWS_SINCE, PROTOCOL_VERSION, ClusterState, Member, MemberStatus, is_kept
 from standfast.cluster.surroundings import Surrounded
 from standfast.fencing import domain as fencing
 from standfast.fencing.finished import is_awaited
@@ -66,7 +65,8 @@ class Permission(Struct, frozen=True, kw_only=True):
     may_act: bool
     must_stop: str
     evicted: bool
-    is_last: bool = False  # nobody else who took part is in the view
+    is_last: bool = False  # the cluster halts, and nobody else who took part is in the view
+    spoken: int = PROTOCOL_VERSION  # by all in the view, also by those that are not members yet
 
 
 class Wanted(Struct, frozen=True, kw_only=True):
@@ -178,6 +178,7 @@ def _take_part(  # noqa: PLR0917
     due: list[ServiceTask] = []
     facts: list[Fact] = []
     may_begin = allowed.may_act and is_kept(state)
+    protocol = min(state.protocol, allowed.spoken)
     unsettled = services.unsettled()
     for record, work in unsettled:
         is_migrating = record is not None and arrival(record) is not None  # as it may from a node that leaves
@@ -192,7 +193,7 @@ def _take_part(  # noqa: PLR0917
         )
         if isinstance(wanted, ServiceTask):
             due.append(wanted)
-        elif wanted is not None and not (_is_whole_again(wanted) and state.protocol < WHOLE_AGAIN_SINCE):
+        elif wanted is not None and not (_is_whole_again(wanted) and protocol < WHOLE_AGAIN_SINCE):
             facts.append(wanted)
     configured = {service.name: service for service in state.config.rm.services} if len(due) > 1 else {}
     due.sort(key=lambda task: turn(task.service, configured))
@@ -201,35 +202,38 @@ def _take_part(  # noqa: PLR0917
     # What kept another version from the disk says nothing of this one: an operator may have made room meanwhile.
     is_pausing = own_work.write_again_ms is not None and own_work.write_failed == version
     # A newer file stays on the disk until it is judged, unless somebody waits for another one.
-    is_spared = own_work.brought is not None and state.rollout is None
+    is_spared = own_work.brought is not None and state.distribution is None
     is_written = version == own_work.disk_version or is_pausing or is_spared
     # Who asked for many services waits until the file is on all disks: it comes first, since they keep the node busy.
-    is_awaited = state.rollout is not None and not is_written
-    puts_off = is_awaited and len(services.unseen) > INITIALIZED_AT_ONCE
-    if not puts_off and not _lets_go(unsettled, me.nodeid, tasks):
+    # None of them could start sooner: each waits until every member has looked for it.
+    puts_off = state.distribution is not None and len(services.unseen) > INITIALIZED_AT_ONCE
+    if services.unseen and not puts_off and not _lets_go(unsettled, me.nodeid, tasks):
         tasks.extend(_initialize(services))
     tasks.extend(_attempts(state, me, own_work, allowed))
-    facts.extend(_fence_results(state, me, own_work))
+    if own_work.attempts or own_work.fenced:
+        facts.extend(_fence_results(state, me, own_work))
     if own_work.checked is not None and own_work.checked not in state.fence.reports:
         facts.append(FenceChecked(report=own_work.checked))
-    if own_work.remarks not in (None, member.remarks) and state.protocol >= NEWS_SINCE:
+    if own_work.remarks not in (None, member.remarks) and protocol >= NEWS_SINCE:
         facts.append(Remarked(remarks=own_work.remarks or ()))
-    if own_work.surroundings not in {"", member.surroundings} and state.protocol >= NEWS_SINCE:
+    if own_work.surroundings not in {"", member.surroundings} and protocol >= NEWS_SINCE:
         facts.append(Surrounded(seen=own_work.surroundings))
     staging = reconcile_staging(state, me.nodeid, own_work)
-    if isinstance(staging, StageConfig | DropStaged):
-        tasks.append(staging)
-    elif staging is not None:
+    if isinstance(staging, ConfigStaged):
         facts.append(staging)
+    elif staging is not None:
+        tasks.append(staging)
     if (offer := next_offer(own_work)) is not None and allowed.may_act:
         tasks.append(offer)
     if not is_written and own_work.writing is None:
         tasks.append(WriteConfig(version=version, document=document))
-    if state.rollout is not None and me.nodeid in state.rollout.waiting:
-        if own_work.disk_version == state.rollout.version:
-            facts.append(ConfigWritten(version=state.rollout.version, ok=True))
+    if state.distribution is not None and me.nodeid in state.distribution.waiting:
+        if own_work.disk_version == state.distribution.version:
+            facts.append(ConfigWritten(version=state.distribution.version, ok=True))
         elif own_work.write_failure and is_pausing:
-            facts.append(ConfigWritten(version=state.rollout.version, ok=False, text=own_work.write_failure))
+            facts.append(
+                ConfigWritten(version=state.distribution.version, ok=False, text=own_work.write_failure)
+            )
     epoch = state.present_epoch
     if own_work.epoch_kept != epoch and own_work.keeping is None and own_work.keep_again_ms is None:
         tasks.append(KeepEpoch(epoch=epoch))
@@ -243,7 +247,7 @@ def _take_part(  # noqa: PLR0917
         else:
             leave = not member.removing or me.nodeid in state.ballot.leaving
             leave = leave and _may_go(state, me, allowed)
-    entries = (*requests, *(Observation(incarnation=me.incarnation, fact=fact) for fact in facts))
+    entries = (*requests, *[Observation(incarnation=me.incarnation, fact=fact) for fact in facts])
     return Wanted(tasks=tuple(tasks), entries=entries, leave=leave)
 
 
@@ -253,6 +257,8 @@ def _is_whole_again(fact: Fact) -> bool:
 
 def _initialize(services: Comparison) -> tuple[InitializeService, ...]:
     """Stop once the next services of which nobody has looked whether they run here."""
+    if not services.unseen:
+        return ()
     return tuple(InitializeService(service=name) for name in nsmallest(INITIALIZED_AT_ONCE, services.unseen))
 
 
@@ -273,6 +279,8 @@ def _is_awaited(state: ClusterState, me: Identity) -> bool:
 
 
 def _attempts(state: ClusterState, me: Identity, own_work: NodeWork, allowed: Permission) -> tuple[Task, ...]:
+    if not state.fence.victims and not own_work.attempts:
+        return ()
     known = frozenset(a.id for a in own_work.attempts)
     wanted = fencing.reconcile(state.fence, me.nodeid, known)
     return tuple(t for t in wanted if allowed.may_act or isinstance(t, fencing.CancelAttempt))
@@ -296,7 +304,9 @@ def _fence_results(state: ClusterState, me: Identity, own_work: NodeWork) -> Ite
 
 def _requests(state: ClusterState, own_work: NodeWork) -> tuple[Entry, ...]:
     """The operators' requests of this node that the log does not know yet."""
+    if not own_work.asked:
+        return ()
     known = {r.id for r in state.requests} | {o.request for o in state.outcomes}
-    if state.rollout is not None:
-        known.add(state.rollout.request)
+    if state.distribution is not None:
+        known.add(state.distribution.request)
     return tuple(Request(view_id=state.begun_view, request=r) for r in own_work.asked if r.id not in known)

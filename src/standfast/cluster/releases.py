@@ -9,9 +9,9 @@ Pure. How a field is added: docs/development.md.
 from collections.abc import Collection
 from typing import Any
 
-from msgspec import json, to_builtins
+from msgspec import Struct, json, to_builtins
 
-TOKEN_SINCE = 2  # the version of nodes that take corosync's own token where cluster.conf leaves it open
+TOKEN_SINCE = 2  # the version of nodes that have today's defaults for corosync's token (conf/corosync/release_defaults.py)
 
 FIELDS_SINCE: dict[int, frozenset[str]] = {
     2: frozenset(
@@ -38,15 +38,23 @@ KINDS_SINCE: dict[int, frozenset[str]] = {
             "SupportAsked",
             "SupportPage",
             "Surrounded",
-            *("Tour", "TourChange", "TourLine", "TourOrder", "TourPhase", "TourVerb", "Toured"),
+            *("Rollout", "RolloutChange", "RolloutLine", "RolloutOrder", "RolloutPhase", "RolloutVerb"),
+            "Toured",
         }
     ),
 }
 """The records, and words of vocabularies ("ServiceState.paused"), that came with each version.
 
 A node of an earlier one cannot read an entry that has them: none is sent, and none stands in the state, before
-`ClusterState.protocol` is that high.
+`ClusterState.protocol` is that high; nor is one sent while such a node is in the view and not yet a member.
 """
+
+_LATER_KINDS = frozenset[str]().union(*KINDS_SINCE.values())
+
+
+def is_unknown_to_first(record: Struct) -> bool:
+    """Whether a node of the first release cannot read this entry or fact: it passes over it, and does not count it."""
+    return record.__struct_config__.tag in _LATER_KINDS
 
 
 def encoded(part: object, protocol: int) -> bytes:

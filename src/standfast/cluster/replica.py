@@ -6,7 +6,7 @@ Pure. The log's entries change it (log.py), and the opening of a view does (view
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster.entry import Checkpoint, Entry, Hello, Lineage
+from standfast.cluster.entry import Checkpoint, Entry, Hello, Joiner, Lineage
 from standfast.cluster.epoch import Epoch
 from standfast.cluster.operator_decisions import Decisions
 from standfast.cluster.service_situation import Look
@@ -47,6 +47,7 @@ class Unfolded(Struct, frozen=True):
     position: int
     sender: NodeId
     entry: Entry
+    uncounted: int = 0  # as the session's, after it
 
 
 class Session(Struct, frozen=True, kw_only=True):
@@ -66,6 +67,7 @@ class Session(Struct, frozen=True, kw_only=True):
     synced: tuple[NodeId, ...] = ()
     state: ClusterState | None = None
     position: int = 0
+    uncounted: int = 0  # those of them that a node of the first release cannot read
     backlog: tuple[Unfolded, ...] = ()
     since_ms: int = 0
     anchor_ms: int = 0
@@ -148,6 +150,31 @@ def greeting(session: Session) -> Hello:
     )
 
 
+def spoken(session: Session) -> int:
+    """Return the highest version of the protocol that everybody in the view speaks; 1 while somebody has not said it."""
+    told = {hello.nodeid: hello.protocol for hello in session.hellos}
+    return min([told.get(nodeid, 1) for nodeid in session.view.members], default=1) if session.view else 1
+
+
+def place_in_snapshot(at: Session | Unfolded, state: ClusterState, joiners: tuple[Joiner, ...]) -> int:
+    """Return a message's number as a snapshot of this state counts: as the first release does, where that takes part."""
+    has_first = state.protocol == 1 or any(joiner.protocol == 1 for joiner in joiners)
+    return at.position - at.uncounted if has_first else at.position
+
+
+def is_last(session: Session) -> bool:
+    """Whether no other member of the state is here any more, but for one that has begun anew."""
+    if session.view is None or session.state is None:
+        return True
+    said = {hello.nodeid: hello.incarnation for hello in session.hellos}
+    return all(
+        m.nodeid == session.me.nodeid
+        or m.nodeid not in session.view.members
+        or said.get(m.nodeid, m.incarnation) != m.incarnation
+        for m in session.state.members
+    )
+
+
 def fingerprinted(session: Session) -> Session:
     """Take the fingerprint of the last state that is compared among the nodes."""
     return _with_fingerprint(session, *session.checkpoints[-1]) if session.checkpoints else session
@@ -156,6 +183,12 @@ def fingerprinted(session: Session) -> Session:
 def checkpoint(session: Session) -> Checkpoint | None:
     """Return the fingerprint that was taken last, of a state that is still compared."""
     return None if session.fingerprint is None or not session.checkpoints else session.fingerprint[1]
+
+
+def checkpoint_for_all(session: Session) -> Checkpoint | None:
+    """Return that fingerprint, unless it has fields which a node of an earlier release that has come since has dropped."""
+    taken = session.fingerprint
+    return None if taken is None or taken[0].protocol > spoken(session) else checkpoint(session)
 
 
 def compared(session: Session, theirs: Checkpoint | None) -> Session:

@@ -1,4 +1,4 @@
-"""The tour of `standfast rollout` in the replicated state: there is one at most, and one node has its turn.
+"""`standfast rollout` in the replicated state: there is one at most, and one node has its turn.
 
 Pure; part of `apply`. Source: docs/decisions/0035-a-rollout-is-part-of-the-state.md.
 """
@@ -11,89 +11,95 @@ from msgspec.structs import replace
 from standfast.wire.rollout import (
     LINE_CHARS_MAX,
     LINES_MAX,
-    Tour,
-    TourChange,
-    TourLine,
-    TourOrder,
-    TourPhase,
-    TourVerb,
+    Rollout,
+    RolloutChange,
+    RolloutLine,
+    RolloutOrder,
+    RolloutPhase,
+    RolloutVerb,
 )
 
-TOUR_SINCE = 2  # the version of the protocol in which there are tours
+ROLLOUT_SINCE = 2  # the version of the protocol in which there are rollouts
 
 
-class Toured(Struct, frozen=True, tag=True, kw_only=True):
-    """Report: an operator here wants a tour, or it is to change."""
+class RolloutReported(Struct, frozen=True, tag="Toured", kw_only=True):
+    """Report: an operator here wants a rollout, or it is to change."""
 
-    order: TourOrder | None = None
-    change: TourChange | None = None
+    order: RolloutOrder | None = None
+    change: RolloutChange | None = None
 
 
-def toured(tour: Tour | None, fact: Toured) -> Tour | None:
-    """Return the tour after a report; the very same one where that came too late."""
-    if tour is None or tour.is_over:
+def after_report(rollout: Rollout | None, fact: RolloutReported) -> Rollout | None:
+    """Return the rollout after a report; the very same one where that came too late."""
+    if rollout is None or rollout.is_over:
         if (
             fact.order is None
             or not fact.order.nodes
-            or (tour is not None and tour.order.id == fact.order.id)
+            or (rollout is not None and rollout.order.id == fact.order.id)
         ):
-            return tour
-        return Tour(order=fact.order, follows="" if tour is None or tour.is_cancelled else tour.order.id)
+            return rollout
+        return Rollout(
+            order=fact.order, follows="" if rollout is None or rollout.is_cancelled else rollout.order.id
+        )
     change = fact.change
-    if change is None or (change.id, change.step) != (tour.order.id, tour.step):
-        return tour
-    if change.verb is not TourVerb.CANCEL and bool(tour.stopped) is not (change.verb is TourVerb.RESUME):
-        return tour
-    return _changed(_told(tour, change), change)
+    if change is None or (change.id, change.step) != (rollout.order.id, rollout.step):
+        return rollout
+    if change.verb is not RolloutVerb.CANCEL and bool(rollout.stopped) is not (
+        change.verb is RolloutVerb.RESUME
+    ):
+        return rollout
+    return _changed(_told(rollout, change), change)
 
 
-def _changed(tour: Tour, change: TourChange) -> Tour:
+def _changed(rollout: Rollout, change: RolloutChange) -> Rollout:
     text = change.text[:LINE_CHARS_MAX]
-    later = replace(tour, step=tour.step + 1, awaits="")
+    later = replace(rollout, step=rollout.step + 1, awaits="")
     match change.verb:
-        case TourVerb.SHOW:
-            return tour
-        case TourVerb.AWAIT:
-            return replace(tour, awaits=text)
-        case TourVerb.STOP:
-            return replace(later, stopped=text or "it was stopped", phase=change.phase or tour.phase)
-        case TourVerb.RESUME:
-            return replace(later, stopped="", phase=_resumed(tour))
-        case TourVerb.CANCEL:
+        case RolloutVerb.SHOW:
+            return rollout
+        case RolloutVerb.AWAIT:
+            return replace(rollout, awaits=text)
+        case RolloutVerb.STOP:
+            return replace(later, stopped=text or "it was stopped", phase=change.phase or rollout.phase)
+        case RolloutVerb.RESUME:
+            return replace(later, stopped="", phase=_resumed(rollout))
+        case RolloutVerb.CANCEL:
             return replace(later, is_cancelled=True)
-        case TourVerb.ADVANCE if change.phase is TourPhase.DONE:
-            finished = tour.finished + 1
-            is_last = finished == len(tour.order.nodes)
-            return replace(later, finished=finished, phase=TourPhase.DONE if is_last else TourPhase.WAITING)
-        case TourVerb.ADVANCE:
-            return replace(later, phase=change.phase or tour.phase, boot=change.boot)
+        case RolloutVerb.ADVANCE if change.phase is RolloutPhase.DONE:
+            finished = rollout.finished + 1
+            is_last = finished == len(rollout.order.nodes)
+            return replace(
+                later, finished=finished, phase=RolloutPhase.DONE if is_last else RolloutPhase.WAITING
+            )
+        case RolloutVerb.ADVANCE:
+            return replace(later, phase=change.phase or rollout.phase, boot=change.boot)
         case _:
             assert_never(change.verb)
 
 
-def _resumed(tour: Tour) -> TourPhase:
+def _resumed(rollout: Rollout) -> RolloutPhase:
     """A command is run again only on a node that was found empty again; a unit does not wait for a second chance."""
-    if tour.phase is not TourPhase.RUNNING:
-        return tour.phase
-    return TourPhase.RETURNING if tour.order.unit else TourPhase.EMPTYING
+    if rollout.phase is not RolloutPhase.RUNNING:
+        return rollout.phase
+    return RolloutPhase.RETURNING if rollout.order.unit else RolloutPhase.EMPTYING
 
 
-def _told(tour: Tour, change: TourChange) -> Tour:
-    new = [TourLine(tour.node, text[:LINE_CHARS_MAX], is_output=True) for text in change.output]
+def _told(rollout: Rollout, change: RolloutChange) -> Rollout:
+    new = [RolloutLine(rollout.node, text[:LINE_CHARS_MAX], is_output=True) for text in change.output]
     if change.text:
-        new.append(TourLine(tour.node, change.text[:LINE_CHARS_MAX]))
-    return replace(tour, lines=(*tour.lines, *new)[-LINES_MAX:], told=tour.told + len(new))
+        new.append(RolloutLine(rollout.node, change.text[:LINE_CHARS_MAX]))
+    return replace(rollout, lines=(*rollout.lines, *new)[-LINES_MAX:], told=rollout.told + len(new))
 
 
-def tour_warning(tour: Tour | None) -> tuple[str, ...]:
-    """Return what every user is told of a tour that waits for a person."""
-    if tour is None or tour.is_over or not tour.stopped:
+def rollout_warning(rollout: Rollout | None) -> tuple[str, ...]:
+    """Return what every user is told of a rollout that waits for a person."""
+    if rollout is None or rollout.is_over or not rollout.stopped:
         return ()
-    return (f"a rollout has stopped at {tour.node}: {tour.stopped}; see: standfast rollout",)
+    return (f"a rollout has stopped at {rollout.node}: {rollout.stopped}; see: standfast rollout",)
 
 
-def tour_note(tour: Tour | None, name: str) -> str:
+def rollout_note(rollout: Rollout | None, name: str) -> str:
     """Return what is added to the note of a drained node whose turn it is."""
-    if tour is None or not tour.goes_on or tour.node != name:
+    if rollout is None or not rollout.goes_on or rollout.node != name:
         return ""
-    return f"; it has its turn in a rollout ({tour.finished + 1} of {len(tour.order.nodes)}, {tour.phase})"
+    return f"; it has its turn in a rollout ({rollout.finished + 1} of {len(rollout.order.nodes)}, {rollout.phase})"

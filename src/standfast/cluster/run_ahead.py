@@ -3,7 +3,9 @@
 Pure. `decide`, `apply` and `reconcile` are those of the real cluster; nothing here knows how a service is moved, or why.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import groupby, islice
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -14,6 +16,7 @@ from standfast.cluster.entry import Decision, Observation, Request
 from standfast.cluster.node_work import AttemptWork, NodeWork
 from standfast.cluster.participant_effects import KeepEpoch, StageConfig, Task, WriteConfig
 from standfast.cluster.planned_actions import Deed, Deedful, Trees, deed_of
+from standfast.cluster.proposal import Proposal
 from standfast.cluster.reconcile import Permission, reconcile
 from standfast.cluster.replica import Identity
 from standfast.cluster.service_situation import Look, look
@@ -21,10 +24,25 @@ from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.state import ClusterState, Member, MemberStatus, OperatorRequest
 from standfast.fencing.domain import StartAttempt
 from standfast.ids import NodeId, ServiceName
+from standfast.services.coordinator_decisions import AT_ONCE_MAX
+from standfast.services.proposal import Evaluated, ServiceFact, Start
 from standfast.services.record import ServiceState, arrival
-from standfast.services.work import InitializeService, Phase, SeekService, ServiceWork, StartService
+from standfast.services.sorted_records import part_of, with_part
+from standfast.services.work import (
+    InitializeService,
+    Phase,
+    SeekService,
+    ServiceTask,
+    ServiceWork,
+    StartService,
+)
 
 ROUNDS_MAX = 10_000  # of all nodes in turn; more is a cluster that never comes to rest
+BATCH = (
+    100  # services that are dealt with apart from the others, whose records would be copied for each of them
+)
+
+T = TypeVar("T")
 
 FenceMs = Callable[[NodeId], int | None]
 """How long it takes to fence a node, in milliseconds; None: it cannot be done."""
@@ -49,7 +67,13 @@ class ClusterAhead:
         old: Trees | None = None,
         new: Trees | None = None,
         fence_ms: FenceMs = nobody_is_fenced,
+        decisions_max: int = 1,
     ) -> None:
+        """Of decisions that only start services, or leave them where they are, `decisions_max` are made in a row.
+
+        More than one saves time with thousands of services; the same starts are then among the `deeds` in another order.
+        """
+        self._decisions_max = decisions_max
         self.state = state
         self.works = {m.nodeid: _work_of(state, m) for m in state.members if _is_online(m)}
         if works is not None:
@@ -85,7 +109,9 @@ class ClusterAhead:
             before = (self.state, dict(self.works))
             for nodeid in sorted(self.works):
                 self._act(nodeid)
-            self._decide()
+            for _ in range(self._decisions_max):
+                if not _may_go_on(self._decide()):
+                    break
             if replace(self.state, index=before[0].index) != before[0] or self.works != before[1]:
                 continue
             if not self._wait():
@@ -110,12 +136,36 @@ class ClusterAhead:
         )
         self._compared[nodeid] = services
         wanted = reconcile(self.state, me, self.works[nodeid], allowed, services)
-        for task in wanted.tasks:
+        for task in self._in_batches(nodeid, wanted.tasks, _service_of_task):
             self._begin(nodeid, task)
             self.works[nodeid] = _done(node_work.begun(self.works[nodeid], task), task)
-        for entry in wanted.entries:
-            if isinstance(entry, Observation):
-                self.state = folding.apply_observation(self.state, entry, nodeid)
+        told = [entry for entry in wanted.entries if isinstance(entry, Observation)]
+        for entry in self._in_batches(nodeid, told, _service_of_fact):
+            self.state = folding.apply_observation(self.state, entry, nodeid)
+
+    def _in_batches(
+        self, nodeid: NodeId, items: Sequence[T], service_of: Callable[[T], ServiceName | None]
+    ) -> Iterator[T]:
+        """Yield all items; while one that is about a service is dealt with, most other services are not to be seen."""
+        if len(items) < BATCH:
+            yield from items
+            return
+        for is_about_all, run in groupby(items, lambda item: service_of(item) is None):
+            while batch := list(islice(run, BATCH)):
+                if is_about_all:
+                    yield from batch
+                else:
+                    yield from self._apart(nodeid, batch, [name for name in map(service_of, batch) if name])
+
+    def _apart(self, nodeid: NodeId, batch: Sequence[T], names: Sequence[ServiceName]) -> Iterator[T]:
+        records, works = self.state.services, self.works[nodeid].services
+        some_records, some_works = part_of(records, names), part_of(works, names)
+        self.state = replace(self.state, services=some_records)
+        self.works[nodeid] = replace(self.works[nodeid], services=some_works)
+        yield from batch
+        done = self.works[nodeid]
+        self.state = replace(self.state, services=with_part(records, some_records, self.state.services))
+        self.works[nodeid] = replace(done, services=with_part(works, some_works, done.services))
 
     def _begin(self, nodeid: NodeId, task: Task) -> None:
         """Note what takes agents a while, and what people are told of it."""
@@ -132,9 +182,9 @@ class ClusterAhead:
             if isinstance(task, Deedful):
                 self.deeds.append(deed_of(nodeid, task, record, self._old, self._new))
 
-    def _decide(self) -> None:
+    def _decide(self) -> tuple[Proposal, ...]:
         if not self.works:
-            return
+            return ()
         synced = tuple(sorted(self.works))
         seen = SeenView(view_id=self._view_id, members=synced, hosts=synced, synced=synced, hellos=())
         self._services = look(self.state, self.now_ms, self._services)
@@ -144,6 +194,7 @@ class ClusterAhead:
                 view_id=self._view_id, now_ms=self.now_ms, wall_s=self.state.wall_s, proposals=proposals
             )
             self.state = folding.apply_decision(self.state, decision, synced[0])
+        return proposals
 
     def _wait(self) -> bool:
         """Let the next agents end, or a victim's delay; returns whether there was any to wait for."""
@@ -156,8 +207,9 @@ class ClusterAhead:
         self.now_ms = max(self.now_ms, min(times))
         ended = [work for work in self._at_work if work[0] <= self.now_ms]
         self._at_work = [work for work in self._at_work if work[0] > self.now_ms]
-        for _, nodeid, service in ended:
-            self._end_work(nodeid, service)
+        for nodeid, works in groupby(ended, lambda work: work[1]):
+            for service in self._in_batches(nodeid, [work[2] for work in works], lambda name: name):
+                self._end_work(nodeid, service)
         fenced = [attempt for attempt in self._fencing if attempt[0] <= self.now_ms]
         self._fencing = [attempt for attempt in self._fencing if attempt[0] > self.now_ms]
         for _, nodeid, attempt in fenced:
@@ -170,6 +222,19 @@ class ClusterAhead:
         if self.works[nodeid].service(service).phase is Phase.STARTING:
             self.started_ms[service] = self.now_ms
         self.works[nodeid] = node_work.work_ended(self.works[nodeid], service, ok=True, text="", runs=runs)
+
+
+def _service_of_task(task: Task) -> ServiceName | None:
+    return task.service if isinstance(task, ServiceTask | InitializeService) else None
+
+
+def _service_of_fact(told: Observation) -> ServiceName | None:
+    return told.fact.service if isinstance(told.fact, ServiceFact) else None
+
+
+def _may_go_on(proposals: tuple[Proposal, ...]) -> bool:
+    """Whether a decision was full, and no node has anything to tell of it before agents have ended."""
+    return len(proposals) >= AT_ONCE_MAX and all(isinstance(one, Start | Evaluated) for one in proposals)
 
 
 def _is_online(member: Member) -> bool:

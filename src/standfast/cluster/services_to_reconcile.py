@@ -3,7 +3,7 @@
 Pure. What the cluster wants of a service stands in its record, what is done here in this node's work on it.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -13,9 +13,11 @@ from standfast.services.record import ServiceRecord
 from standfast.services.sorted_records import find, followed
 from standfast.services.work import Phase, ServiceWork, is_settled
 
+FEW = 8  # where more than these and half of all records have changed, a look at all is the shorter one
+
 
 class Comparison(Struct, frozen=True, kw_only=True):
-    """All records and all work on this node, with the names of those that are worth a look.
+    """All records and all work on this node, with those that are worth a look.
 
     `open` do not surely agree, or have no record any more; of `unseen` nobody has looked whether they run here.
     """
@@ -23,17 +25,18 @@ class Comparison(Struct, frozen=True, kw_only=True):
     me: NodeId
     records: tuple[ServiceRecord, ...]
     works: tuple[ServiceWork, ...]
-    open: frozenset[ServiceName] = frozenset()
+    open: Mapping[ServiceName, tuple[ServiceRecord | None, ServiceWork]] = {}
     unseen: frozenset[ServiceName] = frozenset()
 
     def unsettled(self) -> list[tuple[ServiceRecord | None, ServiceWork]]:
         """Return the services that are worth a look, by name, each with what the cluster knows of it."""
-        found = ((find(self.records, name), find(self.works, name)) for name in sorted(self.open))
-        return [(record, work) for record, work in found if work is not None]
+        return [self.open[name] for name in sorted(self.open)]
 
     def strangers(self) -> list[ServiceName]:
         """Return what is stopped here and has no record any more."""
-        return [w.name for record, w in self.unsettled() if record is None and w.phase is Phase.STOPPED]
+        return sorted(
+            [w.name for record, w in self.open.values() if record is None and w.phase is Phase.STOPPED]
+        )
 
 
 def compare(
@@ -43,29 +46,30 @@ def compare(
     last: Comparison | None = None,
 ) -> Comparison:
     """Compare each service's record with what this node does; where `last` did, only what has changed since."""
+    if last is not None and last.me == me and last.records is records and last.works is works:
+        return last
     new = Comparison(me=me, records=records, works=works)
     if last is not None and last.me == me:
         recorded, worked = followed(last.records, records), followed(last.works, works)
-        if recorded is not None and worked is not None:
-            names = {record.name for record in recorded}.union(work.name for work in worked)
-            return _looked_at(new, names, last.open.difference(names), last.unseen.difference(names))
-    names = {record.name for record in records}.union(work.name for work in works)
-    return _looked_at(new, names, frozenset(), frozenset())
+        if recorded is not None and worked is not None and len(recorded) <= FEW + len(records) // 2:
+            return _looked_at(replace(new, open=last.open, unseen=last.unseen), recorded, worked)
+    return _looked_at(new, records, works)
 
 
 def _looked_at(
-    comparison: Comparison,
-    names: Iterable[ServiceName],
-    still_open: frozenset[ServiceName],
-    unseen: frozenset[ServiceName],
+    comparison: Comparison, recorded: Iterable[ServiceRecord], worked: Iterable[ServiceWork]
 ) -> Comparison:
-    """Look at the services of these names; what is known of the others stays."""
-    unsure: list[ServiceName] = []
+    """Look at the services of these records and this work; what is known of the others stays."""
+    records, works = {record.name: record for record in recorded}, {work.name: work for work in worked}
+    names = records.keys() | works.keys()
+    unsure = dict(comparison.open)
     new: list[ServiceName] = []
     for name in names:
-        record, work = find(comparison.records, name), find(comparison.works, name)
+        record = records.get(name) or find(comparison.records, name)
+        work = works.get(name) or find(comparison.works, name)
+        unsure.pop(name, None)
         if work is None:
             new.append(name)
         elif record is None or not is_settled(record, work, comparison.me):
-            unsure.append(name)
-    return replace(comparison, open=still_open.union(unsure), unseen=unseen.union(new))
+            unsure[name] = record, work
+    return replace(comparison, open=unsure, unseen=comparison.unseen.difference(names).union(new))

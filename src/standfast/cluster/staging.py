@@ -22,7 +22,12 @@ WRITE_MS_MAX = (
 def begin(state: ClusterState, proposal: BeginStaging) -> ClusterState:
     """Ask every member to check the configuration and to put it beside the active one; one at a time."""
     request = proposed(state, proposal.request)
-    if request is None or state.staging is not None or state.rollout is not None or state.halt is not None:
+    if (
+        request is None
+        or state.staging is not None
+        or state.distribution is not None
+        or state.halt is not None
+    ):
         return state
     staging = Staging(
         request=request.id,

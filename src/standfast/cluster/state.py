@@ -6,7 +6,7 @@ Pure.
 from enum import StrEnum
 from hashlib import blake2b
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from standfast.cluster.epoch import Epoch
 from standfast.cluster.releases import encoded
@@ -21,7 +21,7 @@ from standfast.services.repeated_failures import Relapse
 from standfast.services.sorted_records import find
 from standfast.wire.fencing import AgentRun
 from standfast.wire.operations import Code
-from standfast.wire.rollout import Tour
+from standfast.wire.rollout import Rollout
 
 NEWS_SINCE = 2  # the version of the protocol in which remarks, relapses and device failures are kept
 PROTOCOL_VERSION = 2  # the highest version of the log's records that this program speaks
@@ -235,7 +235,7 @@ class Staging(Struct, frozen=True, kw_only=True):
     failures: tuple[tuple[NodeId, str], ...] = ()
 
 
-class Rollout(Struct, frozen=True, kw_only=True):
+class Distribution(Struct, frozen=True, kw_only=True):
     """A configuration, the active one or that of `halt`, takes the place of the file on the disks of `waiting`.
 
     `request` is answered when all have it. After `deadline_ms` of cluster time nobody is waited for.
@@ -291,7 +291,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     requests: tuple[OperatorRequest, ...] = ()
     outcomes: tuple[Outcome, ...] = ()
     staging: Staging | None = None
-    rollout: Rollout | None = None
+    distribution: Distribution | None = field(default=None, name="rollout")  # as release 0.1.0 reads it
     halt: Halt | None = None
     estranged: tuple[tuple[NodeId, str], ...] = ()  # removed from the configuration while they were members
     locked: bool = False  # no service starts, but for one that is restarted where it ran
@@ -299,7 +299,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     # Nodes that may still bring a newer configuration; None: no operator's is given up for one (brought_config.py).
     unheard: tuple[NodeId, ...] | None = None
     relapses: tuple[Relapse, ...] = ()  # of services that have failed lately, sorted by their names
-    tour: Tour | None = None  # of `standfast rollout`: the one that is under way, or the last
+    rollout: Rollout | None = field(default=None, name="tour")  # the one that is under way, or the last
 
     @property
     def present_epoch(self) -> Epoch:
@@ -308,11 +308,17 @@ class ClusterState(Struct, frozen=True, kw_only=True):
 
     def member(self, nodeid: NodeId) -> Member | None:
         """The member with this node id."""
-        return next((m for m in self.members if m.nodeid == nodeid), None)
+        for member in self.members:  # no generator: this is asked several times in each step
+            if member.nodeid == nodeid:
+                return member
+        return None
 
     def node(self, nodeid: NodeId) -> ClusterNode | None:
         """The configured node with this id."""
-        return next((n for n in self.config.nodes if n.nodeid == nodeid), None)
+        for node in self.config.nodes:
+            if node.nodeid == nodeid:
+                return node
+        return None
 
     def name_of(self, nodeid: NodeId) -> str:
         """The node's name, for people."""

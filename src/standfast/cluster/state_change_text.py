@@ -180,7 +180,7 @@ def _services(before: ClusterState, after: ClusterState) -> list[Change]:
         elif record.running_definition != old.running_definition and old.state is ServiceState.STARTED:
             text = f"it runs as version {record.running_definition} of cluster.conf defines it"
             lines.append(Change("service.changed", record.name, text))
-        elif (old.flags ^ record.flags) & Flag.PARTIAL:
+        elif old.flags != record.flags and (old.flags ^ record.flags) & Flag.PARTIAL:
             is_partial = bool(record.flags & Flag.PARTIAL)
             event = "service.partial" if is_partial else "service.whole"
             lines.append(Change(event, record.name, record.because if is_partial else ""))

@@ -6,7 +6,7 @@ Pure.
 from standfast.cluster.cman_status import Addresses, cluster_id, election, membership_of
 from standfast.cluster.participant import Participant
 from standfast.cluster.replica import coordinator, has_begun
-from standfast.cluster.rollout_state import tour_note
+from standfast.cluster.rollout_state import rollout_note
 from standfast.cluster.service_reason import reason_of
 from standfast.cluster.service_situation import situation
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -114,7 +114,7 @@ def _note(node: Participant, nodeid: NodeId, time_s: int, *, drained: bool) -> s
         is_decided = node.session.quorate is True and has_begun(node.session)
         return victim_text(victim, state, time_s, is_decided=is_decided)
     if drained and state is not None:
-        return f"it is drained and gets no services{tour_note(state.tour, state.name_of(nodeid))}"
+        return f"it is drained and gets no services{rollout_note(state.rollout, state.name_of(nodeid))}"
     return "" if state is None or _is_online(node, nodeid) else fenced_and_away(state, nodeid)
 
 

@@ -6,8 +6,9 @@ Pure.
 from collections.abc import Iterator
 
 from standfast.cluster.replica import Session
-from standfast.cluster.rollout_state import tour_warning
+from standfast.cluster.rollout_state import rollout_warning
 from standfast.cluster.state import ClusterState
+from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.device_failures import unmended
 from standfast.ids import NodeId
@@ -25,7 +26,7 @@ def worries(session: Session, time_s: int) -> tuple[str, ...]:
     if state is None:
         return ()
     remarks = _remarks(state, session.me.nodeid)
-    return (*_relapses(state, time_s), *remarks, *_releases(session, state), *tour_warning(state.tour))
+    return (*_relapses(state, time_s), *remarks, *_releases(session, state), *rollout_warning(state.rollout))
 
 
 def releases(session: Session) -> dict[NodeId, str]:
@@ -34,9 +35,14 @@ def releases(session: Session) -> dict[NodeId, str]:
 
 
 def unproven_by_deeds(state: ClusterState, reports: tuple[CheckReport, ...], time_s: int) -> Iterator[str]:
-    """Say which devices have failed when they were needed, though they may answer; a victim's are told with it."""
+    """Say which devices have failed when they were needed, though they may answer; a victim's are told with it.
+
+    A person is no device that could be mended.
+    """
+    steps = (step for node in state.config.nodes for method in node.methods for step in method.steps)
+    persons = {step.device for step in steps if agent_name(step.agent) in MANUAL}
     for failure in unmended(state.fence.device_failures, state.config.nodes, reports):
-        if state.fence.victim(failure.nodeid) is None:
+        if state.fence.victim(failure.nodeid) is None and failure.device not in persons:
             times = "once" if failure.times == 1 else f"{failure.times} times in a row"
             yield (
                 f'device "{failure.device}" failed to fence {state.name_of(failure.nodeid)} {times}, at last '

@@ -15,7 +15,7 @@ from standfast.cluster.entry import (
     Vacant,
 )
 from standfast.cluster.remarks import Remarked
-from standfast.cluster.rollout_state import Toured
+from standfast.cluster.rollout_state import RolloutReported
 from standfast.cluster.surroundings import Surrounded
 from standfast.services.proposal import (
     Changed,
@@ -44,7 +44,7 @@ def last_word(fact: Fact) -> str:
             return "it had told how its disks and services are"
         case Surrounded():
             return "it had told that a link or a mount had changed"
-        case Toured():
+        case RolloutReported():
             return "it had told how far a rollout is"
         case EpochKept():
             return "it had noted who takes part"

@@ -21,7 +21,14 @@ from standfast.conf.model import (
     Service,
 )
 from standfast.conf.nodes import read_config_version
-from standfast.conf.resource_manager import GROUPS, Shared, index_shared, read_time_s, service_name
+from standfast.conf.resource_manager import (
+    GROUPS,
+    RECOVERIES,
+    Shared,
+    index_shared,
+    read_time_s,
+    service_name,
+)
 from standfast.conf.values import read_flag, read_integer, read_rank
 from standfast.ids import NodeId, ServiceName
 
@@ -194,11 +201,12 @@ def _domain(domain: Element, nodes: Mapping[str, str]) -> FailoverDomain:
 
 
 def _resource(element: Element) -> ResourceElement:
+    inside = element.elements()
     return ResourceElement(
         type=element.name,
         attributes=element.attributes,
-        children=tuple(_resource(child) for child in element.elements() if child.name != "action"),
-        actions=tuple(action.attributes for action in element.elements("action")),
+        children=tuple([_resource(child) for child in inside if child.name != "action"]),
+        actions=tuple([child.attributes for child in inside if child.name == "action"]),
         line=element.line,
     )
 
@@ -214,7 +222,7 @@ def _service(group: Element, shared: Shared, domains: Mapping[str, str]) -> Serv
         domain=domains.get(domain) if domain else None,
         autostart=_flag(policy, "autostart", True),
         exclusive=(read_rank(policy.get("exclusive") or "") or 0) > 0,
-        recovery=Recovery(recovery) if recovery in set(Recovery) else Recovery.RESTART,
+        recovery=Recovery(recovery) if recovery in RECOVERIES else Recovery.RESTART,
         max_restarts=_number(policy, "max_restarts", 0),
         restart_expire_time_s=read_time_s(policy.get("restart_expire_time") or "") or 0,
         depend=_depend(policy.get("depend") or ""),

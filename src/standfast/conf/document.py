@@ -3,7 +3,9 @@
 Made by conf/parse.py. conf/validate.py reads it, conf/write.py prints it, conf/edit/splice.py changes the text it came from.
 """
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable
+from functools import lru_cache
 
 from msgspec import Struct
 
@@ -11,6 +13,9 @@ from standfast.conf.findings import NOWHERE, Spot
 from standfast.conf.model import Arguments
 
 BLANKS = " \t\r\n"  # what XML calls white space
+LINE_END = re.compile(r"\r\n?|\n")
+
+_PAIR = re.compile(r"""\s([^\s=<>"']+)\s*=\s*(?:"([^"]*)"|'([^']*)')""")
 
 
 class AttributePlace(Struct, frozen=True, gc=False):
@@ -27,6 +32,7 @@ class Place(Struct, frozen=True, kw_only=True, gc=False):
     """Where an element stands in the text, in characters, ends exclusive.
 
     `start`..`head_end` is its start tag and `tail`..`end` its end tag; an empty-element tag has all three ends equal.
+    `head` is the text of the start tag, and `joined` are the places of further elements that are read as one with this.
     """
 
     spot: Spot
@@ -34,7 +40,32 @@ class Place(Struct, frozen=True, kw_only=True, gc=False):
     head_end: int
     tail: int
     end: int
-    attributes: tuple[AttributePlace, ...] = ()
+    head: str = ""
+    joined: tuple["Place", ...] = ()
+
+    @property
+    def attributes(self) -> tuple[AttributePlace, ...]:
+        """Where its attributes stand. Found when somebody asks: of most elements nobody does."""
+        return tuple(
+            found
+            for place in (self, *self.joined)
+            for found in _attribute_places(place.head, place.start, place.spot)
+        )
+
+
+@lru_cache(maxsize=4)  # an element with a thousand faults is asked a thousand times
+def _attribute_places(head: str, start: int, spot: Spot) -> tuple[AttributePlace, ...]:
+    places = []
+    line, line_start, seen = spot.line, 1 - spot.column, 0
+    for pair in _PAIR.finditer(head):
+        at = pair.start(1)
+        for line_end in LINE_END.finditer(head, seen, at):
+            line, line_start = line + 1, line_end.end()
+        seen = at
+        value_start, value_end = pair.span(2 if pair[2] is not None else 3)
+        where = Spot(line, at - line_start + 1)
+        places.append(AttributePlace(pair[1], where, start + at, start + value_start, start + value_end))
+    return tuple(places)
 
 
 class Comment(Struct, frozen=True, tag=True, gc=False):
@@ -93,8 +124,9 @@ class Element(Struct, frozen=True, tag=True, kw_only=True, gc=False):
         """The child elements of these names, or all of them, in document order."""
         if not self.children:
             return ()
-        found = [child for child in self.children if isinstance(child, Element)]
-        return tuple([child for child in found if child.name in names] if names else found)
+        return tuple(
+            [one for one in self.children if isinstance(one, Element) and (not names or one.name in names)]
+        )
 
     def first(self, name: str) -> "Element | None":
         """The first child element of this name."""
@@ -114,11 +146,20 @@ class Document(Struct, frozen=True, kw_only=True, gc=False):
     text: str = ""
 
 
-def walk(element: Element) -> Iterator[Element]:
+def walk(element: Element) -> list[Element]:
     """The element and every element below it, in document order."""
-    waiting = [element]
-    while waiting:
-        element = waiting.pop()
-        yield element
-        if element.children:
-            waiting.extend([child for child in reversed(element.children) if isinstance(child, Element)])
+    return _gathered((element,), [])
+
+
+def all_of_rm(root: Element) -> list[Element]:
+    """<rm> and every element below it, in document order. They are most of a long file: who asks often keeps them."""
+    return _gathered(root.elements("rm"), [])
+
+
+def _gathered(nodes: Iterable[Node], found: list[Element]) -> list[Element]:
+    for node in nodes:
+        if isinstance(node, Element):
+            found.append(node)
+            if node.children:
+                _gathered(node.children, found)
+    return found

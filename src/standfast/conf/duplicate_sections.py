@@ -62,10 +62,10 @@ def _one(first: Element, second: Element) -> Element:
     assert first.place, "what is checked was read from a text"
     assert second.place, "what is checked was read from a text"
     more = tuple(pair for pair in second.attributes if first.get(pair[0]) is None)
-    places = (*first.place.attributes, *second.place.attributes)
+    joined = (*first.place.joined, second.place, *second.place.joined)
     return structs.replace(
         first,
         attributes=(*first.attributes, *more),
         children=(*first.children, *second.children),
-        place=structs.replace(first.place, attributes=places),
+        place=structs.replace(first.place, joined=joined),
     )

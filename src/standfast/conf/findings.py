@@ -14,7 +14,7 @@ class Level(StrEnum):
     WARNING = "W"  # said, and no more
 
 
-class Spot(Struct, frozen=True, order=True):
+class Spot(Struct, frozen=True, order=True, gc=False):
     """A place in the file, counted from 1; 0 where the line, or the column, is not known."""
 
     line: int = 0

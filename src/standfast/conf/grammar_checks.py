@@ -1,10 +1,10 @@
 """Elements and attributes against the grammar: unknown ones, and values of the wrong type."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from msgspec import structs
 
-from standfast.conf.document import BLANKS, Element, Text, walk
+from standfast.conf.document import BLANKS, Element, Text
 from standfast.conf.findings import Finding, Level, Spot, error, fatal, warning
 from standfast.conf.grammar import SHAPES, Attribute, Kind, Shape, key_of
 from standfast.conf.settings_without_effect import IN_PART, NEVER, NOT_YET, RENAMED
@@ -17,15 +17,17 @@ SEEN_BY_GROUPS = (
 )
 
 
-def check_shape(root: Element) -> Iterator[Finding]:
+def check_shape(root: Element, everything: Iterable[Element]) -> Iterator[Finding]:
     """Yield what is wrong with elements and attributes as such, whatever they mean together."""
-    for element in walk(root):
-        for child in element.elements("cluster"):
-            yield fatal(child.spot, "I12", f"cluster inside <{element.name}>")
+    parents = [element for element in everything if element.children]
+    for element in parents:
+        for child in element.children:
+            if isinstance(child, Element) and child.name == "cluster":
+                yield fatal(child.spot, "I12", f"cluster inside <{element.name}>")
     shape = SHAPES[""]
     yield from check_attributes(root, shape)
     yield from _check_children(root, "", shape)
-    yield from _check_text(root)
+    yield from _check_text(root, parents)
 
 
 def check_attributes(element: Element, shape: Shape) -> Iterator[Finding]:
@@ -34,7 +36,8 @@ def check_attributes(element: Element, shape: Shape) -> Iterator[Finding]:
         rule = shape.attributes.get(name)
         path = f"{element.name}/@{name}"
         if rule is not None:
-            yield from check_effect(element.at(name), path)
+            if is_dormant(path) or path in RENAMED:
+                yield from check_effect(element.at(name), path)
             faults = _check_value(element, name, value, rule)
             yield from map(only_warned, faults) if is_dormant(path) else faults
         elif not shape.is_open:
@@ -159,15 +162,14 @@ def _check_integer(element: Element, name: str, value: str, rule: Attribute) -> 
         yield error(element.at(name), "I53", f'{element.name}/@{name}: "{value}" must be {bounds}')
 
 
-def _check_text(root: Element) -> Iterator[Finding]:
+def _check_text(root: Element, parents: Iterable[Element]) -> Iterator[Finding]:
     scripts = {
         id(event)
         for rm in root.elements("rm")
         for events in rm.elements("events")
         for event in events.elements()
     }
-    for element in walk(root):
-        words = (child for child in element.children if isinstance(child, Text) and child.text.strip(BLANKS))
-        for text in words:
-            if id(element) not in scripts:
-                yield warning(text.spot, "I61", "text ignored")
+    for element in parents:
+        for child in element.children:
+            if isinstance(child, Text) and child.text.strip(BLANKS) and id(element) not in scripts:
+                yield warning(child.spot, "I61", "text ignored")

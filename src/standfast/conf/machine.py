@@ -34,6 +34,9 @@ class Machine(Struct, frozen=True, kw_only=True):
         str, str
     ] = {}  # why agents that it has cannot run in this cluster, by type in lower case
     without_status: frozenset[str] = frozenset()  # files of `script` resources that know no such action
+    unreadable_times: Mapping[
+        tuple[str, str], str
+    ] = {}  # what our `cron` agent says against an attribute with this value
     shadowed: Mapping[
         str, str
     ] = {}  # files of other people's agents that are not used, since we have one of the type

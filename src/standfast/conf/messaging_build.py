@@ -25,6 +25,7 @@ SUBSYSTEMS = (
 TOKEN_MS_DEFAULT = 3_000  # with what follows, corosync's own since 3.1
 TOKEN_COEFFICIENT_MS_DEFAULT = 650  # for each node beyond the second
 TOKEN_MS_OF_OLD = 10_000  # cman's, which the other timers of a file were chosen for
+IDLE_TURNS = 10  # of the token after a message, before it rests; docs/decisions/0036
 _FITTED = (
     "token_coefficient",
     "join",
@@ -148,12 +149,24 @@ def _flag(element: Element, name: str) -> bool:
     return bool(read_flag(element.get(name) or ""))
 
 
+def given_settings(root: Element) -> tuple[tuple[str, int], ...]:
+    """Return what <totem> says that goes to corosync as it is."""
+    totem = root.first("totem") or Element(name="totem")
+    given = ((name, number_of(totem, name)) for name in TOTEM_SETTINGS if name != "consensus")
+    return tuple((name, number) for name, number in given if number is not None)
+
+
+def with_idle_turns(settings: tuple[tuple[str, int], ...]) -> tuple[tuple[str, int], ...]:
+    """Return these settings, and when the token rests, unless they have a say in that."""
+    is_open = all(name not in {"seqno_unchanged_const", "miss_count_const"} for name, _ in settings)
+    return (*settings, ("seqno_unchanged_const", IDLE_TURNS)) if is_open else settings
+
+
 def _read_totem(root: Element, totem: Element) -> Totem:
     default = Totem()
     consensus_ms = number_of(totem, "consensus")
     cipher = word_of(totem, "crypto_cipher")
     digest = word_of(totem, "crypto_hash")
-    given = ((name, number_of(totem, name)) for name in TOTEM_SETTINGS if name != "consensus")
     return Totem(
         token_coefficient_ms=token_parts_ms(root)[1],
         join_ms=number_or(totem, "join", default.join_ms),
@@ -162,7 +175,7 @@ def _read_totem(root: Element, totem: Element) -> Totem:
         link_mode=LinkMode.ACTIVE if word_of(totem, "rrp_mode") == "active" else LinkMode.PASSIVE,
         cipher=cipher if cipher in CIPHERS else default.cipher,
         hash=digest if digest in HASHES else default.hash,
-        settings=tuple((name, number) for name, number in given if number is not None),
+        settings=with_idle_turns(given_settings(root)),
         links=_read_links(totem),
     )
 

@@ -90,7 +90,10 @@ class ResourceElement(Struct, frozen=True, kw_only=True, gc=False):
 
     def get(self, name: str) -> str | None:
         """The attribute's value, None where it is not written."""
-        return next((value for key, value in self.attributes if key == name), None)
+        for key, value in self.attributes:
+            if key == name:
+                return value
+        return None
 
 
 class Recovery(StrEnum):

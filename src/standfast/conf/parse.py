@@ -5,11 +5,13 @@ No DTD, no entities, no network; bounded in size and depth.
 
 import re
 from collections.abc import Iterator
+from typing import cast
 
 from lxml import etree
 
 from standfast.conf.document import BLANKS, Comment, Document, Element, Instruction, Node, Text
 from standfast.conf.findings import NOWHERE, Finding, Spot, fatal, render_finding, warning
+from standfast.conf.model import Arguments
 from standfast.conf.redact import SECRET_NEARBY
 from standfast.conf.source_positions import (
     Lines,
@@ -34,7 +36,8 @@ _LIKE_ASCII = re.compile(
 )
 """Encodings in which a text of ASCII alone is what it is in UTF-8."""
 
-_FOREIGN = re.compile(r"\bxml(?:ns|:)")  # without it a text has no XML namespaces
+_FOREIGN = re.compile(r"xml(?:ns|:)")  # without it a text has no XML namespaces
+_OTHERS = (etree._Comment, etree._ProcessingInstruction)  # noqa: SLF001 - lxml has no other names for them
 _BLANKS = re.compile(rf"[{BLANKS}]*")
 _OF_TAGS = ("Opening and ending tag mismatch", "Premature end of data")  # no sign makes these
 _WHERE = re.compile(r", line \d+, column \d+$")
@@ -113,11 +116,12 @@ def _syntax_finding(bad: etree.XMLSyntaxError, text: str, begin: Spot) -> Findin
 
 def _document(root: etree._Element, text: str, lines: Lines) -> Document | Finding:
     places = find_places(text, lines)
-    walk = tuple(root.iter())  # lxml makes each node only once as long as somebody has it
     is_plain = places.deepest <= DEPTH_MAX and not _FOREIGN.search(text)
-    if is_plain and all(len(place.attributes) <= ATTRIBUTES_MAX for place in places.elements):
+    if is_plain and all(place.head.count("=") <= ATTRIBUTES_MAX for place in places.elements):
         return _Reading(text, lines, places).document(root)
-    tags = tuple(node for node in walk if _is_element(node))
+    tags = tuple(
+        filter(_is_element, root.iter())
+    )  # lxml makes each node only once as long as somebody has it
     depths: dict[etree._Element, int] = {}
     for node, place in zip(tags, places.elements, strict=True):
         parent = node.getparent()
@@ -143,6 +147,7 @@ class _Reading:
         self.elements = iter(places.elements)
         self.others = iter(places.others)
         self.offset = 0  # where the last tag, comment or instruction ended
+        self.heads: dict[str, tuple[str, Arguments]] = {}  # a long file has the same start tags over and over
 
     def document(self, root: etree._Element) -> Document:
         before = tuple(self.other(node) for node in reversed(tuple(root.itersiblings(preceding=True))))
@@ -162,24 +167,24 @@ class _Reading:
     def element(self, node: etree._Element) -> Element:
         place = next(self.elements)
         self.offset = place.head_end
-        has_words = _is_written(node.text) or any(_is_written(child.tail) for child in node)
-        children = tuple(self.children(node, has_words=has_words))
+        children = () if place.end == place.head_end else self.children(node)
         self.offset = place.end
-        return Element(
-            name=str(node.tag),
-            attributes=tuple([(str(key), str(value)) for key, value in node.attrib.items()]),
-            children=children,
-            place=place,
-        )
+        head = self.heads.get(place.head)
+        if head is None:
+            attributes = cast("Arguments", tuple(node.items()))  # lxml gives bytes to Python 2 only
+            head = self.heads[place.head] = str(node.tag), attributes
+        return Element(name=head[0], attributes=head[1], children=children, place=place)
 
-    def children(self, node: etree._Element, *, has_words: bool) -> Iterator[Node]:
-        """Yield what is inside; blanks are text only beside other text."""
-        if has_words:
-            yield from self.words(node.text)
-        for child in node:
-            yield self.element(child) if _is_element(child) else self.other(child)
+    def children(self, node: etree._Element) -> tuple[Node, ...]:
+        """Return what is inside; blanks are text only beside other text."""
+        inside = list(node)
+        has_words = "".join([node.text or "", *[child.tail or "" for child in inside]]).strip(BLANKS)
+        found: list[Node] = [*self.words(node.text)] if has_words else []
+        for child in inside:
+            found.append(self.element(child) if _is_element(child) else self.other(child))
             if has_words:
-                yield from self.words(child.tail)
+                found += self.words(child.tail)
+        return tuple(found)
 
     def words(self, text: str | None) -> Iterator[Text]:
         if text:
@@ -188,15 +193,9 @@ class _Reading:
             yield Text(text, self.lines.at(begin.end()))
 
 
-def _is_written(text: str | None) -> bool:
-    """Whether there is more than blanks."""
-    return text is not None and bool(text.strip(BLANKS))
-
-
 def _is_element(node: etree._Element) -> bool:
-    """Whether it is an element: comments and instructions have a function for their tag."""
-    tag: object = node.tag
-    return isinstance(tag, str)
+    """Whether it is an element; to lxml, comments and instructions are kinds of that."""
+    return not isinstance(node, _OTHERS)
 
 
 def against_schema(data: bytes, schema: str) -> tuple[Finding, ...]:

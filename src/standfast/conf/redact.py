@@ -116,6 +116,8 @@ def secrets_in_text(text: str) -> frozenset[str]:
 
 def hide_secrets(text: str, arguments: Arguments, element: str) -> str:
     """Return what an agent said without the secrets that it was told; `arguments` are those of an `element`."""
+    if not text:  # as with nearly every check
+        return text
     found = {value for name, value in arguments if is_secret(name, element)}
     found.update(match[2] for _, value in arguments for match in _INSIDE.finditer(value))
     for secret in sorted(found - {""}, key=len, reverse=True):  # one may be the beginning of another

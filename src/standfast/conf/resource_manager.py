@@ -4,17 +4,17 @@ import ipaddress
 import re
 from collections.abc import Collection, Iterator, Mapping
 
-from standfast.conf.document import BLANKS, Element
+from standfast.conf.document import BLANKS, Element, walk
 from standfast.conf.events import why_not_run
 from standfast.conf.findings import Finding, error, warning
 from standfast.conf.grammar import FLAG, INTEGER, TEXT, Attribute, Kind, Shape
 from standfast.conf.grammar_checks import (
     check_attributes,
-    is_dormant,
     not_acted_upon,
     not_an_integer,
     unknown_attribute,
 )
+from standfast.conf.settings_without_effect import NEVER, NOT_YET
 from standfast.conf.spelling import did_you_mean
 from standfast.conf.unknown_resource_type import offered
 from standfast.conf.values import read_integer, read_rank
@@ -88,6 +88,10 @@ _KEYS = {"ip": "address", "sapdatabase": "SID", "sapinstance": "InstanceName", "
 _REQUIRED = {"script": ("file",)}  # beside the primary one, of the types that our own agents cover
 _TIMES = re.compile(r"(?:[0-9]{1,9}[smhdwy]?)+", re.IGNORECASE)
 _TIME = re.compile(r"[0-9]{1,9}[smhdwySMHDWY]?")
+_DORMANT = frozenset(path.removeprefix("*/@") for path in NOT_YET | NEVER if path.startswith("*/@"))
+_UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "y": 31_536_000}
+_OCTET = r"(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
+_USUAL_ADDRESS = re.compile(rf"((?:{_OCTET}\.){{3}}{_OCTET})(?:/(?:3[0-2]|[12]?[0-9]))?")
 _OWN = Attribute(Kind.OWN)
 SERVICE = Shape(
     {
@@ -166,8 +170,7 @@ def read_time_s(text: str) -> int | None:
     word = text.strip(BLANKS)
     if not _TIME.fullmatch(word):
         return None
-    units = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "y": 31_536_000}
-    return int(word) if word.isdigit() else int(word[:-1]) * units[word[-1].lower()]
+    return int(word) if word.isdigit() else int(word[:-1]) * _UNITS_S[word[-1].lower()]
 
 
 def _check_domains(domains: tuple[Element, ...], nodes: set[str]) -> Iterator[Finding]:
@@ -275,20 +278,16 @@ def _check_tree(parent: Element, where: str, shared: Shared, agents: Agents) -> 
 
 def _check_action(action: Element) -> Iterator[Finding]:
     """An action's times are numbers of seconds, or such as 5m; its depth is a number, or * for all."""
-    for name in ("interval", "timeout"):
-        text = action.get(name) or "0"
-        if not _TIMES.fullmatch(text.strip(BLANKS)):
+    for name, text in action.attributes:
+        if name not in ACTION_ATTRIBUTES:
+            yield unknown_attribute(action, name, ACTION_ATTRIBUTES)
+        elif name in {"interval", "timeout"} and text and not _TIMES.fullmatch(text.strip(BLANKS)):
             yield error(action.at(name), "I53", f'action/@{name}: "{text}" is not a number of seconds')
-    depth = (action.get("depth") or "0").strip(BLANKS)
-    if depth != "*" and (read_integer(depth) is None or (read_integer(depth) or 0) < 0):
-        yield error(
-            action.at("depth"), "I53", f'action/@depth: "{depth}" is not a number, or * for every depth'
-        )
-    yield from (
-        unknown_attribute(action, name, ACTION_ATTRIBUTES)
-        for name, _ in action.attributes
-        if name not in ACTION_ATTRIBUTES
-    )
+        elif name == "depth" and text and (depth := text.strip(BLANKS)) != "*":
+            number = read_integer(depth)
+            if number is None or number < 0:
+                what = f'action/@depth: "{depth}" is not a number, or * for every depth'
+                yield error(action.at(name), "I53", what)
 
 
 def _check_resource(element: Element, where: str, agents: Agents) -> Iterator[Finding]:
@@ -303,38 +302,30 @@ def _check_resource(element: Element, where: str, agents: Agents) -> Iterator[Fi
         if name is not None and not (element.get(name) or "").strip(BLANKS):
             yield error(element.spot, "I56", f"{where}: {element.name} without {name}")
     address = (element.get("address") or "").strip(BLANKS)
-    if element.name == "ip" and address and not _is_address(address):
+    if element.name == "ip" and address and _bare_address(address) is None:
         yield error(element.at("address"), "I90", f'{where}: ip address "{address}" is not an IP address')
 
 
 def _check_place(element: Element) -> Iterator[Finding]:
     """What is written on a place in the tree: how its failures are treated."""
     for name, _ in element.attributes:
-        if is_dormant(f"*/@{name}"):
+        if name in _DORMANT:
             yield not_acted_upon(element.at(name), f"{element.name}/@{name}", f"*/@{name}")
 
 
 def _check_twice(tops: tuple[Element, ...]) -> Iterator[Finding]:
     """Two resources of one type with one primary value: the second would silently not be managed."""
-    lines: dict[tuple[str, str], int] = {}
-    for element in _definitions(tops):
+    firsts: dict[tuple[str, str], Element] = {}
+    for element in (one for top in tops for one in walk(top) if one.name not in {"service", "action"}):
         value = element.get(_key_of(element) or "")
         if not value or element.get("ref") is not None:
             continue
         kind = element.name.lower()
-        key = (kind, plain_address(value) if kind == "ip" else value)
-        if key in lines:
+        first = firsts.setdefault((kind, plain_address(value) if kind == "ip" else value), element)
+        if first is not element:
             yield error(
-                element.spot, "I57", f'{element.name} "{value}" defined twice (first at line {lines[key]})'
+                element.spot, "I57", f'{element.name} "{value}" defined twice (first at line {first.line})'
             )
-        lines.setdefault(key, element.line)
-
-
-def _definitions(elements: tuple[Element, ...]) -> Iterator[Element]:
-    for element in elements:
-        if element.name not in {"service", "action"}:
-            yield element
-        yield from _definitions(element.elements())
 
 
 def _check_depends(groups: tuple[Element, ...]) -> Iterator[Finding]:
@@ -360,17 +351,16 @@ def _key_of(element: Element) -> str | None:
     return "name" if kind in _NAMED or kind.startswith("ocf.") else _KEYS.get(kind)
 
 
-def _is_address(text: str) -> bool:
+def _bare_address(text: str) -> str | None:
+    """Return an address without its prefix and in one spelling, None where it is none."""
+    if usual := _USUAL_ADDRESS.fullmatch(text):  # ipaddress takes twenty times as long
+        return usual[1]
     try:
-        ipaddress.ip_interface(text)
+        return str(ipaddress.ip_interface(text).ip)
     except ValueError:
-        return False
-    return True
+        return None
 
 
 def plain_address(text: str) -> str:
     """Return an address without its prefix and in one spelling, for it is the same one; other text as it is."""
-    try:
-        return str(ipaddress.ip_interface(text.strip(BLANKS)).ip)
-    except ValueError:
-        return text
+    return _bare_address(text.strip(BLANKS)) or text

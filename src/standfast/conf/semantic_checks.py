@@ -1,7 +1,7 @@
 """What a cluster.conf says that cannot come true, although each part of it is well: places, addresses, times, secrets."""
 
 import ipaddress
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 
 from msgspec import Struct
 
@@ -51,11 +51,11 @@ def check_places(root: Element) -> Iterator[Finding]:
             )
 
 
-def check_times(root: Element) -> Iterator[Finding]:
+def check_times(root: Element, of_rm: Sequence[Element]) -> Iterator[Finding]:
     """Yield intervals and limits of services that contradict each other."""
     rm = root.first("rm")
     poll_s = (read_integer(rm.get("status_poll_interval") or "") if rm else None) or POLL_S_DEFAULT
-    for element in walk(rm) if rm else ():
+    for element in of_rm:
         if element.name == "action":
             interval_s = read_time_s(element.get("interval") or "")
             if interval_s is not None and 0 < interval_s < poll_s:
@@ -84,12 +84,11 @@ def check_times(root: Element) -> Iterator[Finding]:
             )
 
 
-def check_device_addresses(root: Element) -> Iterator[Finding]:
+def check_device_addresses(root: Element, of_rm: Sequence[Element]) -> Iterator[Finding]:
     """Yield the fence devices that are gone when they are needed: on the node itself, or behind a service."""
     services = {
         (element.get("address") or "").partition("/")[0].strip(): element
-        for rm in root.elements("rm")
-        for element in walk(rm)
+        for element in of_rm
         if element.name == "ip"
     }
     devices = {device.get("name"): device for device in fence_devices(root)}
@@ -118,15 +117,16 @@ def check_device_addresses(root: Element) -> Iterator[Finding]:
                 )
 
 
-def check_secrets(root: Element) -> Iterator[Finding]:
+def check_secrets(elements: Sequence[Element]) -> Iterator[Finding]:
     """Yield passwords that others can read, and those that are given twice."""
-    kinds: dict[tuple[str, str], _Kind] = {}  # thousands of services have the same few attributes
-    for element in walk(root):
+    kinds: dict[str, dict[str, _Kind]] = {}  # thousands of services have the same few elements and attributes
+    for element in elements:
+        known = kinds.setdefault(element.name, {})
         for name, value in element.attributes:
-            kind = kinds.get((name, element.name))
+            kind = known.get(name)
             if kind is None:
-                kind = kinds[name, element.name] = _kind(name, element.name)
-            if not kind.is_secret and redact_value(value) != value:
+                kind = known[name] = _kind(name, element.name)
+            if not kind.is_secret and "=" in value and redact_value(value) != value:
                 yield warning(
                     element.at(name),
                     "I72",
@@ -158,27 +158,25 @@ def _kind(name: str, element: str) -> _Kind:
     return _Kind(is_secret(name, element), tuple(one for one in plain if is_secret(one, element)))
 
 
-def check_machine(root: Element, machine: Machine) -> Iterator[Finding]:
+def check_machine(root: Element, of_rm: Sequence[Element], machine: Machine) -> Iterator[Finding]:
     """Yield what does not fit the machine: fence agents that are not there, addresses of other networks, parameters."""
     if machine.fence_agents is not None:
         yield from _check_fence_agents(root, machine.fence_agents, machine)
         yield from check_needs(root)
     yield from _check_fence_keys(root, machine)
-    yield from check_left_out(root, machine)
+    yield from check_left_out(root, of_rm, machine)
     hosts = {(node.get("name") or "").partition(".")[0].lower() for node in nodes_of(root)}
     if machine.networks and machine.hostname.partition(".")[0].lower() in hosts:
-        yield from _check_networks(root, machine.networks)
-    for rm in root.elements("rm"):
-        for element in walk(rm):
-            known = machine.parameters.get(element.name.lower())
-            if known is not None and element.name == "vm":
-                known |= SERVICE.attributes.keys()
-            if known is not None and element.name != "service":
-                yield from (
-                    unknown_attribute(element, name, known)
-                    for name, _ in element.attributes
-                    if name not in known and name != "ref" and not name.startswith(_PLACE_PREFIX)
-                )
+        yield from _check_networks(of_rm, machine.networks)
+    for element in of_rm:
+        known = machine.parameters.get(element.name.lower())
+        if known is None or element.name == "service":
+            continue
+        if element.name == "vm":
+            known |= SERVICE.attributes.keys()
+        for name, _ in element.attributes:
+            if name not in known and name != "ref" and not name.startswith(_PLACE_PREFIX):
+                yield unknown_attribute(element, name, known)
 
 
 def _groups(root: Element) -> Iterator[Element]:
@@ -253,30 +251,29 @@ def _instead(agent: str, installed: Collection[str]) -> str:
     return f'; did you mean "fence_{meant}"?' if meant else ""
 
 
-def _check_networks(root: Element, own: tuple[str, ...]) -> Iterator[Finding]:
+def _check_networks(of_rm: Sequence[Element], own: tuple[str, ...]) -> Iterator[Finding]:
     networks = tuple(ipaddress.ip_interface(text).network for text in own)
-    for rm in root.elements("rm"):
-        for element in walk(rm):
-            if element.name != "ip" or not text_of(element, "address"):
-                continue
-            try:
-                wanted = ipaddress.ip_interface(text_of(element, "address") or "")
-            except ValueError:
-                continue  # told already
-            address = wanted.ip
-            there = {network.prefixlen for network in networks if address in network}
-            is_free = "/" not in str(text_of(element, "address")) or wanted.network.num_addresses == 1
-            if there and not is_free and wanted.network.prefixlen not in there:
-                yield warning(
-                    element.at("address"),
-                    "I74",
-                    f"ip {wanted}: the network of this node there is a /{min(there)}, so it cannot start here; "
-                    f'write address="{address}", which fits everywhere',
-                )
-            if not any(address in network for network in networks):
-                yield warning(
-                    element.at("address"),
-                    "I74",
-                    f"ip {address} is in no network of this node ({', '.join(sorted(map(str, networks)))}), so it "
-                    "cannot start here; mend the address, or give the node one of that network",
-                )
+    for element in of_rm:
+        if element.name != "ip" or not text_of(element, "address"):
+            continue
+        try:
+            wanted = ipaddress.ip_interface(text_of(element, "address") or "")
+        except ValueError:
+            continue  # told already
+        address = wanted.ip
+        there = {network.prefixlen for network in networks if address in network}
+        is_free = "/" not in str(text_of(element, "address")) or wanted.network.num_addresses == 1
+        if there and not is_free and wanted.network.prefixlen not in there:
+            yield warning(
+                element.at("address"),
+                "I74",
+                f"ip {wanted}: the network of this node there is a /{min(there)}, so it cannot start here; "
+                f'write address="{address}", which fits everywhere',
+            )
+        if not any(address in network for network in networks):
+            yield warning(
+                element.at("address"),
+                "I74",
+                f"ip {address} is in no network of this node ({', '.join(sorted(map(str, networks)))}), so it "
+                "cannot start here; mend the address, or give the node one of that network",
+            )

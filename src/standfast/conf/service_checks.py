@@ -1,7 +1,7 @@
 """What services and resources of a cluster.conf say of each other that cannot come true, and names that break a screen."""
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from standfast.conf.document import BLANKS, Element, walk
 from standfast.conf.findings import Finding, error, warning
@@ -45,32 +45,33 @@ def _in_circles(following: Mapping[str, str]) -> set[str]:
     return found
 
 
-def check_names_of_resources(root: Element) -> Iterator[Finding]:
+def check_names_of_resources(of_rm: Sequence[Element]) -> Iterator[Finding]:
     """Yield the names that would break a line of clustat or of a log."""
-    for rm in root.elements("rm"):
-        for element in walk(rm):
-            name = element.get("name") or ""
-            if not name.isprintable():
-                yield error(
-                    element.at("name"),
-                    "I103",
-                    f"{element.name}/@name {name!a} has a line break or another character that no screen shows",
-                )
+    for element in of_rm:
+        name = element.get("name") or ""
+        if not name.isprintable():
+            yield error(
+                element.at("name"),
+                "I103",
+                f"{element.name}/@name {name!a} has a line break or another character that no screen shows",
+            )
 
 
-def check_left_out(root: Element, machine: Machine) -> Iterator[Finding]:
+def check_left_out(root: Element, of_rm: Sequence[Element], machine: Machine) -> Iterator[Finding]:
     """Yield the parts of services that the daemon cannot load: a service starts whole, or not at all."""
-    yield from _check_agents(root, machine)
-    yield from _check_scripts(root, machine.without_status)
+    places = [element for group in _groups(root) for element in walk(group)]
+    yield from _check_agents(of_rm, machine)
+    yield from _check_scripts(of_rm, machine.without_status)
+    yield from _check_jobs(of_rm, machine.unreadable_times)
     yield from _check_required(root, machine)
-    yield from _check_forbidden(root, machine.forbidden)
-    yield from _check_references(root, machine.instances)
+    yield from _check_forbidden(places, machine.forbidden)
+    yield from _check_references(places, machine.instances)
     yield from _check_shared_values(root, machine)
 
 
-def _check_agents(root: Element, machine: Machine) -> Iterator[Finding]:
+def _check_agents(of_rm: Sequence[Element], machine: Machine) -> Iterator[Finding]:
     """Agents that cannot run here, and those that an administrator has written and that are not the ones that run."""
-    for element in (element for rm in root.elements("rm") for element in walk(rm)):
+    for element in of_rm:
         kind = element.name.lower()
         if kind in machine.refused:
             what = f"{element.name} {element.get('name') or ''}: its agent cannot run here, so its service does not start"
@@ -85,8 +86,8 @@ def _check_agents(root: Element, machine: Machine) -> Iterator[Finding]:
             )
 
 
-def _check_scripts(root: Element, without_status: Collection[str]) -> Iterator[Finding]:
-    for element in (element for rm in root.elements("rm") for element in walk(rm)):
+def _check_scripts(of_rm: Sequence[Element], without_status: Collection[str]) -> Iterator[Finding]:
+    for element in of_rm if without_status else ():
         file = (element.get("file") or "").strip(BLANKS)
         if element.name.lower() == "script" and file in without_status and not _is_unchecked(element):
             yield warning(
@@ -95,6 +96,15 @@ def _check_scripts(root: Element, without_status: Collection[str]) -> Iterator[F
                 f"script {element.get('name') or ''}: {file} knows no status, so its service is restarted at every check; "
                 'add that to it, or check nothing: <action name="status" interval="0"/> inside <script>',
             )
+
+
+def _check_jobs(of_rm: Sequence[Element], unreadable: Mapping[tuple[str, str], str]) -> Iterator[Finding]:
+    """An error: the job would not start on any node, and take its service with it."""
+    jobs = (one for one in of_rm if one.name.lower() == "cron")
+    for job in jobs if unreadable else ():
+        for name, value in job.attributes:
+            if (name, value) in unreadable:
+                yield error(job.at(name), "I136", f"cron {job.get('name') or ''}: {unreadable[name, value]}")
 
 
 def _is_unchecked(element: Element) -> bool:
@@ -116,7 +126,9 @@ def _check_required(root: Element, machine: Machine) -> Iterator[Finding]:
         else:
             groups.append(child)
     for element in (element for group in groups for element in walk(group)):
-        wanted = machine.required.get(element.name.lower(), ()) if element.get("ref") is None else ()
+        wanted = machine.required.get(element.name.lower())
+        if not wanted or element.get("ref") is not None:
+            continue
         lacking = [
             name
             for name in wanted
@@ -134,10 +146,13 @@ def _check_required(root: Element, machine: Machine) -> Iterator[Finding]:
             )
 
 
-def _check_forbidden(root: Element, forbidden: Mapping[str, Collection[str]]) -> Iterator[Finding]:
-    for parent in _places(root):
-        for child in parent.elements():
-            if child.name.lower() in forbidden.get(parent.name.lower(), ()):
+def _check_forbidden(
+    places: Sequence[Element], forbidden: Mapping[str, Collection[str]]
+) -> Iterator[Finding]:
+    for parent in places:
+        kinds = forbidden.get(parent.name.lower(), ())
+        for child in parent.elements() if kinds else ():
+            if child.name.lower() in kinds:
                 yield warning(
                     child.spot,
                     "I102",
@@ -145,14 +160,15 @@ def _check_forbidden(root: Element, forbidden: Mapping[str, Collection[str]]) ->
                 )
 
 
-def _check_references(root: Element, instances: Mapping[str, int]) -> Iterator[Finding]:
+def _check_references(places: Sequence[Element], instances: Mapping[str, int]) -> Iterator[Finding]:
     counts: Counter[tuple[str, str]] = Counter()
-    for element in _places(root):
-        kind, ref = element.name.lower(), element.get("ref")
+    for element in places:
+        kind = element.name.lower()
+        ref = element.get("ref") if instances.get(kind) else None
         if ref is None:
             continue
         counts[kind, ref] += 1
-        if 0 < instances.get(kind, 0) < counts[kind, ref]:
+        if 0 < instances[kind] < counts[kind, ref]:
             yield warning(
                 element.at("ref"),
                 "I102",
@@ -167,7 +183,8 @@ def _check_shared_values(root: Element, machine: Machine) -> Iterator[Finding]:
     for section in sorted(sections, key=lambda part: part.name != "resources"):  # the daemon's order, too
         for element in walk(section):
             kind = element.name.lower()
-            for name in sorted(machine.unique.get(kind, ())) if element.get("ref") is None else ():
+            unique = machine.unique.get(kind)
+            for name in sorted(unique) if unique and element.get("ref") is None else ():
                 value = element.get(name)
                 first = taken.setdefault((kind, name, value), element) if value else element
                 if first is not element and kind in machine.hints:
@@ -195,12 +212,6 @@ def _check_shared_values(root: Element, machine: Machine) -> Iterator[Finding]:
 def _groups(root: Element) -> Iterator[Element]:
     for rm in root.elements("rm"):
         yield from rm.elements("service", "vm")
-
-
-def _places(root: Element) -> Iterator[Element]:
-    """All elements of all services."""
-    for group in _groups(root):
-        yield from walk(group)
 
 
 def _depends_on(group: Element) -> str:

@@ -3,7 +3,7 @@
 Source: votequorum(5); exec/votequorum.c of corosync 3.1 (the quorum does not fall when a node is lost).
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from standfast.conf.corosync.node_addresses import service_addresses
 from standfast.conf.document import Element
@@ -36,9 +36,9 @@ def check_survivors(root: Element) -> Iterator[Finding]:
     yield warning(where.spot, "I120", f"{what}, and every service stops; {cure}")
 
 
-def check_links_are_seen(root: Element) -> Iterator[Finding]:
+def check_links_are_seen(root: Element, of_rm: Sequence[Element]) -> Iterator[Finding]:
     """Yield that of two nodes the one without a link may win, since no address of a service lets it look at the link."""
-    addresses = service_addresses(root)
+    addresses = service_addresses(of_rm)
     cman = root.first("cman")
     if cman is None or not read_flag(cman.get("two_node") or "") or not addresses:
         return

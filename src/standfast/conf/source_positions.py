@@ -8,25 +8,23 @@ from bisect import bisect_right
 
 from msgspec import Struct
 
-from standfast.conf.document import BLANKS, AttributePlace, Place
+from standfast.conf.document import BLANKS, LINE_END, Place
 from standfast.conf.findings import Spot
 
-_ATTRIBUTE = r"""\s+[^\s=<>"']+\s*=\s*(?:"[^"]*"|'[^']*')"""
 _TOKEN = re.compile(
-    rf"""
-      (?P<comment><!--.*?-->)
-    | (?P<cdata><!\[CDATA\[.*?\]\]>)
-    | (?P<instruction><\?.*?\?>)
-    | (?P<closing></[^>]*>)
-    | (?P<opening><(?P<name>[^\s/>]+)(?P<attributes>(?:{_ATTRIBUTE})*)\s*(?P<empty>/?)>)
-    """,
+    r"""<(?:
+      (?P<closing>/[^>]*>)
+    | (?P<comment>!--.*?-->)
+    | (?P<cdata>!\[CDATA\[.*?\]\]>)
+    | (?P<instruction>\?.*?\?>)
+    | (?P<opening>[^>"']*(?:(?:"[^"]*"|'[^']*')[^>"']*)*>)
+    )""",
     re.VERBOSE | re.DOTALL,
 )
-_PAIR = re.compile(r"""\s+([^\s=<>"']+)\s*=\s*(?:"([^"]*)"|'([^']*)')""")
+_NEWLINE = re.compile("\n")
 _PROLOG = re.compile(r"(?:\s+|<!--.*?-->|<\?.*?\?>)*", re.DOTALL)
 _DECLARED = re.compile(r"""<\?xml\s[^>]*?encoding\s*=\s*["']([^"'>]*)["']""")
 _DECLARATION = re.compile(r"<\?xml\s")
-_LINE_END = re.compile(r"\r\n|\n|\r")
 
 
 class Places(Struct, frozen=True):
@@ -50,7 +48,8 @@ class Lines(Struct, frozen=True):
 
 def lines_of(text: str) -> Lines:
     """Return where the lines of the text begin."""
-    return Lines((0, *(match.end() for match in _LINE_END.finditer(text))))
+    ends = LINE_END if "\r" in text else _NEWLINE  # one character is found five times as fast
+    return Lines((0, *(match.end() for match in ends.finditer(text))))
 
 
 def begin_of(text: str) -> int:
@@ -75,41 +74,25 @@ def find_places(text: str, lines: Lines) -> Places:
     """Return where every element, comment and instruction of a well-formed text stands."""
     elements: list[Place | None] = []
     others: list[Place] = []
-    opened: list[tuple[int, re.Match[str]]] = []  # index in `elements`, start tag
+    opened: list[tuple[int, int, str]] = []  # index in `elements`, where the start tag begins, and its text
     deepest = 0
     for token in _TOKEN.finditer(text):
-        start, end = token.span()
-        if token["opening"] and token["empty"]:
-            elements.append(_place(token, lines, tail=end, end=end))
+        kind, (start, end) = token.lastgroup, token.span()
+        if kind == "opening":
+            head = token[0]
             deepest = max(deepest, len(opened) + 1)
-        elif token["opening"]:
-            opened.append((len(elements), token))
-            elements.append(None)
-            deepest = max(deepest, len(opened))
-        elif token["closing"]:
-            index, head = opened.pop()
-            elements[index] = _place(head, lines, tail=start, end=end)
-        elif token["comment"] or (token["instruction"] and not _DECLARATION.match(token[0])):
+            if head.endswith("/>"):
+                elements.append(_place(head, start, lines, end, end))
+            else:
+                opened.append((len(elements), start, head))
+                elements.append(None)
+        elif kind == "closing":
+            index, begin, head = opened.pop()
+            elements[index] = _place(head, begin, lines, start, end)
+        elif kind != "cdata" and not _DECLARATION.match(token[0]):
             others.append(Place(spot=lines.at(start), start=start, head_end=end, tail=end, end=end))
-    return Places(tuple(place for place in elements if place), tuple(others), deepest)
+    return Places(tuple(filter(None, elements)), tuple(others), deepest)
 
 
-def _place(head: re.Match[str], lines: Lines, *, tail: int, end: int) -> Place:
-    shift, written = head.start("attributes"), head["attributes"]
-    spot = lines.at(head.start())
-    column = spot.column - head.start()
-    is_one_line = _LINE_END.search(head[0]) is None  # then the lines need not be searched for each attribute
-    pairs = []
-    for pair in _PAIR.finditer(written):
-        start = shift + pair.start(1)
-        value_start, value_end = pair.span(2 if pair[2] is not None else 3)
-        where = Spot(spot.line, column + start) if is_one_line else lines.at(start)
-        pairs.append(AttributePlace(pair[1], where, start, shift + value_start, shift + value_end))
-    return Place(
-        spot=spot,
-        start=head.start(),
-        head_end=head.end(),
-        tail=tail,
-        end=end,
-        attributes=tuple(pairs),
-    )
+def _place(head: str, start: int, lines: Lines, tail: int, end: int) -> Place:
+    return Place(spot=lines.at(start), start=start, head_end=start + len(head), tail=tail, end=end, head=head)

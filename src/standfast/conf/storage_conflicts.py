@@ -15,6 +15,7 @@ from standfast.conf.resource_manager import GROUPS, find_shared, index_shared, s
 
 _MOUNTS = ("fs", "clusterfs", "netfs", "bind-mount")
 _DISKS = ("fs", "clusterfs")
+_KINDS = frozenset({"lvm", *_MOUNTS, *_DISKS})
 
 
 class _Use(Struct, frozen=True, kw_only=True):
@@ -48,6 +49,8 @@ def _uses(rm: Element) -> Iterator[_Use]:
     shared = index_shared(tuple(one for section in rm.elements("resources") for one in section.elements()))
     for group in rm.elements(*GROUPS):
         for place in walk(group):
+            if place.name.lower() not in _KINDS:
+                continue
             definition = place if place.get("ref") is None else find_shared(place, shared)
             if definition is not None:
                 yield _Use(group=group, element=definition)

@@ -3,9 +3,9 @@
 Source: fence_pcmk(8); gfs2(5), "lockproto".
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from standfast.conf.document import Element, walk
+from standfast.conf.document import Element
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.findings import Finding, warning
 from standfast.conf.messaging_build import fence_devices, text_of, word_of
@@ -16,7 +16,7 @@ PACEMAKER = "fence_pcmk"
 _LOCKED = frozenset({"gfs", "gfs2"})  # ocfs2 has locks of its own
 
 
-def check_outsiders(root: Element) -> Iterator[Finding]:
+def check_outsiders(root: Element, of_rm: Sequence[Element]) -> Iterator[Finding]:
     """Yield the first device that is Pacemaker's, and the file systems that cannot be mounted without a lock manager."""
     for device in fence_devices(root):
         if agent_name(text_of(device, "agent") or "") == PACEMAKER:
@@ -27,7 +27,7 @@ def check_outsiders(root: Element) -> Iterator[Finding]:
                 "own configuration (pcs config, cib.xml); write them into this file",
             )
             break
-    for element in (element for rm in root.elements("rm") for element in walk(rm)):
+    for element in (element for element in of_rm if element.get("fstype")):
         kind = word_of(element, "fstype")
         if kind in _LOCKED and "lock_nolock" not in (element.get("options") or ""):
             yield warning(

@@ -74,7 +74,10 @@ class FenceDomain(Struct, frozen=True, kw_only=True):
 
     def victim(self, nodeid: NodeId) -> Victim | None:
         """The victim with this node id, if it is one."""
-        return next((victim for victim in self.victims if victim.nodeid == nodeid), None)
+        for victim in self.victims:  # no generator: this is asked of each member in each step
+            if victim.nodeid == nodeid:
+                return victim
+        return None
 
 
 class BeginFencing(Struct, frozen=True, tag=True, kw_only=True):

@@ -20,6 +20,7 @@ from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, Wanted
 from standfast.lab.emulated.founding_story import tell_founding_story
 from standfast.lab.layout import SERVICE, TOKEN_MS, with_service
+from standfast.lab.own_users import begin_anew_as_root
 from standfast.lab.prober_control import Probing
 from standfast.lab.story import Narrator, history_of, takeover
 
@@ -40,13 +41,15 @@ def main(argv: Sequence[str]) -> int:
     parser.add_argument(
         "--machines",
         action="store_true",
-        help="on emulated machines without disks, which boot from the network; as root, and some minutes long",
+        help="on emulated machines without disks, which boot from the network; some minutes long",
     )
     options = parser.parse_args(argv)
     narrator = Narrator()
     signal.signal(signal.SIGTERM, _interrupt)
     began = time.monotonic()
     try:
+        if options.machines and os.geteuid() != 0:
+            begin_anew_as_root()
         with tempfile.TemporaryDirectory(prefix="standfast-demo-") as folder:
             if options.machines:
                 tell_founding_story(narrator, Path(folder) / "lab")

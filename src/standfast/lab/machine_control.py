@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.errors import StandfastError
 from standfast.lab import (
@@ -109,9 +110,9 @@ class Bay:
         if isolated:
             network.plug_in(self.machine, self._pid, number)
             self._plugged = True
-        channel.send(
-            ours, machine_protocol.Boot(layout=self._around.layout, machine=self.machine, boot_id=boot_id)
-        )
+        # The machine has its cluster.conf on its disk, which may be longer than a message.
+        layout = replace(self._around.layout, cluster_conf=None)
+        channel.send(ours, machine_protocol.Boot(layout=layout, machine=self.machine, boot_id=boot_id))
         self._around.tasks.create_task(self._listen(ours, self._booted))
 
     async def wait_until_booted(self) -> None:

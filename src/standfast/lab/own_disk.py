@@ -1,16 +1,22 @@
 """The files of a machine with a disk of its own: it starts as a copy of the host's, and what the machine writes stays on it.
 
-For programs that write all over a machine, where `filesystem` keeps a few folders apart. Needs root: an ordinary user may
-not copy what belongs to others. /run and /dev/shm are empty at first.
+For programs that write all over a machine, where `filesystem` keeps a few folders apart. /run and /dev/shm are empty at
+first. Who is root only in a namespace of users may not lay anything over the host's files: his machine has a copy of what he
+may read of /etc, empty folders for all data, and the host's own programs and homes.
 """
 
+import os
+import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from standfast.lab import kernel_calls
 from standfast.lab.filesystem import BOOT_ID
+from standfast.lab.own_users import is_real_root
 
 _NOT_A_DISK = tuple(Path(path) for path in ("/proc", "/sys", "/dev", "/run"))
+_OWN = ("/etc", "/var", "/data", "/tftpboot")  # of a machine that is put together
+_EMPTY = ("var/cache", "var/lib", "var/log", "var/tmp")
 _NO_PROGRAMS = kernel_calls.MOUNT_NOSUID | kernel_calls.MOUNT_NODEV | kernel_calls.MOUNT_NOEXEC
 
 
@@ -25,8 +31,11 @@ def build_disk(shared: Sequence[Path], root: Path, *, hostname: str, hosts: str,
         texts[resolvers.name] = resolvers.read_text()
     kernel_calls.make_mounts_private()
     tree = root / "tree"
-    for number, mount_point in enumerate((Path("/"), *_mounted_disks())):
-        _lay_over(mount_point, root / f"disk{number}", tree / mount_point.relative_to("/"))
+    if is_real_root():
+        for number, mount_point in enumerate((Path("/"), *_mounted_disks())):
+            _lay_over(mount_point, root / f"disk{number}", tree / mount_point.relative_to("/"))
+    else:
+        _put_together(tree)
     kernel_calls.mount("tmpfs", tree / "run", "mode=0755")
     (tree / "run/lock").mkdir(mode=0o1777)
     kernel_calls.bind(Path("/dev"), tree / "dev")
@@ -63,6 +72,33 @@ def _lay_over(lower: Path, disk: Path, target: Path) -> None:
         if lower == Path("/"):
             raise
         kernel_calls.bind_read_only(lower, target)  # such as a folder of another computer
+
+
+def _put_together(tree: Path) -> None:
+    """Make a root of the host's folders, but for those in which a system keeps its settings and its data."""
+    tree.mkdir()
+    kernel_calls.bind(tree, tree)  # a root has to be a mount
+    for entry in Path("/").iterdir():
+        if entry.is_symlink():
+            (tree / entry.name).symlink_to(entry.readlink())
+        elif entry.is_dir() and str(entry) not in _OWN:
+            (tree / entry.name).mkdir()
+            if entry not in _NOT_A_DISK:
+                kernel_calls.bind(entry, tree / entry.name)
+    shutil.copytree("/etc", tree / "etc", symlinks=True, ignore=_not_to_copy, copy_function=shutil.copy)
+    for name in _EMPTY:
+        (tree / name).mkdir(parents=True)
+    (tree / "var/tmp").chmod(0o1777)
+    for name, aim in (("run", "/run"), ("lock", "/run/lock")):
+        (tree / "var" / name).symlink_to(aim)
+
+
+def _not_to_copy(folder: str, names: Sequence[str]) -> list[str]:
+    def may_copy(path: Path) -> bool:
+        needed = os.R_OK | os.X_OK if path.is_dir() else os.R_OK
+        return path.is_symlink() or ((path.is_file() or path.is_dir()) and os.access(path, needed))
+
+    return [name for name in names if not may_copy(Path(folder, name))]
 
 
 def _mounted_disks() -> Iterator[Path]:

@@ -4,6 +4,7 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Protocol, TextIO
 
 from msgspec import Struct
@@ -53,8 +54,22 @@ class Narrator:
 
     def run(self, node: Machine, *words: str, expect: int | None = 0, limit_s: float = COMMAND_S_MAX) -> str:
         """Run a command on a machine, showing it and its output; raises StandfastError when it exits otherwise."""
+        self._prompt(node, words)
+        return self._result(node, words, node.run(words, timeout_s=limit_s), expect)
+
+    def run_on_all(self, nodes: Sequence[Machine], *words: str, limit_s: float = COMMAND_S_MAX) -> None:
+        """Run a command on these machines at once, and show it for one after the other; raises as `run` does."""
+        with ThreadPoolExecutor(len(nodes)) as pool:
+            for node, running in [(node, pool.submit(node.run, words, timeout_s=limit_s)) for node in nodes]:
+                self._prompt(node, words)
+                self._result(node, words, running.result(), 0)
+
+    def _prompt(self, node: Machine, words: Sequence[str]) -> None:
         self._print(f"[root@{node.name} ~]# {shlex.join(words)}")
-        done = node.run(words, timeout_s=limit_s)
+
+    def _result(
+        self, node: Machine, words: Sequence[str], done: subprocess.CompletedProcess[str], expect: int | None
+    ) -> str:
         output = done.stdout + done.stderr
         if output:
             self._print(output.rstrip("\n"))

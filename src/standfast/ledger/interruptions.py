@@ -25,6 +25,7 @@ from standfast.ledger.service_state import (
 from standfast.wire.ledger import (
     DAEMON_STARTED,
     FAILED_ALONE,
+    PART_DOWN,
     PARTS_RUN,
     PARTS_STOP,
     STARTED_ALONE,
@@ -108,7 +109,7 @@ class _Fold:
                 known = self._unnoticed(known, line)
             if isinstance(known, Down) and not _is_removal(known.begun.first):
                 self._end(known.begun, line, line.at_ms, "")
-        elif line.event in (STOPPED_ALONE, PARTS_STOP, FAILED_ALONE):
+        elif line.event in (STOPPED_ALONE, PARTS_STOP, PART_DOWN, FAILED_ALONE):
             if isinstance(known, Up) and line.node in (known.node, known.source):
                 self._now[line.subject] = Down(begins(line.subject, line, line.node))
             elif isinstance(known, Down) and known.begun.source == line.node:
@@ -241,6 +242,7 @@ class _Fold:
             self._online.add(line.subject)
             self._unwatched.pop(line.subject, None)
             self._is_back(line.subject, line)
+            self._forgets_parts(line)
             self._is_seen(line)
             self._hears_late(line)
         elif line.event.startswith("fence.") and line.node:
@@ -273,6 +275,15 @@ class _Fold:
                 self._now[service] = Up(line.subject, line.at_ms)
             else:
                 self._now[service] = replace(state, absent_ms=state.absent_ms or line.at_ms)
+
+    def _forgets_parts(self, line: LedgerLine) -> None:
+        """A new daemon does not know of a part that was down: it has started that, or tells of it anew."""
+        for service, state in list(self._now.items()):
+            if not isinstance(state, Down) or not state.is_recorded or state.begun.source != line.subject:
+                continue
+            if state.begun.lines[-1].event == PART_DOWN and (_entry(line), service) not in self._gone:
+                self._end(state.begun, line, line.at_ms, line.subject)
+                self._now[service] = Up(line.subject, line.at_ms)
 
     def _hears_late(self, line: LedgerLine) -> None:
         """A new daemon learns what its node was to stop: until then the service may have run."""

@@ -33,6 +33,7 @@ _SAID = {
     "services.locked": "the services were locked: none starts",
     "services.unlocked": "the services were unlocked",
     "daemon.started": "the daemon of {subject} started",
+    "part.down": "a part of it failed on {node}: {words}",
     "parts.stopping": "parts of it are replaced: {text}",
     "parts.started": "{text}",
     "start.alone": "it runs on {node}, and {text}",

@@ -4,13 +4,14 @@ Pure.
 """
 
 from collections.abc import Sequence
+from itertools import takewhile
 
 from msgspec import Struct
 
 from standfast.ledger.causes import chain
 from standfast.ledger.sentences import reason, service_reason, who
 from standfast.ledger.service_state import STATES, UP
-from standfast.wire.ledger import LedgerLine, Passed
+from standfast.wire.ledger import PART_DOWN, PARTS_RUN, LedgerLine, Passed
 
 _CHOSEN = frozenset({"service.starting", "service.migrating"})
 _BEST = "it is to run, and this is the best node"  # says nothing of why it had to start
@@ -28,7 +29,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
 
     `steps` led there, the first cause first, the last change of its state last. `lost` is what has happened since to its
     node: nobody knew then whether it still ran. `passed` are the nodes that were not chosen when it started at
-    `chosen_ms`.
+    `chosen_ms`. `in_place`: the last failure of a part since, and its return.
     """
 
     service: str
@@ -38,6 +39,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
     lost: LedgerLine | None = None
     passed: tuple[Passed, ...] = ()
     chosen_ms: int = 0
+    in_place: tuple[LedgerLine, ...] = ()
 
     @property
     def since_ms(self) -> int:
@@ -62,6 +64,7 @@ def whereabouts(lines: Sequence[LedgerLine], service: str) -> Whereabouts | None
         lost=_lost_since(lines, last, node) if node else None,
         passed=() if choice is None else choice.passed,
         chosen_ms=0 if choice is None else choice.at_ms,
+        in_place=_in_place_since(lines, last),
     )
 
 
@@ -116,6 +119,16 @@ _STILL_THERE = frozenset({"service.starting", "service.stopping", "service.recov
 
 def _places(lines: Sequence[LedgerLine]) -> set[str]:
     return {line.node for line in lines if line.event in STATES and line.node}
+
+
+def _in_place_since(lines: Sequence[LedgerLine], last: LedgerLine) -> tuple[LedgerLine, ...]:
+    back: tuple[LedgerLine, ...] = ()
+    for line in takewhile(lambda line: line is not last, reversed(lines)):
+        if (line.subject, line.event) == (last.subject, PART_DOWN):
+            return (line, *back)
+        if (line.subject, line.event) == (last.subject, PARTS_RUN):
+            back = (line,)
+    return ()
 
 
 def _lost_since(lines: Sequence[LedgerLine], last: LedgerLine, node: str) -> LedgerLine | None:

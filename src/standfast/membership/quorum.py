@@ -72,13 +72,13 @@ class Ballot(Struct, frozen=True, kw_only=True):
     @property
     def expected(self) -> int:
         """Expected votes of the cluster: the most that any member expects."""
-        return max((votes for _, votes in self.expects), default=self.table.expected_votes)
+        return max([votes for _, votes in self.expects], default=self.table.expected_votes)
 
     @property
     def total(self) -> int:
         """Votes of the present members."""
         votes = dict(self.table.votes)
-        return sum(votes.get(nodeid, 0) for nodeid, _ in self.expects)
+        return sum([votes.get(nodeid, 0) for nodeid, _ in self.expects])
 
     @property
     def quorate(self) -> bool:

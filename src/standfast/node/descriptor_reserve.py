@@ -1,6 +1,7 @@
 """Descriptors that are kept for what matters (agents, files, the log) until nothing else has any left."""
 
 import asyncio
+import fcntl
 import logging
 import os
 import resource
@@ -8,6 +9,7 @@ import resource
 from standfast.node.event_loop_yielding import until_next_s
 
 KEPT = 64  # a dozen agents can be started with these
+ASIDE_FROM_MAX = 16_384  # the kernel keeps a table up to the highest descriptor, and limits may be a billion
 LOOK_S = 1.0  # how often it is looked whether any other is free
 
 logger = logging.getLogger(__name__)
@@ -52,6 +54,30 @@ class Reserve:
             if self._held:
                 logger.info("descriptors.enough")
         self._timer = self._loop.call_later(until_next_s(LOOK_S), self._look)
+
+
+def set_aside(descriptor: int) -> int:
+    """Exchange a descriptor that is kept for long for one that takes no room from agents and files. Raises OSError.
+
+    It lies above the soft limit, which is raised for this moment only: services inherit it, and under systemd it is 1024
+    for the sake of those that use select(2). Where the hard limit is no higher, half of all are left to the rest.
+    Source: getrlimit(2), RLIMIT_NOFILE; systemd.exec(5), LimitNOFILE=.
+    """
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    highest = hard if _limit_to(hard, hard) else soft
+    try:
+        return fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, min(soft, highest // 2, ASIDE_FROM_MAX))
+    finally:
+        _limit_to(soft, hard)
+        os.close(descriptor)
+
+
+def _limit_to(soft: int, hard: int) -> bool:
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+    except (OSError, ValueError):  # fs.nr_open may be lower than the hard limit by now
+        return False
+    return True
 
 
 def _count() -> int:

@@ -131,6 +131,16 @@ def next_deadline_ms(schedule: Schedule) -> int | None:
     return begun + step * max(after_last, -((begun - first_due) // step))
 
 
+def together_ms(deadline_ms: int, round_ms: int, services: int) -> int:
+    """Return when a round begins that is due then: with those of other services, a tenth of a step late at most.
+
+    A daemon that is woken for each check by itself takes half as much processor time again.
+    Of few services none waits noticeably.
+    """
+    slack_ms = max(1, min(round_ms // 10, services))
+    return deadline_ms + -deadline_ms % slack_ms
+
+
 def tolerate(schedule: Schedule, key: ResourceKey, now_ms: int) -> tuple[Schedule, bool]:
     """Remember a failed check, and tell whether it is let pass (`__max_failures`)."""
     tolerance = next((tolerance for tolerance in schedule.tolerances if tolerance.key == key), None)

@@ -15,6 +15,7 @@ from standfast.resources.resource import (
     Place,
     ResourceKey,
     ResourceNode,
+    find_resource,
     resources_below,
 )
 
@@ -61,6 +62,13 @@ def outermost(subtrees: Collection[Subtree], roots: Collection[ResourceKey]) -> 
         for subtree in chosen
         if not any(subtree.root in other.keys for other in chosen if other is not subtree)
     )
+
+
+def restarted_around(root: ResourceNode, key: ResourceKey) -> Subtree | None:
+    """Return the subtree that is restarted in place when a resource fails; None also where it is not critical."""
+    subtree = next((subtree for subtree in independent_subtrees(root) if key in subtree.keys), None)
+    top = None if subtree is None else find_resource(root, subtree.root)
+    return subtree if top is not None and top.place.independence is Independence.INDEPENDENT else None
 
 
 def file_systems_before(root: ResourceNode, key: ResourceKey) -> frozenset[ResourceKey]:

@@ -90,10 +90,14 @@ class Tree(Struct, frozen=True, kw_only=True):
 
 
 class Forest(Struct, frozen=True, kw_only=True):
-    """The trees of all services, in the file's order. `findings` are those of <resources> alone."""
+    """The trees of all services, in the file's order. `findings` are those of <resources> alone.
+
+    `theirs` are the types in which an agent of ours has given way to an administrator's.
+    """
 
     trees: tuple[Tree, ...]
     findings: tuple[Finding, ...] = ()
+    theirs: tuple[str, ...] = ()
 
 
 def startable(tree: Tree | None) -> tuple[ResourceNode | None, str]:

@@ -3,7 +3,7 @@
 Pure. The rule itself is in standfast.agents.program_stop.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from standfast.resources.agent_call import AgentOperation, find_action, time_limit_s
 from standfast.resources.builtin import BUILTIN_AGENTS
@@ -14,19 +14,22 @@ _YES = frozenset(("1", "yes", "true", "on"))
 _FAILS = "then the stop fails, and the service starts nowhere"
 
 
-def stop_rules(nodes: Iterable[ResourceNode]) -> Iterator[str]:
-    """Yield a sentence for each of these resources whose stop may have to wait for a program."""
+def stop_rules(nodes: Iterable[ResourceNode], theirs: Collection[str] = ()) -> Iterator[str]:
+    """Yield a sentence for each of these resources whose stop may have to wait for a program.
+
+    `theirs` are the types in which an agent of ours has given way to an administrator's.
+    """
     for node in nodes:
-        if rule := _rule(node):
+        if rule := _rule(node, theirs):
             yield f"{node.type}:{node.name} {rule}"
 
 
-def _rule(node: ResourceNode) -> str:
+def _rule(node: ResourceNode, theirs: Collection[str]) -> str:
     if find_action(node, AgentOperation.STOP) is None:
         return ""
     limit_s = time_limit_s(node, AgentOperation.STOP)
     agent = BUILTIN_AGENTS.get(node.type)
-    if agent is None:
+    if agent is None or node.type.lower() in theirs:
         return f"is stopped by its own agent, which has {_span(limit_s)}; {_FAILS}"
     known = {parameter.name for parameter in agent.parameters}
     if "kill" not in known:

@@ -4,7 +4,8 @@ Pure; only the coordinator asks it.
 """
 
 from collections.abc import Iterator
-from heapq import heapify, heappop
+from heapq import merge
+from itertools import groupby
 from operator import attrgetter
 from typing import assert_never
 
@@ -53,6 +54,8 @@ def decide(situation: Situation) -> tuple[ServiceProposal, ...]:
         situation = prepared(situation)
     assert situation.overview is not None
     assert situation.around.places is not None
+    if not situation.overview.open and not situation.requests:
+        return ()
     proposals: list[ServiceProposal] = []
     records, services = situation.around.places.records, situation.around.services
     asked = {request.service for request in situation.requests if request.service in records}
@@ -85,13 +88,10 @@ def decide(situation: Situation) -> tuple[ServiceProposal, ...]:
 
 
 def _in_turn(overview: Overview, asked: set[ServiceName]) -> Iterator[ServiceName]:
-    """Yield the services of which something may be to be decided: by a heap, since most wait for the next decision."""
-    turns, names = overview.turns, overview.open.union(asked)
-    waiting = [*map(turns.__getitem__, names.intersection(turns))]
-    waiting += ((0, name) for name in names.difference(turns))  # no longer configured
-    heapify(waiting)
-    while waiting:
-        yield heappop(waiting)[1]
+    """Yield the services of which something may be to be decided; of thousands, most wait for the next decision."""
+    turns = merge(overview.open, sorted(map(overview.turn_of, asked))) if asked else overview.open
+    for (_, name), _ in groupby(turns):
+        yield name
 
 
 def _has_room(record: ServiceRecord, proposal: Migrate, situation: Situation) -> bool:

@@ -17,6 +17,9 @@ from standfast.services.record import ServiceRecord, ServiceState
 
 PRIORITY_NONE = 101  # a member of an ordered domain without priority comes last
 
+Turn = tuple[int, ServiceName]
+"""A service's priority and name: the lowest gets its place first."""
+
 
 class Score(IntEnum):
     """How good a node is for a service."""
@@ -151,14 +154,15 @@ def candidates(
     places, members = _places(around), _online_members(service, around)
     priorities = {} if members is None else members.priorities
     own = _own_places(service, places)
+    may_be_closed = service.exclusive or any(places.closed.values())
     found = [
         (-row.score, priorities.get(nodeid, 0), places.taken.get(nodeid, 0) - (nodeid in own), nodeid)
         for nodeid in around.online
         if nodeid not in excluding
-        and not _is_closed(service, nodeid, around, places)
+        and not (may_be_closed and _is_closed(service, nodeid, around, places))
         and (row := _circumstance(record, nodeid, members, around)).score is not Score.ILLEGAL
     ]
-    return tuple(nodeid for *_, nodeid in sorted(found))
+    return tuple([nodeid for _, _, _, nodeid in sorted(found)])
 
 
 def better_node(
@@ -169,6 +173,8 @@ def better_node(
     leaving: Collection[NodeId] = (),
 ) -> NodeId | None:
     """Return the node to which a started service should move: a better one, or its home; None: it stays."""
+    if record.home is None and score(service, record, owner, around) is Score.BEST:
+        return None  # so it is with nearly all, whenever a node comes or goes
     usable = candidates(service, record, around, excluding=(owner, *leaving))
     rows = circumstances(service, record, around, (owner, *usable))
     here = rows[owner].score
@@ -178,7 +184,7 @@ def better_node(
     return better
 
 
-def turn(name: ServiceName, services: Mapping[ServiceName, Service]) -> tuple[int, ServiceName]:
+def turn(name: ServiceName, services: Mapping[ServiceName, Service]) -> Turn:
     """Return a service's turn among several that can start: the lowest priority first, then by name."""
     service = services.get(name)
     return (0 if service is None else service.priority), name

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from standfast.ids import NodeId, ServiceName
-from standfast.services.placement import Neighbourhood
+from standfast.services.placement import Neighbourhood, Turn
 from standfast.services.proposal import ServiceRequest
 from standfast.services.requests import Bounds
 
@@ -16,14 +16,18 @@ from standfast.services.requests import Bounds
 class Overview(Struct, frozen=True, kw_only=True):
     """What a look at all services has shown.
 
-    `open`: of these something may be to be decided. `sought`: somebody still looks whether these new ones run. `dependents`
-    has the services that depend on one, `turns` the order in which services get their places.
+    `open`: of these something may be to be decided, in their order. `sought`: somebody still looks whether these new ones
+    run. `dependents` has the services that depend on one, `turns` the order in which services get their places.
     """
 
-    open: frozenset[ServiceName] = frozenset()
+    open: tuple[Turn, ...] = ()
     sought: frozenset[ServiceName] = frozenset()
     dependents: Mapping[ServiceName, tuple[ServiceName, ...]] = {}
-    turns: Mapping[ServiceName, tuple[int, ServiceName]] = {}
+    turns: Mapping[ServiceName, Turn] = {}
+
+    def turn_of(self, name: ServiceName) -> Turn:
+        """Return the turn of a service, also of one that is no longer configured."""
+        return self.turns.get(name) or (0, name)
 
 
 class Situation(Struct, frozen=True, kw_only=True):

@@ -4,6 +4,7 @@ Pure. A cluster may have thousands of services, and each entry of the log is abo
 """
 
 from bisect import bisect_left
+from collections.abc import Iterable
 from itertools import compress
 from operator import attrgetter, is_not
 from typing import Protocol, TypeVar
@@ -33,13 +34,34 @@ def with_record(records: tuple[R, ...], record: R) -> tuple[R, ...]:
     """Return the records with this one, in place of that of the same name where there is one."""
     at = bisect_left(records, record.name, key=_name)
     rest = at + 1 if at < len(records) and records[at].name == record.name else at
-    return (*records[:at], record, *records[rest:])
+    listed = list(records)
+    listed[at:rest] = (record,)
+    return tuple(listed)
 
 
 def without(records: tuple[R, ...], name: str) -> tuple[R, ...]:
     """Return the records but for that with this name."""
     at = bisect_left(records, name, key=_name)
     return (*records[:at], *records[at + 1 :]) if at < len(records) and records[at].name == name else records
+
+
+def part_of(records: tuple[R, ...], names: Iterable[str]) -> tuple[R, ...]:
+    """Return the records with these names: each change copies all, so many in a row are made to a part."""
+    found = (find(records, name) for name in sorted(set(names)))
+    return tuple(record for record in found if record is not None)
+
+
+def with_part(records: tuple[R, ...], before: tuple[R, ...], after: tuple[R, ...]) -> tuple[R, ...]:
+    """Return the records, of which the part `before` has become `after`."""
+    if before is after:
+        return records
+    listed = list(records)
+    news = {record.name: record for record in after}
+    for name in news.keys() | map(_name, before):
+        at = bisect_left(listed, name, key=_name)
+        rest = at + 1 if at < len(listed) and listed[at].name == name else at
+        listed[at:rest] = (news[name],) if name in news else ()
+    return tuple(listed)
 
 
 def changed(before: tuple[R, ...], after: tuple[R, ...]) -> list[R]:
@@ -55,9 +77,11 @@ def followed(before: tuple[R, ...], after: tuple[R, ...]) -> list[R] | None:
     if before is after:
         return []
     if len(before) == len(after):
-        pairs = [*compress(zip(before, after, strict=True), map(is_not, before, after))]
-        if all(old.name == new.name for old, new in pairs):
-            return [new for _, new in pairs]
+        differ = bytes(map(is_not, before, after))
+        span = slice(differ.find(1), differ.rfind(1) + 1)  # those of a decision are often side by side
+        old, news = compress(before[span], differ[span]), [*compress(after[span], differ[span])]
+        if [*map(_name, old)] == [*map(_name, news)]:
+            return news
     news = changed(before, after)
     added = sum(find(before, new.name) is None for new in news)
     return news if len(before) + added == len(after) else None

@@ -3,6 +3,7 @@
 Pure. A cluster may have thousands of services, and each entry of the log is about one of them.
 """
 
+from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
@@ -36,6 +37,8 @@ def prepared(situation: Situation, last: Situation | None = None) -> Situation:
             turns={name: turn(name, around.services) for name in around.services},
         )
         return replace(situation, overview=_looked_over(situation, overview, around.records))
+    if not new:
+        return replace(situation, around=replace(around, places=last.around.places), overview=last.overview)
     situation = replace(situation, around=recounted(around, last.around, new))
     return replace(situation, overview=_looked_over(situation, last.overview, new))
 
@@ -43,7 +46,8 @@ def prepared(situation: Situation, last: Situation | None = None) -> Situation:
 def rests(record: ServiceRecord, service: Service | None, situation: Situation) -> bool:
     """Whether nothing is surely to be decided about a service for which nobody has asked: so it is with nearly all.
 
-    It depends on nothing but these records, that of the service that it depends on, and who is online.
+    It depends on nothing but these records, that of the service that it depends on, who is online, and whether somebody
+    still looks for new services.
     """
     state = record.state
     if state in _UNDER_WAY:
@@ -54,7 +58,8 @@ def rests(record: ServiceRecord, service: Service | None, situation: Situation) 
         is_well = not record.evaluate and record.owner in situation.around.online
         return is_well and dependency_met(service, situation.around)
     if state is ServiceState.STOPPED:
-        return record.parked or not dependency_met(service, situation.around)
+        waits_for_all_new = record.is_new and situation.looking
+        return record.parked or waits_for_all_new or not dependency_met(service, situation.around)
     return False
 
 
@@ -71,11 +76,22 @@ def _looked_over(situation: Situation, overview: Overview, new: Iterable[Service
     records = {} if around.places is None else around.places.records
     near = {record.name: record for record in new}
     sought = {name for name, record in near.items() if _is_looked_for(record)}
+    was_looking = bool(overview.sought)
     overview = replace(overview, sought=overview.sought.difference(near).union(sought))
-    for name in tuple(near):
-        near |= {other: records[other] for other in overview.dependents.get(name, ()) if other in records}
-    found = {name for name, record in near.items() if not rests(record, around.services.get(name), situation)}
-    return replace(overview, open=overview.open.difference(near).union(found))
+    situation = replace(situation, overview=overview)
+    if was_looking != situation.looking:
+        near |= {record.name: record for record in around.records if record.is_new}
+    for name in overview.dependents.keys() & near.keys():
+        near |= {other: records[other] for other in overview.dependents[name] if other in records}
+    waiting = list(overview.open)
+    for name, record in near.items():
+        own = overview.turn_of(name)
+        at = bisect_left(waiting, own)
+        if waiting[at : at + 1] == [own]:
+            del waiting[at]
+        if not rests(record, around.services.get(name), situation):
+            waiting.insert(at, own)
+    return replace(overview, open=tuple(waiting))
 
 
 def _dependents(services: Iterable[Service]) -> Mapping[ServiceName, tuple[ServiceName, ...]]:

@@ -12,7 +12,7 @@ from standfast.ids import Incarnation, NodeId, ServiceName
 from standfast.resources.delta import compare_trees
 from standfast.resources.resource import ResourceNode, resources_below, startable
 from standfast.services.first_look import Look, first_look, surely_stopped
-from standfast.services.record import Flag, is_guest
+from standfast.services.record import is_guest
 from standfast.services.work import Phase
 from standfast.simulation.chronicle import Assembled, Became, Began, Changed, Ended, Odd, Step, Truth
 from standfast.simulation.fault import Agents, Moment
@@ -213,10 +213,10 @@ class ServiceAgents:
         node, now_ms = daemon.participant, self._time.now_ms
         unseen_ms, machine.looked_ms = now_ms - machine.looked_ms, now_ms
         for work in node.own_work.services:
-            record = None if node.session.state is None else node.session.state.service(work.name)
-            if record is not None and record.flags & Flag.FROZEN:
+            if work.phase is not Phase.RUNNING or machine.services.get(work.name) is Truth.WHOLE:
                 continue
-            if work.phase is Phase.RUNNING and machine.services.get(work.name) is not Truth.WHOLE:
+            record = None if node.session.state is None else node.session.state.service(work.name)
+            if record is None or not record.frozen:
                 self._counts["checks failed"] += 1
                 self._feed(machine, daemon.incarnation, CheckFailed(work.name, "simulated", unseen_ms))
 

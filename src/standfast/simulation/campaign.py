@@ -1,5 +1,6 @@
 """Many seeds, in several processes: the results come as they are ready."""
 
+import gc
 import signal
 from collections.abc import Generator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
@@ -15,7 +16,7 @@ def run_seeds(first: int, count: int, jobs: int, kind: Kind = Kind.ANY) -> Gener
     Raises BrokenProcessPool when a process was killed from outside.
     """
     if jobs == 1:
-        yield from (run_seed(seed, kind) for seed in range(first, first + count))
+        yield from (_run_and_clear(seed, kind) for seed in range(first, first + count))
         return
     chunks = iter(
         range(start, min(start + CHUNK, first + count)) for start in range(first, first + count, CHUNK)
@@ -38,7 +39,17 @@ def run_seeds(first: int, count: int, jobs: int, kind: Kind = Kind.ANY) -> Gener
 
 
 def _run_chunk(seeds: range, kind: Kind) -> list[Result]:
-    return [run_seed(seed, kind) for seed in seeds]
+    return [_run_and_clear(seed, kind) for seed in seeds]
+
+
+def _run_and_clear(seed: int, kind: Kind) -> Result:
+    """Look for garbage once, at the end of a run: until then nearly all of its world lives."""
+    gc.disable()
+    try:
+        return run_seed(seed, kind)
+    finally:
+        gc.collect(0)
+        gc.enable()
 
 
 def _ignore_interrupts() -> None:

@@ -1,13 +1,16 @@
 """What daemons send and what they know, as a run's log and chronicle keep it."""
 
 from standfast.cluster.entry import Decision, Entry, Hello, Observation
-from standfast.cluster.state import ClusterState
+from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, digest
 from standfast.ids import NodeId
 from standfast.simulation.chronicle import Folded, Taken
 
 
 def folded(now_ms: int, nodeid: NodeId, state: ClusterState) -> Folded:
     """Return the step that says which state a node has."""
+    point = (state.epoch, state.begun_view, state.index)
+    if state.protocol < PROTOCOL_VERSION:  # what an earlier release drops may differ
+        return Folded(now_ms, nodeid, point, hash(digest(state)), cluster_ms=state.now_ms)
     content = hash(
         (
             state.now_ms,
@@ -22,12 +25,11 @@ def folded(now_ms: int, nodeid: NodeId, state: ClusterState) -> Folded:
             state.requests,
             state.outcomes,
             state.staging,
-            state.rollout,
+            state.distribution,
             state.kept,
             state.estranged,
         )
     )
-    point = (state.epoch, state.begun_view, state.index)
     return Folded(now_ms, nodeid, point, content, cluster_ms=state.now_ms)
 
 

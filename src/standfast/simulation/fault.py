@@ -231,7 +231,7 @@ class Moment(StrEnum):
     EVICT = "Evict"
     BEGIN_FENCING = "BeginFencing"
     ACTIVATE_CONFIG = "ActivateConfig"
-    FINISH_ROLLOUT = "FinishRollout"
+    FINISH_DISTRIBUTION = "FinishDistribution"
     BEGIN_LEAVE = "BeginLeave"
     OVERRIDE = "Override"
     START = "Start"

@@ -1,10 +1,15 @@
 """One simulated machine: its power, its clock, its disk, what really runs on it, and its daemon."""
 
 from collections.abc import Callable
+from typing import Protocol
 
+from standfast.cluster import participant
 from standfast.cluster.epoch import Epoch
 from standfast.cluster.participant import Participant
+from standfast.cluster.participant_effects import Effect
+from standfast.cluster.participant_events import Event
 from standfast.cluster.race_memory import RaceMemory
+from standfast.cluster.replica import Identity
 from standfast.conf.model import Cluster
 from standfast.engine.sim.sim import SimPort
 from standfast.fencing.domain import AttemptId
@@ -15,6 +20,21 @@ from standfast.simulation.chronicle import Claim, Truth
 from standfast.simulation.configs import first_cluster, with_stranger
 from standfast.simulation.fault import Agents
 from standfast.simulation.scenario import Scenario
+
+
+class Core(Protocol):
+    """What a daemon thinks with: `cluster.participant`, of this release or of another."""
+
+    def create(self, me: Identity, config: Cluster, document: str) -> Participant:
+        """Return the participant of a daemon that just started."""
+
+    def step(
+        self, node: Participant, event: Event, local_ms: int, wall_s: int
+    ) -> tuple[Participant, tuple[Effect, ...]]:
+        """Take one event in and return what is to be done."""
+
+    def next_wake_ms(self, node: Participant, local_ms: int) -> int | None:
+        """Return when it wants TimePassed."""
 
 
 class Run:
@@ -79,6 +99,7 @@ class Machine:
         self.notes_lost = False  # of what may run here
         self.runs: dict[ServiceName, Run] = {}
         self.daemon: Daemon | None = None
+        self.core: Core = participant
         self.offset_ms = clock_ms
         self.per_mille = 1_000
         self.clock_from = 0

@@ -7,7 +7,6 @@ from collections import Counter
 from functools import lru_cache, partial
 from typing import assert_never
 
-from standfast.cluster import participant as part
 from standfast.cluster.entry import Entry, decode, encode
 from standfast.cluster.participant_effects import (
     AnswerRequest,
@@ -216,7 +215,7 @@ class World:
             self.time.call_in(500, lambda: self.start_daemon(machine))  # its last life has not quite gone yet
             return
         document = f"version {machine.disk.config_version}"
-        node = part.create(me, machine.disk, document)
+        node = machine.core.create(me, machine.disk, document)
         if self.tape is not None:
             self.tape.begin(me, machine.disk, document)
         claim = steps.Claim.TRUE
@@ -285,7 +284,7 @@ class World:
     def _feed(self, machine: Machine, daemon: Daemon, event: Event) -> None:
         local_ms = machine.local_ms(self.time.now_ms)
         wall_ms = 1_000_000_000 + self.time.now_ms
-        node, effects = part.step(daemon.participant, event, local_ms, wall_ms // 1000)
+        node, effects = machine.core.step(daemon.participant, event, local_ms, wall_ms // 1000)
         self.ledgers.note(daemon.participant, event, node, effects, self.time.now_ms)
         daemon.participant = node
         if self.tape is not None:
@@ -305,7 +304,7 @@ class World:
         self._arm(machine, daemon)
 
     def _arm(self, machine: Machine, daemon: Daemon) -> None:
-        local = part.next_wake_ms(daemon.participant, machine.local_ms(self.time.now_ms))
+        local = machine.core.next_wake_ms(daemon.participant, machine.local_ms(self.time.now_ms))
         if local is None:
             daemon.wake_at = None
             return

@@ -15,7 +15,7 @@ from standfast.wire.fencing import FenceAnswer, FenceCall
 from standfast.wire.forecast import Forecasts, GetForecast
 from standfast.wire.monitoring import GetMonitoring, Monitoring
 from standfast.wire.operations import Code, Operation
-from standfast.wire.rollout import TourCall, TourStanding
+from standfast.wire.rollout import RolloutCall, RolloutStanding
 from standfast.wire.support import GatherSupport, NodeParts
 from standfast.wire.why_not_elsewhere import GetOtherPlaces, OtherPlaces
 
@@ -143,7 +143,7 @@ Call = (
     | GetForecast
     | GetMonitoring
     | GatherSupport
-    | TourCall
+    | RolloutCall
     | FenceCall
 )
 
@@ -346,7 +346,7 @@ Answer = (
     | History
     | OtherPlaces
     | NodeParts
-    | TourStanding
+    | RolloutStanding
     | Failure
     | Progress
     | Forecasts

@@ -35,6 +35,7 @@ DAEMONLESS = "its daemon had ended before"  # of a machine that is missed
 STARTED_ALONE = "start.alone"  # a service runs, and the others cannot hear of that yet
 FAILED_ALONE = "fail.alone"  # a service failed, and the others have not heard of it at once
 PARTS_STOP = "parts.stopping"  # of a service that runs, for a new cluster.conf
+PART_DOWN = "part.down"  # of a service that runs: it has failed, and is to start again in its place
 PARTS_RUN = "parts.started"  # it is whole again
 STOPPED_ALONE = "stop.alone"  # a node begins to stop a service of which the others cannot hear
 

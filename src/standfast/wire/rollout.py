@@ -1,20 +1,20 @@
-"""`standfast rollout` on the control socket and in the cluster's state: a tour through the nodes, one after the other.
+"""`standfast rollout` on the control socket and in the cluster's state: work on the nodes, one after the other.
 
-It is called a tour, since a rollout in the cluster's state is that of a new cluster.conf.
+In JSON it is a "tour", since the log of release 0.1.0 has "rollout" for the distribution of a new cluster.conf.
 """
 
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 PROGRAM = "standfast.cli.rollout"  # the module that takes a node's turn; the daemon starts it
 ORDER_BYTES_MAX = 32 * 1024  # of an order with its command and all names
-LINES_MAX = 100  # that a tour remembers
+LINES_MAX = 100  # that a rollout remembers
 LINE_CHARS_MAX = 400
 WAIT_S_MAX = 7 * 86_400  # longest limit of a phase, and longest time to settle
 
 
-class TourPhase(StrEnum):
+class RolloutPhase(StrEnum):
     """How far the node is whose turn it is, in this order."""
 
     WAITING = "waiting"  # until the cluster can do without it
@@ -26,11 +26,11 @@ class TourPhase(StrEnum):
     DONE = "done"  # of the last node only: after any other, the next one waits
 
 
-class TourOrder(Struct, frozen=True, kw_only=True):
+class RolloutOrder(Struct, frozen=True, kw_only=True):
     """What is to be done on `nodes`, in this order. `unit`: no command is run, this unit of systemd does the work.
 
     `without` are nodes that may be away meanwhile, `may_stop` services that may be down. A phase that takes longer than
-    `limit_s` stops the tour; a node is well when it has been so for `settle_s`.
+    `limit_s` stops the rollout; a node is well when it has been so for `settle_s`.
     """
 
     id: str
@@ -45,7 +45,7 @@ class TourOrder(Struct, frozen=True, kw_only=True):
     operator: str = ""  # who asked; the daemon fills it in
 
 
-class TourLine(Struct, frozen=True):
+class RolloutLine(Struct, frozen=True):
     """Something that happened. `is_output`: the command said it, so that it is for operators only."""
 
     node: str
@@ -53,22 +53,22 @@ class TourLine(Struct, frozen=True):
     is_output: bool = False
 
 
-class Tour(Struct, frozen=True, kw_only=True):
+class Rollout(Struct, frozen=True, kw_only=True):
     """An order, and how far it is. `step` grows whenever the phase is another one, or it stops or goes on.
 
     `boot` is the boot of the node in which the phase began, `stopped` why it does not go on, `awaits` what the phase
-    waits for. `lines` are the last ones of `told`. `follows` is the tour that was done just before it.
+    waits for. `lines` are the last ones of `told`. `follows` is the rollout that was done just before it.
     """
 
-    order: TourOrder
+    order: RolloutOrder
     finished: int = 0  # nodes
-    phase: TourPhase = TourPhase.WAITING
+    phase: RolloutPhase = RolloutPhase.WAITING
     step: int = 0
     boot: str = ""
     stopped: str = ""
     awaits: str = ""
     is_cancelled: bool = False
-    lines: tuple[TourLine, ...] = ()
+    lines: tuple[RolloutLine, ...] = ()
     told: int = 0
     follows: str = ""
 
@@ -80,7 +80,7 @@ class Tour(Struct, frozen=True, kw_only=True):
     @property
     def is_over(self) -> bool:
         """Whether another one may begin."""
-        return self.is_cancelled or self.phase is TourPhase.DONE
+        return self.is_cancelled or self.phase is RolloutPhase.DONE
 
     @property
     def goes_on(self) -> bool:
@@ -88,8 +88,8 @@ class Tour(Struct, frozen=True, kw_only=True):
         return not self.is_over and not self.stopped
 
 
-class TourVerb(StrEnum):
-    """What can be done to a tour."""
+class RolloutVerb(StrEnum):
+    """What can be done to a rollout."""
 
     ADVANCE = "advance"
     AWAIT = "await"
@@ -99,48 +99,48 @@ class TourVerb(StrEnum):
     CANCEL = "cancel"
 
 
-class TourChange(Struct, frozen=True, kw_only=True):
-    """One change of the tour `id` as it is at `step`; at any other it is dropped.
+class RolloutChange(Struct, frozen=True, kw_only=True):
+    """One change of the rollout `id` as it is at `step`; at any other it is dropped.
 
     `phase` is the next one; with STOP, the one at which it would go on.
     """
 
     id: str
     step: int
-    verb: TourVerb
-    phase: TourPhase | None = None
+    verb: RolloutVerb
+    phase: RolloutPhase | None = None
     text: str = ""
     boot: str = ""
     output: tuple[str, ...] = ()
 
 
-class GetTour(Struct, frozen=True, tag="tour"):
-    """Ask for the tour that is under way, or the last one."""
+class GetRollout(Struct, frozen=True, tag="tour"):
+    """Ask for the rollout that is under way, or the last one."""
 
 
-class BeginTour(Struct, frozen=True, tag="begin-tour"):
+class BeginRollout(Struct, frozen=True, tag="begin-tour"):
     """Begin one, unless another one is not over."""
 
-    order: TourOrder
+    order: RolloutOrder
 
 
-class ChangeTour(Struct, frozen=True, tag="change-tour"):
+class ChangeRollout(Struct, frozen=True, tag="change-tour"):
     """Change it, unless somebody else was quicker."""
 
-    change: TourChange
+    change: RolloutChange
 
 
-class TourStanding(Struct, frozen=True, tag="tour"):
+class RolloutStanding(Struct, frozen=True, tag="tour"):
     """The answer to all of them. `is_taken`: the call has changed it.
 
     `vital` are nodes without which the others have no quorum, `vital_but_for_device` those that only a quorum device's
     vote can make up for.
     """
 
-    tour: Tour | None
+    rollout: Rollout | None = field(name="tour")
     is_taken: bool = False
     vital: tuple[str, ...] = ()
     vital_but_for_device: tuple[str, ...] = ()
 
 
-TourCall = GetTour | BeginTour | ChangeTour
+RolloutCall = GetRollout | BeginRollout | ChangeRollout

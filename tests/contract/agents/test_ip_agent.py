@@ -43,6 +43,17 @@ def test_started_address_is_shown_as_the_founding_document_shows_it(link: Cable)
     assert f"    inet {VIP}/24 scope global secondary eth0\n" in addresses(link.node)
 
 
+def test_address_that_is_written_with_32_starts_beside_a_wider_network(link: Cable) -> None:
+    codes = [
+        link.node.agent("ip", operation, address=f"{VIP}/32").returncode for operation in ("start", "status")
+    ]
+    assert (codes, f"inet {VIP}/32 " in addresses(link.node)) == ([0, 0], True)
+    assert (link.node.agent("ip", "stop", address=f"{VIP}/32").returncode, VIP in addresses(link.node)) == (
+        0,
+        False,
+    )
+
+
 def test_started_ipv6_address_is_usable_at_once(link: Cable) -> None:
     assert link.node.agent("ip", "start", address=VIP6).returncode == 0
     program = f"import socket; socket.create_server(('{VIP6}', 8080), family=socket.AF_INET6)"

@@ -104,6 +104,7 @@ def test_agent_gives_up_before_the_daemon_would_end_it(bench: Bench) -> None:
     status, text = bench.agent("process", "start", **given)
     in_time = r"after [01] s, and was ended\n$"  # of two seconds it has what is left when it begins
     assert (status, bool(re.search(f"/bin/sh is not ready {in_time}", text))) == (1, True), text
+    (bench.folder / "self").unlink(missing_ok=True)
     assert bench.agent("process", "start", **given | {"startup_wait": "0"})[0] == 0
     assert eventually((bench.folder / "self").exists)
     status, text = bench.agent("process", "stop", **given)

@@ -13,6 +13,7 @@ from tests.contract.agents.standing import Bench
 from tests.processes.daemon.marked_processes import is_alive
 
 from standfast.agents.program_output import LOG_BYTES_MAX
+from standfast.agents.servers.suspended_processes import is_suspended
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 
@@ -104,6 +105,31 @@ def test_program_that_goes_into_the_background_is_named_and_ended_and_its_group_
     assert bench.agent("process", "stop", **given) == (0, "")
     assert not is_alive(daemon)
     assert subprocess.run(bench.command("test", "-e", str(group)), check=False).returncode == 1
+
+
+def test_suspended_program_fails_its_check_and_ends_in_order_with_its_worker(bench: Bench) -> None:
+    saves = '$SIG{TERM} = sub { open S, ">saved"; exit };'
+    given = perl(
+        bench, f"$w = fork or do {{ {saves} {TITLED} }}; $SIG{{TERM}} = sub {{ kill TERM, $w }}; wait;"
+    )
+    bench.agent("process", "start", **given)
+    leader = os.getpgid(left(bench))
+    os.killpg(leader, signal.SIGSTOP)
+    assert eventually(lambda: is_suspended(leader))  # which it is when it gets a processor next
+    status, text = bench.agent("process", "status", **given)
+    assert (status, "is suspended by a signal" in text) == (1, True)
+    assert bench.agent("process", "stop", **given) == (0, "")
+    assert (bench.folder / "saved").exists()
+
+
+def test_program_that_is_suspended_for_a_moment_is_well(bench: Bench) -> None:
+    given = perl(
+        bench,
+        f"fork or do {{ sleep 1; kill CONT, getppid; exit }}; fork or do {{ kill STOP, getppid; {TITLED} }}; sleep;",
+    )
+    bench.agent("process", "start", **given)
+    left(bench)
+    assert bench.agent("process", "status", **given) == (0, "")
 
 
 def test_stop_leaves_alone_what_another_resource_has_begun(bench: Bench) -> None:

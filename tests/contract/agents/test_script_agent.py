@@ -75,6 +75,33 @@ def test_status_of_3_counts_only_from_a_script_that_knows_the_word(
     assert (ended.returncode, said in ended.stdout) == (exit_code, True)
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        '#!/bin/sh\nif [ "$1" = status ]; then exit 3; fi\n',
+        f'#!{sys.executable}\nimport sys\nif sys.argv[1] == "status":\n    sys.exit(3)\n',
+    ],
+    ids=["shell", "python"],
+)
+def test_status_of_3_counts_from_a_script_that_compares_with_the_word(tmp_path: Path, text: str) -> None:
+    assert run(tmp_path, "status", file=script(tmp_path, text)).returncode == 7
+
+
+def test_status_of_3_counts_from_a_wrapper_once_its_status_has_said_that_it_runs(tmp_path: Path) -> None:
+    control = tmp_path / "control"
+    file = script(tmp_path, f'#!/bin/sh\nexec sh {control} "$@"\n')
+
+    def ends(operation: str, *, answer: int) -> int:
+        control.write_text(f"exit {answer}")
+        return run(tmp_path, operation, file=file).returncode
+
+    assert ends("status", answer=0) == 0  # as many do while their program is not installed
+    assert (ends("start", answer=0), ends("status", answer=3)) == (0, 1)  # that may be its usage line
+    assert (ends("status", answer=0), ends("stop", answer=1), ends("status", answer=3)) == (0, 1, 7)
+    script(tmp_path, f'#!/bin/sh\nexec sh {control} another "$@"\n')
+    assert ends("status", answer=3) == 1
+
+
 def test_report_of_a_failure_leaves_out_what_earlier_operations_printed(tmp_path: Path) -> None:
     file = script(tmp_path, '#!/bin/sh\necho "$1"\n[ "$1" = start ]\n')
     run(tmp_path, "start", file=file)

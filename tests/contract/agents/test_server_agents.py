@@ -166,3 +166,20 @@ def test_configuration_of_a_name_server_has_one_pid_file_and_one_reader(bench: B
     assert own.read_text().count("pid-file") == own.read_text().count("listen-on") == 1
     found = own.stat()
     assert (found.st_mode & 0o777, grp.getgrgid(found.st_gid).gr_name) == (0o640, "nogroup")
+
+
+@pytest.mark.parametrize(("user", "stays"), [(pwd.getpwuid(os.geteuid()).pw_name, True), ("nobody", False)])
+def test_zones_stay_in_their_file_where_the_name_server_may_read_it(
+    bench: Bench, user: str, stays: bool
+) -> None:
+    config, options, zones = (bench.folder / name for name in ("named.conf", "options", "zones"))
+    config.write_text(f'include "{options}";\ninclude "{zones}";\n')
+    options.write_text("options { recursion no; };\n")
+    zones.write_text('zone "shop" { type primary; file "shop"; };\n')
+    zones.chmod(0o600)
+    assert bench.agent("named", "validate-all", config_file=str(config), named_options=f"-u {user}") == (
+        0,
+        "",
+    )
+    own = (bench.folder / "run/standfast/applications/named.one/named.conf").read_text()
+    assert ("recursion no" in own, str(zones) in own, 'zone "shop"' in own) == (True, stays, not stays)

@@ -12,6 +12,7 @@ from tests.contract.engines.promises import broken_promises
 from tests.contract.engines.sim_arena import SimArena
 
 EMBEDDED = ("local", "sim-1", "sim-2", "sim-3")  # the simulated engine with three seeds
+LOCAL_TOKEN_MS_MIN = 1500  # its nodes are threads of the test, which a busy machine holds up
 ENGINES = (
     *EMBEDDED,
     pytest.param("corosync", marks=(pytest.mark.lab, pytest.mark.timeout(300))),
@@ -33,7 +34,7 @@ def _arena_of(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callab
 
         def make(token_ms: int) -> Arena:
             if engine == "local":
-                local = LocalArena(tmp_path, token_ms=token_ms)
+                local = LocalArena(tmp_path, token_ms=max(token_ms, LOCAL_TOKEN_MS_MIN))
                 made.callback(local.close)
                 return local
             if engine == "corosync":
@@ -81,7 +82,7 @@ def _local(tmp_path: Path) -> Iterator[LocalArena]:
 
 @pytest.fixture(name="alert_local")
 def _alert_local(tmp_path: Path) -> Iterator[LocalArena]:
-    arena = LocalArena(tmp_path, token_ms=400)
+    arena = LocalArena(tmp_path, token_ms=LOCAL_TOKEN_MS_MIN)
     yield arena
     arena.close()
     assert broken_promises(arena.witnesses) == []

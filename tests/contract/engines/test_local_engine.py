@@ -181,7 +181,7 @@ def test_a_daemon_that_works_through_a_long_backlog_is_not_given_up(alert_local:
     (one,) = gather(local, (1,), PAIR)
     machine = Machine(local.happened)
     taken: list[bytes] = []
-    worth_ms = b"." * 1_000_000  # about 1 ms of work each
+    worth_ms = b"." * 1_000_000  # 1 to 3 ms of work each
 
     async def work() -> None:
         engine = await attach(local.socket_path, TWO, "vapp2", PAIR)
@@ -192,8 +192,8 @@ def test_a_daemon_that_works_through_a_long_backlog_is_not_given_up(alert_local:
 
     machine.start(work())
     local.wait(lambda: company(one) == (1, 2))
-    local.send(1, numbered(one, 1200))
-    local.wait(lambda: len(taken) == 1200)
+    local.send(1, numbered(one, 1600))
+    local.wait(lambda: len(taken) == 1600)
     assert len(one.views()) == 2
     machine.end()
 
@@ -239,7 +239,7 @@ def test_a_node_whose_messages_take_longer_than_the_token_is_given_up_until_heal
 ) -> None:
     local = alert_local
     one, two = gather(local, (1, 2), PAIR)
-    link_faults.delay(local.socket_path, TWO, 900)
+    link_faults.delay(local.socket_path, TWO, 3400)
     local.wait(lambda: company(one) == (1,))
     parts = link_faults.heal(local.socket_path)
     assert [part.members for part in parts] == [(1,)]

@@ -1,5 +1,6 @@
 """A database whose own disk is full, so that it ends: nobody moves it about, and it is back when there is room."""
 
+import json
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -47,6 +48,11 @@ def waits(made: Shelter, on: str) -> bool:
     return made.states(on) == {"service:db": ("started", on)} and WAITS in said and "[P]" in said
 
 
+def outages(made: Shelter, on: str) -> list[dict[str, object]]:
+    found: list[dict[str, object]] = json.loads(made.shell(on, "standfast report --json"))["outages"]
+    return found
+
+
 def test_database_that_died_of_its_full_disk_waits_there_for_room(made: Shelter) -> None:
     made.shell(FIRST, *FILL, ASK_FOR_MORE)
     eventually(lambda: waits(made, FIRST), within_s=60)
@@ -65,6 +71,7 @@ def test_database_that_cannot_start_for_want_of_room_waits_beside_its_disk(made:
     made.shell(SECOND, f"rm {POINT}/filler", "clusvcadm -c db")
     assert "[P]" not in made.shell(SECOND, "clustat")
     assert made.shell(SECOND, POSTGRES.read).splitlines()[0] == "row"
+    eventually(lambda: all(one["until_ms"] for one in outages(made, SECOND)), within_s=30)
 
 
 @pytest.fixture(name="made", scope="module")

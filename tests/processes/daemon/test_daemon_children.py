@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.processes.daemon.marked_processes import children_of
 from tests.processes.daemon.town import Node, Town, eventually, town
 
 pytestmark = pytest.mark.lab
@@ -124,7 +125,7 @@ def test_agents_inherit_nothing_of_a_daemon_that_was_started_carelessly() -> Non
             '<service name="b"><probe name="p"/></service>'
         )
         conf = cluster.conf(services).replace("fence_lab", str(fence))
-        node.conf.write_text(conf.replace('post_join_delay="3"', 'post_join_delay="0"'))
+        node.conf.write_text(conf.replace('post_join_delay="15"', 'post_join_delay="0"'))
         start_spoilt(cluster, node, "--agents", str(folder))
         cluster.owner("a")
         cluster.owner("b")
@@ -172,11 +173,6 @@ def test_daemon_without_privileges_says_once_that_it_goes_on_without() -> None:
         assert node.log.count("memory.not-locked") == 1
         assert node.log.count("memory.not-spared") == 1
         assert locked_kb(node.daemon.pid) == 0
-
-
-def children_of(pid: int) -> list[int]:
-    """Return the children of a process."""
-    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
 def locked_kb(pid: int) -> int:

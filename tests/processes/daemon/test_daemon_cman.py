@@ -201,7 +201,7 @@ def test_m10_kill_goes_on_after_an_unknown_name() -> None:
         assert cman(first, "kill", "-n", "nosuch", "-n", "vapp2") == (1, "", expected)
         eventually(lambda: lines(first, "nodes", "-n", "vapp2", "-F", "type") == ["X "])
         assert second.daemon is None or second.daemon.wait(30) != 0
-        eventually(lambda: any(line.event == "fence.done" for line in first.history()))
+        eventually(first.has_seen_a_fencing)
         eventually(lambda: " by fence_lab" in lines(first, "nodes", "-f", "-n", "vapp2")[-1])
 
 
@@ -250,7 +250,7 @@ def test_m17_the_half_of_two_that_can_fence_goes_on_and_the_other_is_reset() -> 
         eventually(lambda: second.daemon is None)
         eventually(lambda: first.runs("web"))
         assert quorum(first) == "1  "
-        eventually(lambda: any(line.event == "fence.done" for line in first.history()))
+        eventually(first.has_seen_a_fencing)
 
 
 def cut(cluster: Town, one: Sequence[Node], other: Sequence[Node]) -> None:

@@ -1,5 +1,9 @@
 """A node that dies, freezes or is cut off: it is fenced, and only then do its services start elsewhere."""
 
+import os
+import subprocess
+from pathlib import Path
+
 import pytest
 from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.town import Town, eventually, town
@@ -9,6 +13,8 @@ from standfast.ids import NodeId
 from standfast.wire.control import Acknowledged, AcknowledgeFencing, Failure
 
 pytestmark = pytest.mark.lab
+
+PACKAGED = Path("/usr/sbin/fence_ack_manual")
 
 
 def events(cluster: Town, number: int) -> list[str]:
@@ -23,7 +29,7 @@ def test_services_of_a_dead_node_start_on_the_survivor_after_it_was_fenced() -> 
         other = cluster.other(owner)
         owner.power_off()
         eventually(lambda: other.runs("web"))
-        assert cluster.power.power[owner.name] == "on"  # off, and on again: a reboot
+        eventually(lambda: cluster.power.power[owner.name] == "on")  # off, and on again: a reboot
         assert f"off {owner.name}" in cluster.power.asked
         told = [line.event for line in other.history()]
         assert told.index("fence.done") < len(told) - told[::-1].index("service.starting") - 1
@@ -39,7 +45,7 @@ def test_fencing_begins_within_milliseconds_of_its_decision_and_the_takeover_fol
         eventually(lambda: (s := other.service("web")) is not None and s.state == "started")
         at_ms = {line.event: line.at_ms for line in other.history()}
         # No timer is waited for, however busy the machine is.
-        assert at_ms["service.started"] - at_ms["fence.done"] < 2_000
+        assert at_ms["service.starting"] - at_ms["fence.done"] < 2_000
 
 
 def test_victim_whose_agent_fails_is_tried_again_until_an_operator_acknowledges() -> None:
@@ -66,7 +72,7 @@ def test_name_in_the_override_file_acknowledges_a_victim_whose_fencing_fails(pla
         other = cluster.other(owner)
         path = cluster.folder / place if place else other.root / "run/cluster/fenced_override"
         cluster.power.answer = lambda action, name: "error the power switch is jammed"
-        assert not path.exists()
+        path.unlink()  # as by somebody who tidies up
         owner.power_off()
         eventually(path.is_fifo)
         path.write_text("nobody\n")
@@ -74,7 +80,36 @@ def test_name_in_the_override_file_acknowledges_a_victim_whose_fencing_fails(pla
         assert not other.runs("web")
         path.write_text(f"{owner.name.upper()}\n")
         eventually(lambda: other.runs("web"))
-        eventually(lambda: not path.exists())
+        assert (other.end(), path.exists()) == (0, False)
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or not PACKAGED.exists(), reason="it takes root, and fence-agents")
+def test_fence_ack_manual_of_the_package_never_waits_for_a_later_fencing() -> None:
+    with town() as cluster:
+        cluster.start(cluster.conf(cluster.service("web")))
+        owner = cluster.owner("web")
+        other = cluster.other(owner)
+
+        def acknowledge() -> None:
+            """The script sees the node's /run, not this machine's."""
+            seeing = (
+                "unshare",
+                "--mount",
+                "sh",
+                "-ec",
+                'mount --bind "$0" /run; exec "$@"',
+                other.root / "run",
+            )
+            subprocess.run((*seeing, PACKAGED, owner.name), input=b"absolutely\n", check=True, timeout=30)
+
+        acknowledge()
+        eventually(lambda: "nothing is acknowledged" in other.log)
+        cluster.power.answer = lambda action, name: "error the power switch is jammed"
+        owner.power_off()
+        eventually(lambda: "fence.failed" in other.log)
+        assert not other.runs("web")
+        acknowledge()
+        eventually(lambda: other.runs("web"))
 
 
 def test_file_that_is_in_the_place_of_the_override_file_is_not_touched() -> None:

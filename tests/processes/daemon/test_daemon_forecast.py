@@ -78,7 +78,7 @@ def test_death_of_a_node_has_the_consequences_that_were_foretold(number: int) ->
         expected = before | told
         assert placed(other, before, lost) == expected
         lost.power_off()
-        eventually(lambda: any(line.event == "fence.done" for line in other.history()), what="the fencing")
+        eventually(other.has_seen_a_fencing, what="the fencing")
         eventually(lambda: at_rest(other) == expected, what=f"what was foretold ({expected})")
 
 
@@ -90,7 +90,7 @@ def test_what_cannot_be_foretold_is_refused_in_a_sentence() -> None:
         table = run(first, "forecast")
         assert (table.returncode, "fence device power" in table.stdout) == (0, True)
         third.power_off()
-        eventually(lambda: any(line.event == "fence.done" for line in first.history()))
+        eventually(first.has_seen_a_fencing)
         assert "vapp3 takes no part in the cluster now" in refusal(run(first, "forecast", "vapp3"))
         assert "web" in run(first, "forecast").stdout
         second.power_off()

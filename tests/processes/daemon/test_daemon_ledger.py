@@ -40,6 +40,7 @@ def test_node_that_was_away_gets_what_it_missed_and_tells_what_it_alone_saw() ->
         eventually(lambda: starts_of(three, one), what="vapp3 to tell that it has started")
         three.power_off()
         eventually(lambda: any(line.event == "fence.done" for line in ledger(one)), what="the fencing")
+        eventually(one.has_seen_a_fencing)
         target = two if owner is not two else one
         target.ask(OperateService(operation=Operation.RELOCATE, service="service:web", target=target.name))
         shutil.rmtree(three.state_dir / "ledger")  # as a machine without a disk

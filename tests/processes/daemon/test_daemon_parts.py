@@ -1,10 +1,11 @@
 """Parts of services, and services beside each other, on real daemons: what fails, hangs or is slow disturbs nothing else."""
 
+import os
 import resource
-from pathlib import Path
+import signal
 
 import pytest
-from tests.processes.daemon.marked_processes import marked
+from tests.processes.daemon.marked_processes import children_of
 from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.ids import ServiceName
@@ -65,8 +66,36 @@ def test_independent_part_is_restarted_in_place_while_the_rest_goes_on() -> None
         eventually(lambda: owner.runs("side") and owner.pid_of("side") != side)
         assert (owner.runs("main"), owner.pid_of("main")) == (True, main)
         assert owner.calls("main").count("start") == 1
+        eventually(lambda: "parts.started" in history(owner, "web"))
+        told = ["check.failed", "part.down", "part.failed", "part.restarted", "parts.started"]
+        assert history(owner, "web")[-5:] == told
+
+
+def test_what_is_killed_for_a_restart_in_place_is_told() -> None:
+    with town("vapp1") as cluster:
+        command = (
+            f"/bin/sh -c 'trap : TERM; echo $$ >>{cluster.nodes[0].root}/deaf; while :; do sleep 1; done'"
+        )
+        part = f'<process name="deaf" command="{command}" shutdown_wait="0" __independent_subtree="1">{OFTEN}</process>'
+        cluster.start(cluster.conf(f'<service name="web">{part}</service>', rm=POLL))
+        owner = cluster.owner("web")
+        noted = owner.root / "deaf"
+        os.kill(int(eventually(lambda: noted.exists() and noted.read_text())), signal.SIGSTOP)
         eventually(lambda: "part.restarted" in history(owner, "web"))
-        assert history(owner, "web")[-3:] == ["check.failed", "part.failed", "part.restarted"]
+        assert "stop.warning" in history(owner, "web")
+
+
+def test_warning_of_a_start_is_in_history_and_status_until_the_stop() -> None:
+    with town("vapp1") as cluster:
+        (cluster.nodes[0].run_dir / "output/process%3Anap").mkdir(parents=True)
+        cluster.start(
+            cluster.conf('<service name="web"><process name="nap" command="/bin/sleep 1000"/></service>')
+        )
+        owner, lost = cluster.owner("web"), "the output of the program is lost"
+        assert [lost in line.text for line in owner.history() if line.event == "start.warning"] == [True]
+        assert lost in str(owner.service("web"))
+        assert operate(owner, Operation.DISABLE, "web").code is Code.SUCCESS
+        eventually(lambda: lost not in str(owner.service("web")))
 
 
 def test_part_that_is_not_critical_is_stopped_until_an_operator_convalesces_the_service() -> None:
@@ -104,11 +133,7 @@ def test_checks_that_cannot_be_run_for_want_of_descriptors_stop_nothing() -> Non
         script = f'<script name="web" file="{path}">{OFTEN}</script>'
         cluster.start(cluster.conf(f'<service name="web">{script}</service>', rm=POLL))
         owner = cluster.owner("web")
-        (server,) = (
-            pid
-            for pid in marked(f"STANDFAST_PREFIX={owner.root}")
-            if b"standfast.agents.fork_server" in Path(f"/proc/{pid}/cmdline").read_bytes()
-        )
+        (server,) = children_of(owner.daemon.pid)
         before = resource.prlimit(server, resource.RLIMIT_NOFILE)
         resource.prlimit(server, resource.RLIMIT_NOFILE, (3, before[1]))
         eventually(lambda: "agents.put-off" in owner.log)

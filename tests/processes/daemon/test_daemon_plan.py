@@ -14,6 +14,10 @@ from standfast.wire.operations import Operation
 pytestmark = pytest.mark.lab
 
 STANDFAST = "import sys; from standfast.cli.standfast import run; sys.exit(run())"
+OWN_NGINX = """#!/bin/sh
+[ "$1" != meta-data ] || echo '<resource-agent name="nginx"><parameters><parameter name="name" primary="1"/></parameters>
+<actions><action name="start"/><action name="stop"/></actions></resource-agent>'
+"""
 
 
 def run(node: Node, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -123,7 +127,7 @@ def test_old_version_comes_back_with_a_new_number_and_a_changed_file_is_shown() 
 
         # A file that was edited past the cluster, without another number, is left alone and told.
         second.kill()
-        edited = cluster.conf(web, version=3).replace('post_join_delay="3"', 'post_join_delay="4"')
+        edited = cluster.conf(web, version=3, join_s=4)
         second.conf.write_text(edited)
         second.start()
         cluster.wait_online(second)
@@ -140,3 +144,15 @@ def test_plan_knows_an_ocf_agent_that_no_configuration_has_named_before() -> Non
         planned = run(cluster.nodes[0], "plan", written(cluster, cluster.conf(service, version=2)))
         assert "service:lamp: started on vapp1" in planned.stdout, planned.stderr
         assert "there is no agent" not in planned.stdout
+
+
+def test_plan_promises_nothing_of_an_agent_to_which_ours_has_given_way(tmp_path: Path) -> None:
+    agent = tmp_path / "nginx.sh"
+    agent.write_text(OWN_NGINX)
+    agent.chmod(0o755)
+    with town("vapp1") as cluster:
+        cluster.start(
+            cluster.conf('<service name="web"><nginx name="front"/></service>'), "--agents", str(tmp_path)
+        )
+        planned = run(cluster.owner("web"), "plan", written(cluster, cluster.conf(version=2)))
+        assert "nginx:front is stopped by its own agent" in planned.stdout, planned.stdout + planned.stderr

@@ -1,5 +1,6 @@
 """Passwords in cluster.conf reach the fence agent, and appear nowhere else: not in logs, answers or other files."""
 
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -38,5 +39,9 @@ def test_password_is_in_no_log_no_answer_and_no_file_but_cluster_conf_and_its_ke
 
 def holders(folder: Path) -> list[Path]:
     """The files below a folder in which the canary is."""
-    files = [file for file in folder.rglob("*") if file.is_file()]
-    return [file for file in files if CANARY.encode() in file.read_bytes()]
+    found = []
+    for file in folder.rglob("*"):
+        with suppress(FileNotFoundError):  # the daemon is at work
+            if file.is_file() and CANARY.encode() in file.read_bytes():
+                found.append(file)
+    return found

@@ -72,6 +72,18 @@ def test_emptied_cluster_conf_comes_back_by_the_command_that_is_named() -> None:
         assert node.conf.stat().st_mode & 0o777 == 0o640
 
 
+def test_daemon_closes_its_copies_of_cluster_conf_that_a_backup_has_opened() -> None:
+    with town("vapp1") as cluster:
+        node = cluster.nodes[0]
+        copies = (node.conf.with_name("cluster.conf.old"), node.state_dir / "versions/1.conf")
+        for file in copies:
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(cluster.conf())
+            file.chmod(0o666)
+        cluster.start(cluster.conf(version=2))
+        assert [file.stat().st_mode & 0o777 for file in copies] == [0o640, 0o600]
+
+
 def test_name_that_the_file_does_not_have_is_refused_with_those_that_it_has() -> None:
     with town("vapp1", "vapp2") as cluster:
         node = one_node(cluster)

@@ -86,7 +86,7 @@ def test_expected_votes_rise_block_and_fall_also_without_quorum() -> None:
 def test_operator_vouches_for_absent_nodes_and_the_service_starts_after_fencing() -> None:
     with town(*THREE) as cluster:
         first = cluster.nodes[0]
-        first.conf.write_text(cluster.conf(cluster.service("web")))
+        first.conf.write_text(cluster.conf(cluster.service("web"), join_s=3))
         first.power_on()
         first.start()
         counts((first,), "3/1/2 blocked")
@@ -190,12 +190,12 @@ def test_killed_node_ends_with_its_services_and_is_fenced() -> None:
         asker = cluster.other(owner)
         assert refusal(asker.ask(KillNode("nosuch"))) == "node-unknown"
         pid = owner.pid_of("web")
-        assert isinstance(asker.ask(KillNode(owner.name)), Acknowledged)
         daemon = owner.daemon
         assert daemon is not None
+        assert isinstance(asker.ask(KillNode(owner.name)), Acknowledged)
         daemon.wait(30)
         assert f"an operator killed it from {asker.name}" in owner.log
-        eventually(lambda: any(line.event == "fence.done" for line in asker.history()))
+        eventually(asker.has_seen_a_fencing)
         others = [node for node in cluster.nodes if node is not owner]
         eventually(lambda: any(node.runs("web") for node in others))
         assert not is_alive(pid)

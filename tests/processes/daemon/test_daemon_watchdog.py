@@ -94,7 +94,7 @@ def pettings_go_on(hardware: Hardware) -> None:
 
 
 def test_daemon_pets_its_watchdog_as_long_as_it_lives_and_disarms_it_when_it_has_left() -> None:
-    with town("vapp1") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
+    with town("vapp1") as cluster, watched(cluster, cluster.nodes[0], PATIENT_MS) as hardware:
         start_alone(cluster, hardware)
         pettings_go_on(hardware)
         assert cluster.nodes[0].end() == ExitStatus.IN_ORDER
@@ -117,7 +117,7 @@ def test_daemon_that_is_killed_or_hangs_costs_the_node(number: signal.Signals) -
 def test_daemon_that_comes_back_takes_the_watchdog_over_with_its_services() -> None:
     with town("vapp1") as cluster:
         node = cluster.nodes[0]
-        with watched(cluster, node, PATIENT_MS) as hardware:
+        with watched(cluster, node, 2 * PATIENT_MS) as hardware:
             start_alone(cluster, hardware)
             service = node.pid_of("web")
             node.kill()
@@ -211,7 +211,7 @@ def die_as_soon_as_it_pets(cluster: Town, node: Node, hardware: Hardware) -> Non
 def test_daemon_that_was_told_to_end_at_once_leaves_the_watchdog_counting() -> None:
     with town("vapp1") as cluster:
         node = cluster.nodes[0]
-        with watched(cluster, node) as hardware:
+        with watched(cluster, node, 2 * PATIENT_MS) as hardware:
             daemon = start_alone(cluster, hardware, HANGS)
             daemon.send_signal(signal.SIGTERM)
             eventually((node.root / "service-web.stopping").exists)
@@ -230,7 +230,7 @@ def test_daemon_without_a_watchdog_says_so_once() -> None:
 
 
 def test_daemon_reports_what_it_has_of_the_machine() -> None:
-    with town("vapp1") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
+    with town("vapp1") as cluster, watched(cluster, cluster.nodes[0], PATIENT_MS) as hardware:
         daemon = start_alone(cluster, hardware)
         report = cluster.nodes[0].ask(GetDaemon())
         assert isinstance(report, DaemonReport)
@@ -238,7 +238,7 @@ def test_daemon_reports_what_it_has_of_the_machine() -> None:
         assert report.standing == "synced, 1 service here"
         assert (report.watchdog, report.watchdog_ms, report.is_petted) == (
             str(hardware.path),
-            TIMEOUT_MS,
+            PATIENT_MS,
             True,
         )
 

@@ -1,6 +1,9 @@
 """A program that ends as soon as it is started is not started ten times a second for ever."""
 
 import re
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 from tests.processes.daemon.town import eventually, town
@@ -35,3 +38,22 @@ def test_pauses_between_restarts_grow_are_told_and_end_with_the_service(place: s
         found = node.service("crane")
         assert found is not None
         assert found.state == "disabled"
+
+
+def test_status_names_the_script_that_is_restarted_because_it_knows_no_status() -> None:
+    with town("vapp1") as cluster:
+        script = cluster.script("web", text='#!/bin/sh\ncase "$1" in start|stop) ;; *) exit 3 ;; esac\n')
+        checked = f'<script name="web" file="{script}"><action name="status" interval="1"/></script>'
+        cluster.start(cluster.conf(f'<service name="web">{checked}</service>', rm='status_poll_interval="1"'))
+        node = cluster.nodes[0]
+        eventually(lambda: "knows no status" in node.log)
+        status = (Path(sys.prefix, "bin/standfast"), "status")
+        eventually(
+            lambda: (
+                "knows no status"
+                in subprocess.run(
+                    status, env=node.environment, capture_output=True, text=True, check=False
+                ).stdout
+            ),
+            within_s=15,
+        )

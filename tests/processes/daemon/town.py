@@ -220,6 +220,10 @@ class Node:
         ]
         return self.takes_part() and heard[-1:] in ([], ["member.online"])
 
+    def has_seen_a_fencing(self) -> bool:
+        """Whether it knows of a node that was fenced; one that was only late at the start does not count."""
+        return any(line.event == "fence.done" and line.text != "member" for line in self._told())
+
     def _told(self) -> tuple[HistoryLine, ...]:
         with suppress(OSError):
             return self.history()
@@ -284,8 +288,10 @@ class Town:
         path.chmod(0o755)
         return path
 
-    def conf(self, services: str = "", *, version: int = 1, rm: str = "", daemon: str = "") -> str:
-        """Return a cluster.conf with these services."""
+    def conf(
+        self, services: str = "", *, version: int = 1, rm: str = "", daemon: str = "", join_s: int = 15
+    ) -> str:
+        """Return a cluster.conf with these services; a node that is `join_s` late at the start is fenced."""
         names = [node.name for node in self.nodes]
         nodes = "".join(
             f'<clusternode name="{name}" votes="1" nodeid="{number}"><fence><method name="power">'
@@ -297,7 +303,7 @@ class Town:
 <cluster name="town" config_version="{version}">
 <clusternodes>{nodes}</clusternodes>
 {cman}
-<fence_daemon post_join_delay="3" {daemon}/>
+<fence_daemon post_join_delay="{join_s}" {daemon}/>
 <fencedevices><fencedevice name="power" agent="fence_lab" ip="{self.power.path}" power_timeout="5"/></fencedevices>
 <rm {rm}>{services}</rm>
 </cluster>

@@ -1,5 +1,6 @@
 """Labs for tests: short-lived, in folders of their own, gone afterwards whatever happens."""
 
+import fcntl
 import os
 import shutil
 import signal
@@ -79,6 +80,14 @@ def namespaces_allowed() -> bool:
     if reason:
         pytest.skip(f"namespaces are forbidden here: {reason}")
     return True
+
+
+@pytest.fixture
+def loopback_web_port() -> Iterator[None]:
+    """All labs on the loopback serve at one address, so one test at a time may use it."""
+    with Path(__file__).open("rb") as this_file:
+        fcntl.flock(this_file, fcntl.LOCK_EX)
+        yield
 
 
 def wanted(folder: Path, *, isolated: bool, nodes: int = 2) -> Wanted:

@@ -5,9 +5,11 @@ import signal
 import subprocess
 import sys
 import threading
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from tests.processes.lab.conftest import (
     MARKER,
     eventually,
@@ -15,11 +17,13 @@ from tests.processes.lab.conftest import (
     parent_of,
     processes_with,
     state_of,
+    wanted,
 )
 
 from standfast.errors import StandfastError
 from standfast.lab.client_protocol import DaemonAction, MachineStatus, PowerState
 from standfast.lab.cluster import Lab, Wanted
+from standfast.lab.layout import Place, default_cluster_conf, default_names, node_machines
 from standfast.lab.remote_command import MachineLostError, NotBegunError
 
 pytestmark = pytest.mark.lab
@@ -41,6 +45,15 @@ def test_a_command_has_its_input_output_and_exit_code(lab: Lab) -> None:
 def test_much_output_arrives_whole(lab: Lab) -> None:
     done = lab.node("vapp2").run(["head", "-c", "3000000", "/dev/zero"])
     assert len(done.stdout) == 3_000_000
+
+
+def test_cluster_conf_of_a_thousand_services_is_on_each_node(folder: Path) -> None:
+    services = "".join(f'<service name="{"s" * 50}{n}"/>{" " * 200}\n' for n in range(1000))
+    plain = default_cluster_conf(node_machines(default_names(2)), Place(directory=folder))
+    config = folder.with_name("cluster.conf")
+    config.write_text(plain.replace("</rm>", f"{services}</rm>"))
+    with Lab.up(replace(wanted(folder, isolated=False), config=config)) as lab:
+        assert lab.place.cluster_conf("vapp2").read_text() == config.read_text()
 
 
 def test_a_command_s_death_by_signal_is_a_negative_status(lab: Lab) -> None:
@@ -145,8 +158,9 @@ def test_a_node_that_is_switched_on_is_a_new_boot_with_its_old_disk(lab: Lab) ->
 def test_machines_whose_first_processes_die_are_off_and_leave_nothing(lab: Lab) -> None:
     supervisor = inner_supervisor(lab)
     for pid in processes_with("standfast.lab.machine_init"):
-        if parent_of(pid) == supervisor:
-            os.kill(pid, signal.SIGKILL)
+        with suppress(FileNotFoundError, ProcessLookupError):  # of another lab, which has ended
+            if parent_of(pid) == supervisor:
+                os.kill(pid, signal.SIGKILL)
     eventually(lambda: {machine.power for machine in lab.status().machines} == {PowerState.OFF})
     eventually(lambda: not processes_with(str(MARKER)))
     lab.power_on("vapp1")
@@ -224,7 +238,7 @@ def test_what_daemons_say_is_in_the_logs_with_the_node_s_name(folder: Path, isol
         eventually(lambda: "vapp1  begun\n" in lab.place.log("all").read_text())
 
 
-def test_the_web_server_follows_the_rules_of_init_scripts(lab: Lab) -> None:
+def test_the_web_server_follows_the_rules_of_init_scripts(loopback_web_port, lab: Lab) -> None:
     node, script = lab.node("vapp1"), lab.web_script
 
     def status_of(operation: str) -> int:
@@ -247,13 +261,15 @@ def test_the_web_server_follows_the_rules_of_init_scripts(lab: Lab) -> None:
     ]
 
 
-def test_the_web_server_answers_with_the_node_s_name_as_soon_as_it_is_started(lab: Lab) -> None:
+def test_the_web_server_answers_with_the_node_s_name_as_soon_as_it_is_started(
+    loopback_web_port, lab: Lab
+) -> None:
     lab.node("vapp1").run([lab.web_script, "start"], check=True)
     address = "10.1.4.201" if lab.layout().isolated else lab.network.service_address
     assert fetch(lab, f"http://{address}:{lab.network.web_port}/") == "Hello from vapp1\n"
 
 
-def test_the_web_server_that_was_killed_is_dead_to_its_script(lab: Lab) -> None:
+def test_the_web_server_that_was_killed_is_dead_to_its_script(loopback_web_port, lab: Lab) -> None:
     node = lab.node("vapp1")
     node.run([lab.web_script, "start"], check=True)
     node.run(["sh", "-c", "kill -KILL $(cat $STANDFAST_PREFIX/run/httpd/httpd.pid)"], check=True)
@@ -261,7 +277,7 @@ def test_the_web_server_that_was_killed_is_dead_to_its_script(lab: Lab) -> None:
     assert node.run([lab.web_script, "start"]).returncode == 0
 
 
-def test_the_web_server_serves_its_folder_and_nothing_else(lab: Lab) -> None:
+def test_the_web_server_serves_its_folder_and_nothing_else(loopback_web_port, lab: Lab) -> None:
     lab.node("vapp1").run([lab.web_script, "start"], check=True)
     (lab.place.root("vapp1") / "var/www/html/page.txt").write_text("a page\n")
     address = "10.1.4.201" if lab.layout().isolated else lab.network.service_address

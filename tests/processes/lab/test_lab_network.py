@@ -148,7 +148,7 @@ def test_a_claim_on_a_loopback_address_is_heard_like_an_address(loopback_lab: La
     assert never_on_two(loopback_lab.address_events(), "127.1.4.150").verdict is Verdict.KEPT
 
 
-def test_on_loopback_two_nodes_cannot_serve_the_address_at_once(loopback_lab: Lab) -> None:
+def test_on_loopback_two_nodes_cannot_serve_the_address_at_once(loopback_web_port, loopback_lab: Lab) -> None:
     assert loopback_lab.node("vapp1").run([loopback_lab.web_script, "start"]).returncode == 0
     refused = loopback_lab.node("vapp2").run([loopback_lab.web_script, "start"])
     assert (refused.returncode, refused.stdout) == (

@@ -326,7 +326,9 @@ def test_services_and_nodes_are_operated_as_ccs_and_luci_do() -> None:
 
 def test_nodes_that_are_stopped_at_once_hand_no_service_over() -> None:
     with town() as cluster, old_agent(cluster.nodes[0]) as one, old_agent(cluster.nodes[1]) as two:
-        cluster.start(cluster.conf(cluster.service("web", "sleep 0.2")))
+        gate = cluster.folder / "gate"
+        held = f'while [ -e "$place.pid" ] && [ "$1" = stop ] && [ ! -e {gate} ]; do sleep 0.05; done'
+        cluster.start(cluster.conf(cluster.service("web", held)))
         owner = cluster.owner("web")
         stop = request("cluster", "stop_node", variable("cluster_shutdown", "boolean", "true"))
         with one.paired() as first, two.paired() as second:
@@ -334,6 +336,8 @@ def test_nodes_that_are_stopped_at_once_hand_no_service_over() -> None:
                 client.say(
                     f'<ricci function="process_batch" async="false" version="1.0"><batch>{stop}</batch></ricci>'
                 )
+            eventually(lambda: (status := cluster.other(owner).status()) is None or status.election.leaving)
+            gate.touch()
             for client in (first, second):
                 assert ET.fromstring(client.hear()).find("batch[@status='0']") is not None
         assert [node.status() for node in cluster.nodes] == [None, None]

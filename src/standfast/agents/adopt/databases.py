@@ -22,6 +22,7 @@ _FROM_OTHERS = (
 )
 _MARIADB_FOLDERS = ("datadir", "innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory")
 _MARIADB_KEYS = ("ssl_cert", "ssl_key", "ssl_ca")
+_OF_SLAPD = ("/etc/ldap/slapd.d", "/etc/openldap/slapd.d", "/etc/openldap/slapd.conf")
 _REDIS_FILES = ("aclfile", "tls-cert-file", "tls-key-file", "tls-ca-cert-file")
 
 
@@ -51,6 +52,10 @@ def postgresql(server: Running) -> Survey:
     as_its_user = ("setpriv", f"--reuid={server.user}", f"--regid={data.stat().st_gid}", "--clear-groups")
     if call((*as_its_user, *client), package="util-linux", limit_s=_ASK_S).stdout.strip() == "0":
         notes.append(f"{setting('hba_file')} lets in no other machine: add a line for your clients' network.")
+    if cluster := re.fullmatch(r"postgresql@([\d.]+)-(.+)\.service", server.unit["Id"]):
+        notes.append(
+            f'Reload it by "pg_ctlcluster {cluster[1]} {cluster[2]} reload"; systemctl reaches it only with --unit.'
+        )
     return Survey(
         type="postgres-8",
         attributes={
@@ -86,16 +91,19 @@ def mariadb(server: Running) -> Survey:
     folders = [known.get(name, "") for name in _MARIADB_FOLDERS]
     folders.append(known.get("log_bin_basename", "").rpartition("/")[0])
     home = Path(server.folder)
+    usual = ("/etc/mysql/my.cnf", "/etc/mysql")
+    if not Path(usual[0]).exists():
+        usual = ("/etc/my.cnf", "/etc/my.cnf.d")
     return Survey(
         type="mariadb" if client == "mariadb" else "mysql",
         attributes={
-            "config_file": config or "/etc/mysql/my.cnf",
+            "config_file": config or usual[0],
             "mysqld_options": shlex.join(
                 (*(() if server.user == "mysql" else (f"--user={server.user}",)), *options)
             ),
         },
         data=(*(str(home / folder) for folder in folders), *written_folders(server)),
-        same=("/etc/mysql", config, *(str(home / known[name]) for name in _MARIADB_KEYS if known.get(name))),
+        same=(*usual, config, *(str(home / known[name]) for name in _MARIADB_KEYS if known.get(name))),
         notes=tuple(notes),
     )
 
@@ -142,7 +150,8 @@ def slapd(server: Running) -> Survey:
     folder, rest = take_option(rest, "-F")
     file, rest = take_option(rest, "-f")
     if not (folder or file):
-        folder = "/etc/ldap/slapd.d"
+        usual = next(filter(Path.exists, map(Path, _OF_SLAPD)), Path(_OF_SLAPD[0]))
+        folder, file = ("", str(usual)) if usual.is_file() else (str(usual), "")
     if folder:
         text = must(("slapcat", "-n", "0", "-F", folder, "-o", "ldif-wrap=no"), package="slapd")
     else:

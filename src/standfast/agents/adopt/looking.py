@@ -47,20 +47,25 @@ _OF_MACHINE = (
     r"(standfast|corosync|systemd-|dbus).*|"
     r".*\.(device|mount|scope|slice|swap)|(basic|graphical|multi-user)\.target"
 )
+_OFTEN = Element("action", {"name": "status", "depth": "0", "interval": "10s"})  # as a unit is checked
 
+# Debian's units first, then those of Red Hat's family.
 KINDS = (
-    Kind(("postgresql", "postgres", "postgres-8"), ("postgresql@*",), databases.postgresql),
-    Kind(("mariadb", "mysql"), ("mariadb", "mariadb@*", "mysql"), databases.mariadb),
     Kind(
-        ("redis", "valkey"),
-        ("redis-server", "redis-server@*", "valkey-server", "valkey-server@*"),
-        databases.redis,
+        ("postgresql", "postgres", "postgres-8"),
+        ("postgresql@*", "postgresql", "postgresql-[0-9][0-9]"),
+        databases.postgresql,
     ),
+    Kind(("mariadb", "mysql"), ("mariadb", "mariadb@*", "mysql", "mysqld", "mysqld@*"), databases.mariadb),
+    Kind(("redis",), ("redis-server", "redis-server@*", "redis"), databases.redis),
+    Kind(("valkey",), ("valkey-server", "valkey-server@*", "valkey"), databases.redis),
     Kind(("slapd", "openldap"), ("slapd",), databases.slapd),
-    Kind(("apache", "httpd"), ("apache2", "apache2@*"), web_and_other_servers.apache),
+    Kind(("apache", "httpd"), ("apache2", "apache2@*", "httpd", "httpd@*"), web_and_other_servers.apache),
     Kind(("nginx",), ("nginx",), web_and_other_servers.nginx),
-    Kind(("tomcat",), ("tomcat[0-9]", "tomcat[0-9][0-9]"), web_and_other_servers.tomcat),
-    Kind(("samba",), ("smbd",), web_and_other_servers.samba),
+    Kind(
+        ("tomcat",), ("tomcat[0-9]", "tomcat[0-9][0-9]", "tomcat", "tomcat@*"), web_and_other_servers.tomcat
+    ),
+    Kind(("samba", "smb"), ("smbd", "smb"), web_and_other_servers.samba),
     Kind(("named", "bind"), ("named",), web_and_other_servers.named),
 )
 
@@ -103,7 +108,12 @@ def adopt(wish: Wish) -> Adoption:
     resources = (
         *placing.elements,
         *((Element("ip", {"address": address}),) if address else ()),
-        Element(survey.type, {"name": name, **survey.attributes}),
+        # It is restarted in place: a client that finds no address tries again after a second at the earliest.
+        Element(
+            survey.type,
+            {"name": name, **survey.attributes, "__independent_subtree": "1"},
+            () if survey.type == "systemd" else (_OFTEN,),
+        ),
     )
     return Adoption(
         format=FORMAT,
@@ -120,6 +130,8 @@ def adopt(wish: Wish) -> Adoption:
 def _find(word: str) -> Running:
     kind = next((kind for kind in KINDS if word in kind.words), None)
     names = units.active(*(f"{one}.service" for one in kind.units)) if kind else [unit_name(word)]
+    if kind:
+        names = [name for name in names if not units.is_wrapper(name)]
     if not names:
         raise AdoptError(f"no {word} runs as a unit on this machine; start it, or ask where it runs")
     if len(names) > 1:
@@ -263,7 +275,7 @@ def _of_unit(unit: units.Unit, needs: Needs) -> Iterator[str]:
 
 def _alike(needs: Needs) -> Iterator[Step]:
     if needs.packages:
-        command = shlex.join(("apt-get", "install", *needs.packages))
+        command = machine_facts.installing(needs.packages)
         yield Step(where=Where.EVERYWHERE, text="install its packages", commands=(command,))
     if needs.places:
         command = shlex.join(("rsync", "-aRK", "--delete", *needs.places, "NODE:/"))

@@ -1,10 +1,14 @@
-"""What a machine has of that which a server needs: packages, accounts, files, disks. Source: dpkg-query(1), findmnt(8)."""
+"""What a machine has of that which a server needs: packages, accounts, files, disks.
+
+Source: dpkg-query(1), rpm(8), findmnt(8).
+"""
 
 import grp
 import hashlib
 import os
 import pwd
 import re
+import shlex
 import shutil
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
@@ -26,20 +30,33 @@ _DRBD = "147:"  # the major number of its devices
 def packages_of(files: Iterable[str]) -> dict[str, str]:
     """Return the package of each file that one has brought. It may know /usr/lib as /lib."""
     names = {name: file for file in files for name in (file, file.removeprefix("/usr"))}
-    if not names or not shutil.which("dpkg-query"):
-        return {}
-    told = call(("dpkg-query", "--search", "--", *names), package="dpkg").stdout
-    found = re.findall(r"^([\w.+-]+)(?::\w+)?: (/.+)$", told, re.MULTILINE)
+    found = []
+    if names and _has_rpm():
+        asking = ("rpm", "--query", "--file", "--queryformat=[%{=NAME} %{FILENAMES}\\n]", "--")
+        told = call((*asking, *sorted(set(names.values()))), package="rpm").stdout
+        found = re.findall(r"^([\w.+-]+) (/.+)$", told, re.MULTILINE)
+    elif names and shutil.which("dpkg-query"):
+        told = call(("dpkg-query", "--search", "--", *names), package="dpkg").stdout
+        found = re.findall(r"^([\w.+-]+)(?::\w+)?: (/.+)$", told, re.MULTILINE)
     return {names[file]: package for package, file in found if file in names}
 
 
 def versions_of(packages: Collection[str]) -> dict[str, str]:
     """Return the versions of those of the packages that are installed."""
-    if not packages or not shutil.which("dpkg-query"):
+    asking: tuple[str, ...]
+    if _has_rpm():
+        asking = ("rpm", "--query", "--queryformat=installed %{NAME} %{VERSION}-%{RELEASE}\\n")
+    else:
+        asking = ("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package} ${Version}\\n")
+    if not packages or not shutil.which(asking[0]):
         return {}
-    asking = ("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package} ${Version}\\n", "--")
-    told = call((*asking, *sorted(packages)), package="dpkg").stdout
+    told = call((*asking, "--", *sorted(packages)), package="dpkg").stdout
     return dict(re.findall(r"^installed (\S+) (\S+)$", told, re.MULTILINE))
+
+
+def installing(packages: Iterable[str]) -> str:
+    """Return the command that installs packages on a machine such as this."""
+    return shlex.join(("dnf" if _has_rpm() else "apt-get", "install", *packages))
 
 
 def accounts_of(users: Iterable[str], data: Iterable[str]) -> tuple[Account, ...]:
@@ -135,6 +152,10 @@ def fstab_options(point: str) -> str | None:
 def readable(text: str) -> str:
     """Return a name of the file system as JSON can have it."""
     return os.fsencode(text).decode(errors="backslashreplace")
+
+
+def _has_rpm() -> bool:
+    return not shutil.which("dpkg-query") and shutil.which("rpm") is not None
 
 
 def _owners(path: Path) -> str:

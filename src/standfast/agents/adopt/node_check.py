@@ -37,7 +37,7 @@ def _packages(needs: Needs, there: str) -> Iterator[Lack]:
     here = machine_facts.versions_of(needs.packages)
     for name, version in needs.packages.items():
         if name not in here:
-            yield Lack(f"the package {name} is not installed", shlex.join(("apt-get", "install", name)))
+            yield Lack(f"the package {name} is not installed", machine_facts.installing((name,)))
         elif here[name] != version:
             yield Lack(
                 f"the package {name} is {here[name]} here, and {version} on {there}", "upgrade the older one"

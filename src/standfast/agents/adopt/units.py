@@ -68,6 +68,11 @@ def is_of_cluster(unit: Unit) -> bool:
     return any((UNITS / f"{unit['Id']}.d").glob("*standfast*.conf"))
 
 
+def is_wrapper(name: str) -> bool:
+    """Tell whether it is Debian's unit around all clusters of PostgreSQL; Red Hat's of that name is the server."""
+    return name == _WRAPPER and not processes(show(name))
+
+
 def disabling(name: str) -> tuple[str, ...]:
     """Return the commands after which nothing starts a unit any more; none where nothing does."""
     commands = []

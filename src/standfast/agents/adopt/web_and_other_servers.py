@@ -52,7 +52,12 @@ def apache(server: Running) -> Survey:
     )
     return Survey(
         type="apache",
-        attributes={"server_root": str(root), "config_file": files[0], "httpd_options": shlex.join(options)},
+        attributes={
+            "server_root": str(root),
+            "config_file": files[0],
+            "httpd": "" if is_below(server.program, "/usr/sbin") else server.program,
+            "httpd_options": shlex.join(options),
+        },
         data=data,
         same=(str(root), *files, *keys, *same),
         notes=notes,
@@ -80,18 +85,25 @@ def nginx(server: Running) -> Survey:
 
 def tomcat(server: Running) -> Survey:
     """The Java machine was told its folder, whose server.xml has those of the applications."""
-    base = Path(take_option(server.arguments, "-Dcatalina.base")[0])
+    if not (told := take_option(server.arguments, "-Dcatalina.base")[0]):
+        return any_unit(server)  # somebody's own unit of this name, with a script in front
+    base = Path(told)
     folders, keys = ["webapps"], list[str]()
     with suppress(ElementTree.ParseError):
         root = ElementTree.parse(base / "conf/server.xml").getroot()
         folders = [host.get("appBase", "webapps") for host in root.iter("Host")]
         keys = [value for one in root.iter() for name, value in one.items() if name.endswith("File")]
-    settings = f"/etc/default/{server.unit['Id'].removesuffix('.service')}"
+    data = tuple(str(base / folder) for folder in folders)
+    same = tuple(str((base / name).resolve()) for name in ("conf", "lib", *keys))
+    unit = server.unit["Id"]
+    if re.match(r"tomcat[.@]", unit):  # Red Hat's has no catalina.sh, by which the agent starts it
+        return Survey(type="systemd", attributes={"unit": unit}, data=data, same=same, takes_address=False)
+    settings = f"/etc/default/{unit.removesuffix('.service')}"
     return Survey(
         type="tomcat",
         attributes={"config_file": settings, "catalina_base": str(base), "tomcat_user": server.user},
-        data=tuple(str(base / folder) for folder in folders),
-        same=(settings, *(str((base / name).resolve()) for name in ("conf", "lib", *keys))),
+        data=data,
+        same=(settings, *same),
     )
 
 
@@ -137,7 +149,7 @@ def samba(server: Running) -> Survey:
             *same,
         ),
         users=tuple(line.partition(":")[0] for line in users.splitlines()),
-        units=("nmbd.service",),
+        units=(server.unit["Id"].replace("smb", "nmb"),),
         notes=notes,
     )
 

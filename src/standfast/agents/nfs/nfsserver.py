@@ -18,6 +18,7 @@ from standfast.agents.contract import (
     perform,
     run,
     say,
+    warn,
     whole_number,
 )
 from standfast.agents.nfs import ganesha
@@ -93,7 +94,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
         except OperationError as failure:
             if program not in _OPTIONAL:
                 raise
-            say(out, f"it goes on without {program}: {failure}")  # rpc.statd needs rpcbind, for instance
+            warn(out, f"it goes on without {program}: {failure}")  # rpc.statd needs rpcbind, for instance
     _start_threads(recall(folder).identity)
 
 

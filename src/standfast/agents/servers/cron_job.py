@@ -5,33 +5,23 @@ Source: crontab(5) of Debian, whose times the library cronsim reckons.
 
 import os
 import pwd
-import shlex
 from collections.abc import Mapping
-from datetime import UTC, datetime, tzinfo
+from datetime import datetime, tzinfo
 from pathlib import Path
-from zoneinfo import ZoneInfo
 
-from cronsim import CronSim, CronSimError
+from cronsim import CronSim
 from msgspec import Struct, json
 
 from standfast.agents.contract import Exit, OperationError, absolute_path, parameter, required
+from standfast.agents.servers.process import command_words
+from standfast.cron_times import read_schedule, read_zone
 from standfast.decoding import UnreadableError, from_json
 from standfast.wire.paths import quoted
 
 MEMORY_BYTES = 512  # one sector: it is written whole or not at all, and in its place, so on a full disk, too
-SCHEDULE_CHARS_MAX = 300  # so that it has room there
 INTERRUPTED = ("again", "skip")
 
 _TIME_S_MAX = 2**37  # in the year 6325
-_WORDS = {
-    "@hourly": "0 * * * *",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@weekly": "0 0 * * 0",
-    "@monthly": "0 0 1 * *",
-    "@yearly": "0 0 1 1 *",
-    "@annually": "0 0 1 1 *",
-}
 
 
 class Job(Struct, frozen=True, kw_only=True):
@@ -61,22 +51,19 @@ class Memory(Struct, frozen=True, kw_only=True):
 
 def job_of(env: Mapping[str, str]) -> Job:
     """Read the resource's parameters; raises OperationError."""
-    text = required(env, "command", "/usr/local/bin/reports")
-    try:
-        words = tuple(shlex.split(text))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"command cannot be read: {error}; mend its quotes") from None
-    if not words or not words[0].startswith("/"):
-        raise OperationError(
-            Exit.ARGUMENT, f'command "{text}" does not begin with an absolute path; write the program\'s'
-        )
+    words = command_words(env, "/usr/local/bin/reports")
     interrupted = parameter(env, "interrupted") or INTERRUPTED[0]
     if interrupted not in INTERRUPTED:
         raise OperationError(Exit.ARGUMENT, f'interrupted "{interrupted}" is neither "again" nor "skip"')
     folder = Path(absolute_path(env, "path", "/srv/shop"))
+    try:
+        schedule = read_schedule(required(env, "schedule", "0 2 * * *"))
+        zone = read_zone(parameter(env, "timezone"))
+    except ValueError as error:
+        raise OperationError(Exit.ARGUMENT, str(error)) from None
     return Job(
-        schedule=_schedule(required(env, "schedule", "0 2 * * *")),
-        zone=_zone(parameter(env, "timezone")),
+        schedule=schedule,
+        zone=zone,
         words=words,
         user=parameter(env, "user") or pwd.getpwuid(os.geteuid()).pw_name,
         repeats=interrupted == "again",
@@ -150,33 +137,3 @@ def remember(job: Job, memory: Memory) -> None:
 def _not_through_link(path: Path, flags: int) -> int:
     """Open a file in a folder that may belong to a server's user, who could lead root elsewhere."""
     return os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o644)
-
-
-def _schedule(text: str) -> str:
-    fields = " ".join(_WORDS.get(text.lower(), text).split())
-    try:
-        if len(fields) > SCHEDULE_CHARS_MAX or not fields.isascii():
-            raise CronSimError(f"more than {SCHEDULE_CHARS_MAX} characters, or strange ones")
-        CronSim(fields, datetime.now(UTC))
-    except (CronSimError, ValueError) as error:
-        raise OperationError(
-            Exit.ARGUMENT,
-            f'schedule "{text[:SCHEDULE_CHARS_MAX]}" cannot be read: {str(error).lower()}; write minute, hour, day, '
-            'month and weekday, such as "0 2 * * *"',
-        ) from None
-    return fields
-
-
-def _zone(name: str) -> tzinfo:
-    if name:
-        try:
-            return ZoneInfo(name)
-        except (KeyError, ValueError, OSError):
-            raise OperationError(
-                Exit.ARGUMENT, f'timezone "{name}" is not known; see: timedatectl list-timezones'
-            ) from None
-    try:
-        with Path("/etc/localtime").open("rb") as file:
-            return ZoneInfo.from_file(file)
-    except (OSError, ValueError):
-        return UTC  # as the C library takes it

@@ -66,12 +66,12 @@ def copies(env: Mapping[str, str], number: int, *, owns_folder: bool) -> tuple[P
             fields = stat_fields(pid)
             if fields is not None and fields[0] not in "ZX":
                 parents[pid] = int(fields[1])
-    others = _mains_of_others(env)
+    others = mains_of_others(env)
     leaders = [pid for pid, parent in parents.items() if parent not in parents]
     return tuple(
         Process(pid, name_of(pid), signal.SIGTERM if owns_folder and pid not in parents.values() else number)
         for pid in leaders
-        if others.isdisjoint(_line(pid)) and not _is_of_cluster(pid) and (owns_folder or not _is_unit(pid))
+        if others.isdisjoint(lineage(pid)) and not is_of_cluster(pid) and (owns_folder or not is_unit(pid))
     )
 
 
@@ -92,14 +92,14 @@ def _is_same_place(one: Workplace, other: Workplace) -> bool:
     return (one.program, one.folder) == (other.program, other.folder)
 
 
-def _is_of_cluster(pid: int) -> bool:
+def is_of_cluster(pid: int) -> bool:
     """Tell whether an agent has started a process: of another resource, or another node on this machine."""
     with suppress(OSError):
         return b"\0OCF_RESOURCE_INSTANCE=" in b"\0" + Path(f"/proc/{pid}/environ").read_bytes()
     return False
 
 
-def _is_unit(pid: int) -> bool:
+def is_unit(pid: int) -> bool:
     """Tell whether systemd or the cluster has started a process as a service, and not a person."""
     with suppress(OSError):
         groups = Path(f"/proc/{pid}/cgroup").read_text(errors="replace")
@@ -107,7 +107,7 @@ def _is_unit(pid: int) -> bool:
     return False
 
 
-def _line(pid: int) -> set[int]:
+def lineage(pid: int) -> set[int]:
     """Return a process and those that it descends from."""
     found = set[int]()
     while pid > 1 and pid not in found:
@@ -117,7 +117,7 @@ def _line(pid: int) -> set[int]:
     return found
 
 
-def _mains_of_others(env: Mapping[str, str]) -> set[int]:
+def mains_of_others(env: Mapping[str, str]) -> set[int]:
     """Return the main processes that are noted for other resources of this node."""
     own = Path(_paths(env).main_process(instance(env)))
     found = set[int]()

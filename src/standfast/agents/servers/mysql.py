@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, instance, parameter, run, say
+from standfast.agents.contract import Exit, OperationError, instance, parameter, run, say, warn
 from standfast.agents.programs import call
 from standfast.agents.servers.default_sockets_and_pid_files import SOCKET_BYTES_MAX, link, take
 from standfast.agents.servers.listening import Exchange
@@ -54,7 +54,7 @@ def _command(env: Mapping[str, str], out: TextIO) -> Command:
     first, comma, others = addresses.partition(",")
     if comma and not _takes_several(program):
         text = f"this version of {program} listens at one address only, {first} and not {others}"
-        say(out, f"{text}; listen_address chooses another")
+        warn(out, f"{text}; listen_address chooses another")
         addresses = first
     settings = _settings(program, config, options)
     words = (

@@ -1,7 +1,9 @@
 """The named resource: the name server BIND, which listens at the service's addresses."""
 
+import pwd
 import shlex
 import signal
+import stat
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TextIO
@@ -36,10 +38,19 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
     directory = parameter(env, "named_working_dir")
     base = Path(directory) if Path(directory).is_dir() else config.parent
     try:
+        options = shlex.split(parameter(env, "named_options"))
+    except ValueError as error:
+        raise OperationError(Exit.ARGUMENT, f"named_options cannot be read: {error}") from None
+    users = [
+        word[2:] or "".join(options[at : at + 1]) for at, word in enumerate(options, 1) if word[:2] == "-u"
+    ]
+    user = users[-1] if users else ""
+    try:
         text = configure(
             config.read_text(errors="surrogateescape"),
             lambda name: (base / name).read_text(errors="surrogateescape"),
             service_addresses(env),
+            lambda name: Path(name).is_relative_to(config.parent) and _may_read(user, Path(name)),
         )
     except TooDeepError:
         raise OperationError(
@@ -47,13 +58,6 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
         ) from None
     except OSError as error:
         raise OperationError(Exit.NOT_CONFIGURED, f"{error.filename}: {error.strerror}") from None
-    try:
-        options = shlex.split(parameter(env, "named_options"))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"named_options cannot be read: {error}") from None
-    users = [
-        word[2:] or "".join(options[at : at + 1]) for at, word in enumerate(options, 1) if word[:2] == "-u"
-    ]
     own = own_folder(env, "named") / "named.conf"
 
     def check(file: Path) -> None:
@@ -61,10 +65,27 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
         if checked.returncode != 0:
             raise OperationError(Exit.NOT_CONFIGURED, f"{config} is not valid: {said(checked)}")
 
-    write_checked(own, text, check, users[-1] if users else "")
+    write_checked(own, text, check, user)
     run_folder("/run/named", "bind")
     program = find_program(PACKAGE, *(("named-sdb",) if is_on(env, "named_sdb") else ()), "named")
     return Command(words=(program, "-f", "-c", str(own), *options), directory=str(base), package=PACKAGE)
+
+
+def _may_read(user: str, file: Path) -> bool:
+    """Tell whether the server reads a file without root's privileges, which it gives up, by its own user and group."""
+    try:
+        who = pwd.getpwnam(user or "root")
+    except KeyError:
+        return False
+
+    def allows(path: Path, bit: int) -> bool:
+        found = path.stat()
+        shift = 6 if found.st_uid == who.pw_uid else 3 if found.st_gid == who.pw_gid else 0
+        return bool(found.st_mode >> shift & bit)
+
+    return allows(file, stat.S_IROTH) and all(
+        allows(folder, stat.S_IXOTH) for folder in file.resolve().parents
+    )
 
 
 main = agent_of(

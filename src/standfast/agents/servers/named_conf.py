@@ -1,5 +1,6 @@
-"""BIND's configuration for one service: everything in one file, with the service's own addresses to listen at.
+"""BIND's configuration for one service: with the service's own addresses to listen at.
 
+Files in which nothing has to change stay included, so that `rndc reload` reads them anew.
 Pure but for the files it is given to read. Source: named.conf(5).
 """
 
@@ -19,9 +20,14 @@ class TooDeepError(Exception):
     """Files include each other without end."""
 
 
-def configure(text: str, read: Callable[[str], str], addresses: Sequence[str]) -> str:
-    """Return the whole configuration; without addresses it listens where it did. It has no file with its number."""
-    whole = _PID_FILE.sub("", _flatten(text, read, 0))
+def configure(
+    text: str, read: Callable[[str], str], addresses: Sequence[str], may_stay: Callable[[str], bool]
+) -> str:
+    """Return the whole configuration; without addresses it listens where it did. It has no file with its number.
+
+    `may_stay`: whether the server can read an included file itself.
+    """
+    whole = _PID_FILE.sub("", _flatten(text, read, may_stay, 0))
     if addresses:
         whole = _LISTENS.sub("", whole)
     own = "\n\tpid-file none;" + (_listen(addresses) if addresses else "")
@@ -29,10 +35,17 @@ def configure(text: str, read: Callable[[str], str], addresses: Sequence[str]) -
     return changed if found else f"options {{{own}\n}};\n{whole}"
 
 
-def _flatten(text: str, read: Callable[[str], str], depth: int) -> str:
+def _flatten(text: str, read: Callable[[str], str], may_stay: Callable[[str], bool], depth: int) -> str:
     if depth > DEPTH_MAX:
         raise TooDeepError
-    return _INCLUDE.sub(lambda match: _flatten(read(match[1]), read, depth + 1), text)
+
+    def included(match: re.Match[str]) -> str:
+        written = read(match[1])
+        inner = _flatten(written, read, may_stay, depth + 1)
+        is_changed = inner != written or any(one.search(inner) for one in (_OPTIONS, _LISTENS, _PID_FILE))
+        return match[0] if may_stay(match[1]) and not is_changed else inner
+
+    return _INCLUDE.sub(included, text)
 
 
 def _listen(addresses: Sequence[str]) -> str:

@@ -23,7 +23,7 @@ from standfast.agents.servers.server_agent import (
     own_folder,
     write_own,
 )
-from standfast.agents.servers.server_process import Command, main_process
+from standfast.agents.servers.server_process import Command, has_main_process_ended, main_process
 
 PACKAGE = "nginx"
 PID_FILE = "/run/nginx.pid"  # where distributions have built it to write one
@@ -87,7 +87,7 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
     status = systemd.main(operation, env, out)
     if operation == "stop":
         return Exit.STILL_HERE if status == Exit.GENERIC else status
-    if status == Exit.SUCCESS and main_process(env) is None:
+    if status == Exit.SUCCESS and main_process(env) is None and not has_main_process_ended(env):
         say(
             out,
             f"{instance(env)}: {parameter(env, 'unit')} has no main process; name the unit of nginx itself",

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, parameter, perform, required, run, whole_number
+from standfast.agents.servers.data_users import end_data_users, note_data
 from standfast.agents.servers.server_process import (
     Command,
     check_server,
@@ -27,8 +28,9 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
     return perform("process", _OPERATIONS, operation, env, out)
 
 
-def _command(env: Mapping[str, str]) -> Command:
-    text = required(env, "command", "/usr/bin/myserver --port 80")
+def command_words(env: Mapping[str, str], example: str) -> tuple[str, ...]:
+    """Return the words of the parameter `command`; raises OperationError."""
+    text = required(env, "command", example)
     try:
         words = tuple(shlex.split(text))
     except ValueError as error:
@@ -37,6 +39,11 @@ def _command(env: Mapping[str, str]) -> Command:
         raise OperationError(
             Exit.ARGUMENT, f'command "{text}" does not begin with an absolute path; write the program\'s'
         )
+    return words
+
+
+def _command(env: Mapping[str, str]) -> Command:
+    words = command_words(env, "/usr/bin/myserver --port 80")
     return Command(words=words, user=parameter(env, "user"), directory=parameter(env, "directory") or "/")
 
 
@@ -47,13 +54,21 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
         return
     sound_at = time.monotonic() + wait_s
     start_server(env, command, out, lambda: time.monotonic() >= sound_at, within_s=wait_s + 1)
+    _note_data(env)
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     wait_s = math.inf
     if parameter(env, "shutdown_wait"):
         wait_s = whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX)
+    _note_data(env)
     end_server(env, out, wait_s=wait_s, number=_stop_signal(env))
+    end_data_users(env, out, wait_s=wait_s, number=_stop_signal(env))
+
+
+def _note_data(env: Mapping[str, str]) -> None:
+    if (pid := main_process(env)) is not None:
+        note_data(env, (pid,))
 
 
 def _stop_signal(env: Mapping[str, str]) -> int:
@@ -68,6 +83,7 @@ def _stop_signal(env: Mapping[str, str]) -> int:
 
 def _status(env: Mapping[str, str], _out: TextIO) -> None:
     check_server(env, _command(env).words[0])
+    _note_data(env)
 
 
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:

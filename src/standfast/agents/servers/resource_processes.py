@@ -7,10 +7,9 @@ own), two marks count: the resource's name in their environment, and its file as
 import os
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from pathlib import Path
 
 from standfast.agents.contract import instance
-from standfast.agents.process_table import other_pids, stat_fields
+from standfast.agents.process_table import other_pids, read_of, stat_fields
 from standfast.agents.program_output import own_outputs
 from standfast.agents.servers.control_group import members
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -40,7 +39,7 @@ def roots(pids: Collection[int]) -> list[int]:
 
 def _is_marked(pid: int, marks: set[bytes], outputs: Collection[str]) -> bool:
     with suppress(OSError):
-        if marks <= set(Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")):
+        if marks <= set(read_of(pid, "environ").split(b"\0")):
             return True
     with suppress(OSError):
         return bool(outputs) and os.readlink(f"/proc/{pid}/fd/1") in outputs  # noqa: PTH115

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, instance, parameter, run
+from standfast.agents.contract import Exit, OperationError, instance, parameter, run, warn
 from standfast.agents.servers.default_sockets_and_pid_files import link
 from standfast.agents.servers.listening import Exchange
 from standfast.agents.servers.server_agent import (
@@ -25,6 +25,11 @@ PACKAGE = "samba"
 USUAL = "/etc/samba/smb.conf"
 UNITS = ("smbd.service", "smb.service")  # Debian's, Red Hat's
 LOGS = "/var/log/samba"
+
+# A client says which dialects it knows: [MS-SMB2], 2.2.3. The kernel takes a connection for a server that hangs, too.
+_NEGOTIATE = bytes.fromhex(
+    f"0000006c fe534d42 4000 {'00' * 8} 0100 {'00' * 48} 2400 0400 0100 {'00' * 30} 0202 1002 0003 0203"
+)
 
 
 def _command(env: Mapping[str, str], _out: TextIO) -> Command:
@@ -59,7 +64,7 @@ _smbd = agent_of(
     Application(
         type="samba",
         command=_command,
-        exchange=Exchange(),
+        exchange=Exchange(says=_NEGOTIATE, answers=(b"",)),
         startup_wait_s=30,
         reload_signal=signal.SIGHUP,
         units=lambda env: UNITS if parameter(env, "config_file") == USUAL else (),
@@ -79,7 +84,7 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
             if main_process(names) is None:
                 start_server(names, _words(env, "nmbd"), out, lambda: True, within_s=1)
         except OperationError as failure:
-            out.write(f"{instance(env)}: it goes on without nmbd: {failure}\n")
+            warn(out, f"{instance(env)} goes on without nmbd: {failure}")
     if operation == "stop":
         end_server(_names(env), out)
     return status

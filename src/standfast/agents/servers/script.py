@@ -5,25 +5,34 @@ open, and a pipe that nobody reads any more would kill it.
 """
 
 import errno
+import math
 import os
 import stat
 import subprocess
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO, TextIO
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError, parameter, perform, run
+from standfast.agents.process_table import Process, name_of, names_of
 from standfast.agents.program_output import bound_output, open_output, output_path, place_output, report
 from standfast.agents.servers.control_group import enter, make_group
+from standfast.agents.servers.data_users import end_data_users, has_data_users, note_data
+from standfast.agents.servers.resource_processes import resource_processes, roots
 from standfast.agents.servers.script_processes import (
+    GRACE_S,
     buried,
     end_left,
     ended_since,
     forget_left,
     has_failed,
+    is_started,
     note_followers,
     note_left,
+    shutdown_wait_s,
+    still_left,
     take_in_orphans,
     wait_for,
 )
@@ -84,13 +93,36 @@ def _execute(env: Mapping[str, str], out: TextIO, operation: str) -> None:
         reason = report(output, begins_at, out)
     if operation == "status":
         knows = knows_status(_text_of(file))
-        if knows and status == DOES_NOT_RUN:
+        if status == DOES_NOT_RUN and (knows or (knows is None and _has_answered(env))):
             raise OperationError(Exit.NOT_RUNNING, f"{file} status says that it does not run")
         if knows is False:
             text = f"{file} knows no status, so nobody can tell whether it runs; add that to it"
             raise OperationError(Exit.GENERIC, text)
     ending = f"returned {status}" if status > 0 else f"was ended by signal {-status}"
     raise OperationError(Exit.GENERIC, ": ".join(filter(None, (f"{file} {operation} {ending}", reason))))
+
+
+def _note_answer(env: Mapping[str, str]) -> None:
+    """The script was started, and its status says that it runs: it knows the word, whatever its text looks like."""
+    if is_started(env) and not _has_answered(env):
+        with suppress(OSError):  # then its 3 is a failure like any other
+            _answer_path(env).write_text(_version(env))
+
+
+def _has_answered(env: Mapping[str, str]) -> bool:
+    with suppress(OSError, ValueError):
+        return _answer_path(env).read_text() == _version(env)
+    return False
+
+
+def _version(env: Mapping[str, str]) -> str:
+    """Return what tells the script from another one in its place."""
+    found = Path(parameter(env, "file")).stat()
+    return f"{found.st_ino} {found.st_size} {found.st_mtime_ns}"
+
+
+def _answer_path(env: Mapping[str, str]) -> Path:
+    return _output_path(env).with_suffix(".answered")
 
 
 def _text_of(file: str) -> str:
@@ -148,6 +180,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
     _execute(env, out, "start")
     unit = unit_of_script(Path(parameter(env, "file")))
     note_left(env, unit)
+    note_data(env, still_left(env))
     if unit:
         stop_after_daemon(unit)
 
@@ -156,20 +189,58 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     if unit := unit_of_script(Path(parameter(env, "file"))):
         free_to_stop(unit)
     is_failed = has_failed(env)
-    _execute(env, out, "stop")
+    note_data(env, still_left(env))
+    try:
+        _execute(env, out, "stop")
+    except OperationError:
+        # Its status may say next that nothing runs, and know no more than its pid file.
+        if not still_left(env) or _denies_running(env, out):
+            _end_rest(env, out, is_failed=is_failed)
+        raise
+    _end_rest(env, out, is_failed=is_failed)
+    forget_left(env)
+
+
+def _denies_running(env: Mapping[str, str], out: TextIO) -> bool:
+    try:
+        _execute(env, out, "status")
+    except OperationError as error:
+        return error.status is Exit.NOT_RUNNING
+    return False
+
+
+def _end_rest(env: Mapping[str, str], out: TextIO, *, is_failed: bool) -> None:
     if parameter(env, "RGMANAGER_meta_refcnt") in {"", "0"}:  # else another service has started it, too
         end_left(env, out, is_failed=is_failed)
-    forget_left(env)
+        if has_data_users(env):
+            end_data_users(env, out, wait_s=shutdown_wait_s(env) or math.inf, grace_s=GRACE_S)
 
 
 def _status(env: Mapping[str, str], out: TextIO) -> None:
     ended = ended_since(env)
     bound_output(env)
-    _execute(env, out, "status")
+    _ask_status(env, out)
     if buried(ended):
-        _execute(env, out, "status")
+        _ask_status(env, out)
     if ended:
         note_followers(env, unit_of_script(Path(parameter(env, "file"))))
+    _note_answer(env)
+    note_data(env, still_left(env))
+
+
+def _ask_status(env: Mapping[str, str], out: TextIO) -> None:
+    """After a stop that has failed or taken too long, NOT_RUNNING lets the service start elsewhere: so it has to be true."""
+    try:
+        _execute(env, out, "status")
+    except OperationError as error:
+        if error.status is not Exit.NOT_RUNNING:
+            raise
+        if left := still_left(env) or (roots(resource_processes(env)) if is_started(env) else ()):
+            names = names_of([Process(pid, name_of(pid)) for pid in left])
+            raise OperationError(Exit.GENERIC, f"{error}, but {names} does") from None
+        if has_data_users(env):
+            raise OperationError(Exit.GENERIC, f"{error}, but its program works on its data") from None
+        raise
 
 
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:

@@ -18,7 +18,7 @@ from typing import TextIO
 
 from msgspec import Struct
 
-from standfast.agents.contract import OperationError, instance, parameter, whole_number
+from standfast.agents.contract import OperationError, instance, whole_number
 from standfast.agents.process_table import (
     Process,
     began,
@@ -78,8 +78,7 @@ def note_left(env: Mapping[str, str], unit: str) -> None:
 
     What ran before runs on where a script finds that there is nothing to start.
     """
-    before = {left.pid for left in _noted(env) if began(left.pid) == left.start}
-    _write(env, before.union(_of_unit(unit) if unit else _taken_in()))
+    _write(env, {*still_left(env), *(_of_unit(unit) if unit else _taken_in())})
 
 
 def has_failed(env: Mapping[str, str]) -> bool:
@@ -104,15 +103,28 @@ def end_left(env: Mapping[str, str], out: TextIO, *, is_failed: bool) -> None:
         return tuple(Process(pid, name_of(pid)) for pid in roots(set(resource_processes(env)) - killed))
 
     if at_first:
-        wait_s = FAILED_S if is_failed else math.inf
-        if parameter(env, "shutdown_wait"):
-            wait_s = whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX) or wait_s
+        wait_s = shutdown_wait_s(env) or (FAILED_S if is_failed else math.inf)
         ending = Ending(env, out, wait_s=wait_s, because="the script's stop has left it running")
         ask_at = time.monotonic() + (0 if is_failed else min(GRACE_S, ending.wait_s / 2))
         while found := left():
             if time.monotonic() >= ask_at or not ending.goes_on(found):
                 ending.press(left)
     remove_group(env)
+
+
+def shutdown_wait_s(env: Mapping[str, str]) -> int:
+    """Return the time that cluster.conf gives the script's program to end, 0 where it gives none."""
+    return whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX)
+
+
+def is_started(env: Mapping[str, str]) -> bool:
+    """Tell whether the script was started here, and not stopped since."""
+    return _note(env).exists()
+
+
+def still_left(env: Mapping[str, str]) -> list[int]:
+    """Return the noted processes that run."""
+    return [left.pid for left in _noted(env) if began(left.pid) == left.start]
 
 
 def forget_left(env: Mapping[str, str]) -> None:

@@ -37,6 +37,7 @@ from standfast.agents.servers.server_process import (
     main_process,
     start_server,
 )
+from standfast.agents.servers.suspended_processes import wake
 from standfast.agents.servers.unit_reload_forwarding import keep_standing_in, stand_down, stand_in
 from standfast.wire.agent_calls import ADDRESSES_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
@@ -104,7 +105,10 @@ def agent_of(application: Application) -> Main:
             wait_s = whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX)
         except OperationError as error:
             say(out, f"{error}; it has all the time of the stop")
-        usual_s = FAILED_S if main_process(env) is not None and not answers(env) else math.inf
+        usual_s = math.inf
+        if main_process(env) is not None:
+            wake(env)  # one that was only suspended answers then, and has all the time
+            usual_s = math.inf if answers(env) else FAILED_S
         number, hurry = application.signals
         end_server(
             env,

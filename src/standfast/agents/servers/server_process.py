@@ -35,6 +35,7 @@ from standfast.agents.servers.control_group import enter, make_group, remove_gro
 from standfast.agents.servers.default_sockets_and_pid_files import give_back
 from standfast.agents.servers.duplicate_processes import copies, forget_workplace, note_workplace
 from standfast.agents.servers.resource_processes import resource_processes, roots
+from standfast.agents.servers.suspended_processes import check_awake, wake
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 LAST_WORDS_S = 5.0  # how long the processes of a server that has not started may take to write why
@@ -166,6 +167,8 @@ def end_server(
 
     ending = Ending(env, out, wait_s=wait_s, hurry=hurry)
     ends_in_order = bool(main())
+    if ends_in_order:
+        wake(env)
     while main():
         ending.press(main)
     if left():
@@ -187,13 +190,14 @@ def end_server(
 
 
 def check_server(env: Mapping[str, str], what: str) -> None:
-    """Raise OperationError where the resource's main process does not run."""
+    """Raise OperationError where the resource's main process does not run, or is suspended."""
     pid = main_process(env)
     if pid is None:
         left = _left_behind(env) if has_main_process_ended(env) else ""
         raise OperationError(
             Exit.NOT_RUNNING, f"{what} does not run; what it printed is in {output_path(env)}{left}"
         )
+    check_awake(env, pid, what)
     note_workplace(env, pid)
     bound_output(env)
 

@@ -25,9 +25,21 @@ from standfast.agents.contract import (
 )
 from standfast.agents.program_stop import Ending
 from standfast.agents.programs import call, said
-from standfast.agents.servers.server_process import forget_main_process, main_process, note_main_process
+from standfast.agents.servers.server_process import (
+    forget_main_process,
+    has_main_process_ended,
+    main_process,
+    note_main_process,
+)
+from standfast.agents.servers.suspended_processes import check_awake, is_suspended
 from standfast.agents.servers.unit_stop import may_kill, return_clock, take_clock
-from standfast.agents.systemd_ordering import UNITS, free_to_stop, stop_after_daemon
+from standfast.agents.systemd_ordering import (
+    UNITS,
+    free_to_stop,
+    reload_units,
+    stop_after_daemon,
+    take_place_away,
+)
 from standfast.wire.agent_calls import UNIT_UP, unit_name
 
 ANSWER_S_MAX = 20.0  # how long systemd may leave a question unanswered
@@ -101,14 +113,12 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
         raise OperationError(
             Exit.NOT_INSTALLED, f"{unit} is {found.get('LoadState', 'unknown')} on this node; install it"
         )
-    if found.get("UnitFileState") in _ENABLED:
-        say(out, f"{unit} also starts at boot; leave that to the cluster, with: systemctl disable {unit}")
-    stop_after_daemon(unit)
     if found.get("ActiveState") != "active":
         _, trouble = _tell(env, "start", unit, UNIT_UP)
         if trouble:
             raise OperationError(Exit.GENERIC, f"{unit} does not start: {trouble}; see: journalctl -u {unit}")
         found = _look(env, unit)
+    stop_after_daemon(unit)  # only now: it takes systemd longer than most starts
     if _is_wrapper(found):
         for part in _wanted_parts(found):  # one that has died is not started by a wrapper that is active
             stop_after_daemon(part)
@@ -162,9 +172,17 @@ def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[st
         env, out, wait_s=whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX) or math.inf
     ).wait_s
     kill_at = time.monotonic() + wait_s
-    free_to_stop(unit)
+    if is_suspended(int(found.get("MainPID") or 0)):  # else its ExecStop= waits in vain
+        call(("systemctl", "kill", "--signal=CONT", "--", unit), package="systemd")
+    has_died = has_main_process_ended(env)
+    if has_died:  # its clients wait, and mostly nothing is left to be stopped
+        take_place_away(unit)
+    else:
+        free_to_stop(unit)
     ended = _stopped_within(env, unit, min(QUICK_S, wait_s))
     if ended is None:
+        if has_died:
+            reload_units()
         take_clock(env, unit, found)
         ended = _stopped_within(env, unit, kill_at - time.monotonic())
     lost = "and was killed; what it had not written yet is lost"
@@ -215,9 +233,13 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
             Exit.NOT_RUNNING,
             f"{unit} is {state} ({found.get('SubState')}, {found.get('Result')}); see: journalctl -u {unit}",
         )
+    if found.get("UnitFileState") in _ENABLED:
+        warn(out, f"{unit} also starts at boot; leave that to the cluster, with: systemctl disable {unit}")
     if _is_wrapper(found):
         found = _look_into(env, unit, found, out)
-    note_main_process(env, int(found.get("MainPID") or 0))
+    pid = int(found.get("MainPID") or 0)
+    note_main_process(env, pid)
+    check_awake(env, pid, unit)
 
 
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:

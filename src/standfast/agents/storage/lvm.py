@@ -23,6 +23,7 @@ from standfast.agents.contract import (
     required,
     run,
     say,
+    warn,
 )
 from standfast.agents.programs import REPORT_BYTES_MAX, call, must, said
 from standfast.agents.storage.selffence import or_fence
@@ -124,7 +125,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
         must(("vgchange", "--addtag", f"{TAG}{own[-1]}", group), package=PACKAGE)
     is_automatic = _group(group).vg_autoactivation
     if is_automatic is None:
-        say(out, f"{group} may become active at each boot; see auto_activation_volume_list in lvm.conf(5)")
+        warn(out, f"{group} may become active at each boot; see auto_activation_volume_list in lvm.conf(5)")
     elif is_automatic:
         # Else the machine would activate it by itself when it boots, whoever has it then.
         must(("vgchange", "--setautoactivation", "n", group), package=PACKAGE)

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import TextIO
 
 from standfast.boot.applying import apply_site, see_changes
+from standfast.boot.cluster_conf_sync import bring_in_force, compare
 from standfast.boot.commands.options import boot_paths, parser
 from standfast.boot.settings_store import load_site
 
@@ -25,7 +26,9 @@ def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
         told.append(text)
         out.write(f"{text}\n")
 
+    behind = compare(paths, site, say)
     apply_site(paths, site, say)
+    exit_status = 0 if behind is None else bring_in_force(paths, behind, say)
     if not told:
         out.write("everything is as the settings say\n")
-    return 0
+    return exit_status

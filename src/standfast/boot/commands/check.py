@@ -2,23 +2,29 @@
 
 import os
 from collections.abc import Sequence
+from ipaddress import ip_address
 from pathlib import Path
 from typing import TextIO
 
 from standfast.boot.applying import see_changes
-from standfast.boot.cluster_conf_nodes import cluster_key, read_configuration
+from standfast.boot.cluster_conf_nodes import cluster_key, read_configuration, single_failures
 from standfast.boot.commands.options import boot_paths, parser
 from standfast.boot.dhcp_probe import other_server
 from standfast.boot.identity.admission import machine_secret
-from standfast.boot.identity.overlay import overlay_folders
-from standfast.boot.server.boot_checks import BootFacts, find_faults
+from standfast.boot.identity.contents import HOSTS, Shared, addresses_in, is_loopback
+from standfast.boot.identity.identities import files_of, is_stale, read_shared
+from standfast.boot.image.shared_root import flaws
+from standfast.boot.image.store import ImageStore, damage
+from standfast.boot.mirror import behind_s
+from standfast.boot.server.boot_checks import BootFacts, find_faults, find_risks
 from standfast.boot.server.boot_overview import spread_s
-from standfast.boot.server_programs import listens, server_programs
+from standfast.boot.server_programs import NFS_PORT, listens, server_programs
 from standfast.boot.settings_store import load_site
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import Site
 from standfast.boot.stages import read_boots
 from standfast.conf.load import load
+from standfast.errors import StandfastError
 
 
 def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
@@ -28,6 +34,7 @@ def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
     site = load_site(paths)
     faults = list(find_faults(_look(paths, site)))
     out.writelines(f"{fault}\n" for fault in faults)
+    out.writelines(f"note: {risk}\n" for risk in find_risks(site))
     if not faults:
         out.write("nothing is wrong\n")
     return 1 if faults else 0
@@ -38,11 +45,19 @@ def _look(paths: BootPaths, site: Site) -> BootFacts:
     text = read_configuration(paths)
     cluster = load(paths.cluster_conf, text.encode()).cluster
     key = None if cluster is None else cluster_key(paths, text)
+    shared = Shared() if cluster is None else read_shared(paths)
+    files = {node: files_of(paths, site, node, shared) for node in site.nodes}
+    hosts = [addresses_in(each[HOSTS].data.decode(errors="replace")) for each in files.values()]
+    members = () if cluster is None else tuple(node.name for node in cluster.nodes)
     return BootFacts(
         site=site,
         cluster=cluster,
         missing_key="" if key is None or key.exists() else str(key),
-        images=frozenset(int(path.parent.name) for path in Path(site.www, "img").glob("[1-9]*/manifest")),
+        images=frozenset(
+            number
+            for number in {site.image_of(node) for node in site.nodes}
+            if _is_whole(paths, site, number)
+        ),
         differing=tuple(see_changes(paths, site).write),
         stopped=tuple(
             program.unit for program in server_programs(paths, site) if not listens(program.address)
@@ -50,20 +65,38 @@ def _look(paths: BootPaths, site: Site) -> BootFacts:
         admitted=frozenset(name for name in names if machine_secret(paths, name)),
         other_dhcp=other_server(site.interface),
         spread_s=spread_s({name: read_boots(paths, name) for name in names}),
-        loopback_hosts=tuple(_loopback_hosts(paths, site)),
+        loopback_hosts=tuple(
+            f"the /etc/hosts that {paths.overlays} gives to {node.name}"
+            for node, known in zip(site.nodes, hosts, strict=True)
+            if any(is_loopback(known.get(name.lower(), "")) for name in (*names, *members))
+        ),
+        stale=tuple(node.name for node in site.nodes if cluster and is_stale(paths, site, node, files[node])),
+        unnamed=tuple(
+            name
+            for name in members
+            if not _is_address(name) and any(name.lower() not in known for known in hosts)
+        ),
+        warnings=single_failures(text),
+        flawed_roots=tuple(
+            f"{root}: {flaw}"
+            for root in {Path(site.nfs, str(site.image_of(node))).resolve() for node in site.nodes}
+            for flaw in flaws(root)
+        ),
+        serves_nfs=listens((site.address, NFS_PORT)),
+        behind_s=behind_s(paths, site),
     )
 
 
-def _loopback_hosts(paths: BootPaths, site: Site) -> set[str]:
-    """Return the administrator's own /etc/hosts that name a node behind a loopback address."""
-    names = {node.name for node in site.nodes}
-    files = {folder / "etc/hosts" for node in site.nodes for folder in overlay_folders(paths, node)}
-    return {
-        str(file)
-        for file in files
-        if file.is_file()
-        and any(
-            line.startswith("127.") and not names.isdisjoint(line.split()[1:])
-            for line in file.read_text(errors="replace").splitlines()
-        )
-    }
+def _is_whole(paths: BootPaths, site: Site, number: int) -> bool:
+    try:
+        return not damage(ImageStore(paths=paths, site=site), number)
+    except StandfastError:
+        return False
+
+
+def _is_address(name: str) -> bool:
+    try:
+        ip_address(name)
+    except ValueError:
+        return False
+    return True

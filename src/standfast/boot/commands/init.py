@@ -9,7 +9,7 @@ from standfast.boot.applying import apply_site, see_changes
 from standfast.boot.commands.options import PROGRAM, boot_paths, parser
 from standfast.boot.dhcp_probe import other_server
 from standfast.boot.own_address import find_interface
-from standfast.boot.server_programs import check_installed, server_programs
+from standfast.boot.server_programs import NFS_PORT, check_installed, server_programs
 from standfast.boot.settings_store import create_site, load_site
 from standfast.boot.site.settings import Site, check_site, refuse
 from standfast.boot.site.settings_file import write_settings
@@ -72,6 +72,10 @@ def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
     create_site(paths, site)
     out.write(f"wrote {paths.settings}\n")
     apply_site(paths, site, lambda text: _say(out, text))
+    tcp = ", ".join(map(str, sorted({program.address[1] for program in server_programs(paths, site)})))
+    out.write(
+        f"a firewall has to let in at {interface}: UDP 53, 67, 69; TCP {tcp}, and {NFS_PORT} for roots over NFS\n"
+    )
     out.write(f"{address} is the boot server of {options.network}. Next: {PROGRAM} image build\n")
     return 0
 

@@ -2,8 +2,10 @@
 
 import asyncio
 import os
+import time
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import TextIO
 
 from msgspec.structs import replace
@@ -13,16 +15,22 @@ from standfast.boot.cluster_conf_nodes import (
     make_cluster_key,
     new_configuration,
     read_configuration,
+    single_failures,
     with_nodes,
     without_nodes,
     write_configuration,
 )
-from standfast.boot.cluster_conf_sync import activate, fetch_newest
+from standfast.boot.cluster_conf_sync import activate, bring_in_force, fetch_newest
 from standfast.boot.commands.options import PROGRAM, boot_paths, parser
 from standfast.boot.commands.tables import aligned
-from standfast.boot.identity.admission import forget_machine, open_admission
+from standfast.boot.identity.admission import forget_machine, machine_secret, open_admission, open_admissions
+from standfast.boot.identity.contents import HOSTS
+from standfast.boot.identity.identities import files_of, read_shared
 from standfast.boot.image.store import ImageStore, check_bootable
+from standfast.boot.node_console import console_of, enter
+from standfast.boot.node_ssh import ASKED_AT_ONCE, Said, run_on
 from standfast.boot.power import Power, switch
+from standfast.boot.running_nodes import members_among
 from standfast.boot.settings_store import edit_site, load_site
 from standfast.boot.site.node_ranges import spell_out
 from standfast.boot.site.paths import BootPaths
@@ -36,11 +44,13 @@ from standfast.boot.site.settings import (
     read_mac,
     refuse,
 )
+from standfast.boot.stages import JOINED, STAGES, read_boots
 from standfast.conf.load import load
 from standfast.conf.model import ClusterNode
 from standfast.errors import ConfError
 
 Say = Callable[[str], None]
+_HEADS = ("NAME", "ADDRESS", "CARD", "IMAGE", "ROOT", "GROUP")
 
 
 def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
@@ -89,8 +99,14 @@ def _parser() -> ArgumentParser:
     remove = word("remove", "Remove machines, also from cluster.conf; they boot no more.", _remove)
     remove.add_argument("names", nargs="+", metavar="NAME")
     word("list", "List the machines.", _list)
+    word("show", "Show all that is known of a machine, and its last boots.", _show).add_argument(
+        "name", metavar="NAME"
+    )
     admit = word("admit", "Let machines tell their secrets once more: their hardware has changed.", _admit)
     admit.add_argument("names", nargs="+", metavar="NAME")
+    word("console", "Open a machine's serial console, by its fence device.", _console).add_argument(
+        "name", metavar="NAME"
+    )
     for power in Power:
         purpose = (
             f"Switch machines {power} by their fence devices."
@@ -98,7 +114,11 @@ def _parser() -> ArgumentParser:
             else ("Switch machines off and on by their fence devices.")
         )
         switched = word(str(power), purpose, _switch)
-        switched.set_defaults(power=power)
+        switched.set_defaults(power=power, force=power is Power.ON)
+        if power is not Power.ON:
+            switched.add_argument(
+                "--force", action="store_true", help="also those that take part in the cluster"
+            )
         switched.add_argument("names", nargs="+", metavar="NAME")
     return whole
 
@@ -142,15 +162,20 @@ def _add(paths: BootPaths, options: Namespace, say: Say) -> int:
             open_admission(paths, name)
         return site  # the settings come last: until they are written, the same command does all of it again
 
-    fetch_newest(paths, load_site(paths))
+    member = fetch_newest(paths, load_site(paths))
     before = read_configuration(paths)
     site = edit_site(paths, edit)
-    apply_site(paths, site, say)  # first: running nodes find a new one by the names that are served then
-    failed = _activate(paths, site, before, say)
+    apply_site(paths, site, say)
+    failed = 0
+    if member is None:
+        _tell_if_unheard(paths, site, say)
+    else:
+        _tell_names(paths, site, say)  # first: running nodes have to find the new ones
+        failed = read_configuration(paths) != before and bring_in_force(paths, member, say)
     for name in names:
         node = known_node(site, name)
         say(f"{name} is {node.address}; its machine is taken as {name} at its first boot")
-    return failed
+    return int(failed)
 
 
 def _write_configuration(paths: BootPaths, text: str) -> None:
@@ -158,15 +183,34 @@ def _write_configuration(paths: BootPaths, text: str) -> None:
         write_configuration(paths, text)
 
 
-def _activate(paths: BootPaths, site: Site, before: str, say: Say) -> int:
-    """Make a cluster.conf that has changed active where the cluster runs."""
-    text = read_configuration(paths)
-    reason = "" if text == before else activate(paths, site, text)
-    if not reason:
-        return 0
-    say(f"the running cluster does not take the new {paths.cluster_conf}:\n{reason.strip()}")
-    say("If it needs a full stop, copy that file to a node and run there: standfast reconfigure FILE")
-    return 1
+def _tell_names(paths: BootPaths, site: Site, say: Say) -> None:
+    """Give the nodes that run their new /etc/hosts: they are to know each other without this server."""
+    shared = read_shared(paths)
+
+    def tell(node: BootNode) -> Said:
+        text = files_of(paths, site, node, shared)[HOSTS].data
+        return run_on(
+            paths, node, (f"cat >/{HOSTS}.new && chmod 644 /{HOSTS}.new && mv /{HOSTS}.new /{HOSTS}",), text
+        )
+
+    nodes = [node for node in site.nodes if _was_in_cluster(paths, node)]
+    with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
+        for node, said in zip(nodes, pool.map(tell, nodes), strict=True):
+            if said.is_reached and said.exit_code != 0:
+                say(
+                    f"{node.name} knows the new names by this server alone, until its next boot: {said.error}"
+                )
+
+
+def _tell_if_unheard(paths: BootPaths, site: Site, say: Say) -> None:
+    if any(_was_in_cluster(paths, node) for node in site.nodes):
+        say(
+            f"no node with quorum answers; where the cluster runs all the same, it gets the change by: {PROGRAM} apply"
+        )
+
+
+def _was_in_cluster(paths: BootPaths, node: BootNode) -> bool:
+    return any(boot.last.word == JOINED for boot in read_boots(paths, node.name))
 
 
 def _set(paths: BootPaths, options: Namespace, say: Say) -> int:
@@ -197,7 +241,7 @@ def _remove(paths: BootPaths, options: Namespace, say: Say) -> int:
             raise
         before = read_configuration(paths)
         text = without_nodes(before, names) if before else ""
-        if reason := "" if text == before else activate(paths, site, text):
+        if reason := "" if member is None or text == before else activate(paths, member, text):
             raise refuse(
                 f"the running cluster does not let {', '.join(names)} go, and nothing was changed: {reason.strip()}"
             )
@@ -206,25 +250,44 @@ def _remove(paths: BootPaths, options: Namespace, say: Say) -> int:
             forget_machine(paths, node.name)
         return replace(site, nodes=tuple(node for node in site.nodes if node not in gone))  # last, as above
 
-    fetch_newest(paths, load_site(paths))
-    apply_site(paths, edit_site(paths, edit), say)
+    member = fetch_newest(paths, load_site(paths))
+    site = edit_site(paths, edit)
+    apply_site(paths, site, say)
+    if member is None:
+        _tell_if_unheard(paths, site, say)
+    for line in single_failures(read_configuration(paths)):
+        say(line)
     return 0
 
 
 def _list(paths: BootPaths, _: Namespace, say: Say) -> int:
     site = load_site(paths)
-    rows = [("NAME", "ADDRESS", "CARD", "IMAGE", "ROOT", "GROUP")]
-    rows += [
-        (
-            node.name,
-            node.address,
-            ",".join(node.macs),
-            f"{site.image_of(node) or '-'}{' (pinned)' if node.image else ''}",
-            str(site.root_of(node)),
-            node.group or "-",
+    for line in aligned([_HEADS, *(_row(site, node) for node in site.nodes)]):
+        say(line)
+    return 0
+
+
+def _row(site: Site, node: BootNode) -> tuple[str, ...]:
+    image = f"{site.image_of(node) or '-'}{' (pinned)' if node.image else ''}"
+    return (node.name, node.address, ",".join(node.macs), image, str(site.root_of(node)), node.group or "-")
+
+
+def _show(paths: BootPaths, options: Namespace, say: Say) -> int:
+    site = load_site(paths)
+    node = known_node(site, options.name)
+    if node.name in open_admissions(paths):
+        machine = "the one that boots next with its card"
+    else:
+        machine = (
+            "admitted"
+            if machine_secret(paths, node.name)
+            else f"none; admit one: {PROGRAM} node admit {node.name}"
         )
-        for node in site.nodes
-    ]
+    rows = [*zip(_HEADS, _row(site, node), strict=True), ("MACHINE", machine)]
+    for boot in reversed(read_boots(paths, node.name)):
+        began = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(boot.stages[0].at))
+        says = STAGES[boot.last.word] + (f": {boot.last.text}" if boot.last.text else "")
+        rows.append(("BOOT", f"{began}, image {boot.image}: after {boot.last.uptime_s:.0f} s it {says}"))
     for line in aligned(rows):
         say(line)
     return 0
@@ -241,13 +304,32 @@ def _admit(paths: BootPaths, options: Namespace, say: Say) -> int:
 
 def _switch(paths: BootPaths, options: Namespace, say: Say) -> int:
     site = load_site(paths)
-    names = [known_node(site, name).name for name in spell_out(options.names)]
-    nodes = _cluster_nodes(paths, names)
+    machines = [known_node(site, name) for name in spell_out(options.names)]
+    nodes = _cluster_nodes(paths, [machine.name for machine in machines])
+    if not options.force:
+        _spare_members(paths, site, machines)
     failed = 0
     for name, reason in asyncio.run(switch(nodes, options.power, paths.prefix)).items():
         say(f"{name}: {reason or f'switched {options.power}'}")
         failed += bool(reason)
     return 1 if failed else 0
+
+
+def _console(paths: BootPaths, options: Namespace, say: Say) -> int:
+    (node,) = _cluster_nodes(paths, [known_node(load_site(paths), options.name).name])
+    console = console_of(node)
+    say(f"this is the console of {node.name}; leave it with: {console.keys}")
+    enter(console)
+
+
+def _spare_members(paths: BootPaths, site: Site, nodes: Sequence[BootNode]) -> None:
+    """Raise ConfError where one of these takes part in the cluster: its services would lose their power."""
+    members = members_among(paths, site, nodes)
+    if members:
+        raise refuse(
+            f"in the cluster, and perhaps at work: {', '.join(members)}; nothing was switched. "
+            f"Run there first: standfast down; or add --force"
+        )
 
 
 def _cluster_nodes(paths: BootPaths, names: Sequence[str]) -> list[ClusterNode]:

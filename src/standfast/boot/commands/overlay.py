@@ -7,16 +7,16 @@ from typing import TextIO
 
 from standfast.boot.commands.options import boot_paths, parser
 from standfast.boot.commands.tables import aligned
-from standfast.boot.identity.contents import node_files
-from standfast.boot.identity.identities import read_shared
-from standfast.boot.identity.overlay import laid_over, overlay_files
+from standfast.boot.identity.identities import files_of, read_shared
+from standfast.boot.identity.overlay import REMOVALS, overlay_files
 from standfast.boot.identity.sealing import pack
-from standfast.boot.identity.ssh_keys import host_keys
 from standfast.boot.node_ssh import run_on
 from standfast.boot.settings_store import load_site
 from standfast.boot.site.node_ranges import spell_out
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site, known_node
+
+_LAY = f"cd / && rm -f {REMOVALS} && tar -xz && {{ test ! -e {REMOVALS} || xargs -a {REMOVALS} -d '\\n' rm -f --; }}"
 
 
 def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
@@ -39,7 +39,7 @@ def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
 def _show(paths: BootPaths, site: Site, options: Namespace, out: TextIO) -> int:
     node = known_node(site, options.name)
     own = overlay_files(paths, site, node)
-    files = laid_over(node_files(site, node, read_shared(paths), host_keys(paths, node.name)), own)
+    files = files_of(paths, site, node, read_shared(paths))
     if options.file is None:
         rows = [("FILE", "MODE", "BYTES", "FROM")]
         rows += [
@@ -66,7 +66,7 @@ def _push(paths: BootPaths, site: Site, options: Namespace, out: TextIO) -> int:
     failed = 0
     for node in nodes:
         files = overlay_files(paths, site, node)
-        said = run_on(paths, node, ("tar", "-xz", "-C", "/"), pack(files))
+        said = run_on(paths, node, (_LAY,), pack(files))
         out.write(
             f"{node.name}: {said.error or said.exit_code if said.exit_code else f'{len(files)} files'}\n"
         )

@@ -7,7 +7,7 @@ import os
 import signal
 import subprocess
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TextIO
 
@@ -20,12 +20,20 @@ from standfast.boot.mirror import pull
 from standfast.boot.server.http_service import Answers, listen
 from standfast.boot.server_programs import PORT
 from standfast.boot.settings_store import alone, load_site
+from standfast.boot.site.paths import BootPaths
 from standfast.boot.stages import STAGES, note_stage
 from standfast.errors import RefusedError, StandfastError
 
 JOURNALS_SIZE_MAX = "2G"  # what nodes have logged; the oldest goes first
 VACUUM_S = 3600.0
 MIRROR_S = 60.0  # between two looks at the first boot server, on a second one
+
+
+def follow_once(paths: BootPaths, say: Callable[[str], None]) -> None:
+    """On a second boot server, take over all of the first, and serve it. Raises StandfastError, OSError."""
+    own = load_site(paths)
+    if own.mirror_of:  # machines, overlays and cluster.conf change, too, and not only the settings
+        apply_site(paths, pull(paths, own.mirror_of, own.interface, own.address), say)
 
 
 def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
@@ -79,10 +87,7 @@ def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
     def follow_first() -> None:
         while not ended.wait(MIRROR_S):
             try:
-                own = load_site(paths)
-                if own.mirror_of and pull(paths, own.mirror_of, own.interface, own.address) != own:
-                    say(f"took over the changes of {own.mirror_of}")
-                    apply_site(paths, load_site(paths), say)
+                follow_once(paths, say)
             except (StandfastError, OSError) as failure:
                 say(f"the first boot server is not followed: {failure}")
 

@@ -3,7 +3,7 @@
 Pure. The files are given by their paths below the root, without a slash before them.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from hashlib import sha256
 
 from msgspec import Struct
@@ -11,6 +11,7 @@ from msgspec import Struct
 from standfast.boot.site.settings import JOURNAL_PORT, BootNode, Site
 
 PUBLIC, SECRET = 0o644, 0o600
+HOSTS = "etc/hosts"
 
 
 class LaidFile(Struct, frozen=True):
@@ -21,12 +22,15 @@ class LaidFile(Struct, frozen=True):
 
 
 class Shared(Struct, frozen=True, kw_only=True):
-    """What all nodes get: the cluster's configuration and key (b"" for none yet), and who may log in."""
+    """What all nodes get: the cluster's configuration and key (b"" for none yet), who may log in, and other members."""
 
     cluster_conf: bytes = b""
     authkey: bytes = b""
     authkey_file: str = "etc/cluster/authkey"
     authorized_keys: bytes = b""
+    members: tuple[
+        tuple[str, str], ...
+    ] = ()  # names of cluster.conf with the addresses that the boot server has for them
 
 
 def node_files(
@@ -36,8 +40,9 @@ def node_files(
     files = {
         "etc/hostname": LaidFile(f"{node.name}\n".encode()),
         "etc/machine-id": LaidFile(f"{machine_id(site, node)}\n".encode(), 0o444),
-        "etc/hosts": LaidFile(hosts(site).encode()),
+        HOSTS: LaidFile(hosts(site, shared.members).encode()),
         "etc/resolv.conf": LaidFile(f"search {site.domain}\nnameserver {site.address}\n".encode()),
+        "etc/chrony/sources.d/boot-server.sources": LaidFile(f"server {site.address} iburst\n".encode()),
         "etc/systemd/journal-upload.conf": LaidFile(
             f"[Upload]\nURL=http://{site.address}:{JOURNAL_PORT}\n".encode()
         ),
@@ -57,14 +62,30 @@ def node_files(
     return files
 
 
-def hosts(site: Site) -> str:
+def hosts(site: Site, members: Iterable[tuple[str, str]] = ()) -> str:
     """Return /etc/hosts: every node by its address, so that the cluster needs no server of names.
 
     No name of a node is at 127.0.1.1, where Debian would put it: corosync would bind to that address.
     """
     lines = ["127.0.0.1 localhost", "::1 localhost ip6-localhost ip6-loopback"]
     lines += [f"{node.address} {_all_names(node.name, site.domain)}" for node in site.nodes]
+    own = {name.lower() for node in site.nodes for name in _all_names(node.name, site.domain).split()}
+    lines += [f"{address} {name}" for name, address in members if name.lower() not in own]
     return "\n".join(lines) + "\n"
+
+
+def addresses_in(text: str) -> dict[str, str]:
+    """Return the first address of each name of an /etc/hosts, by the name in lower case. Source: hosts(5)."""
+    found: dict[str, str] = {}
+    for words in (line.partition("#")[0].split() for line in text.splitlines()):
+        for name in words[1:]:
+            found.setdefault(name.lower(), words[0])
+    return found
+
+
+def is_loopback(address: str) -> bool:
+    """Whether this address leads every machine to itself."""
+    return address.startswith("127.") or address == "::1"
 
 
 def machine_id(site: Site, node: BootNode) -> str:

@@ -1,13 +1,14 @@
 """The identities of all nodes, made anew where anything in them has changed, for the HTTP server to hand out."""
 
 import json
+from collections.abc import Iterable
 from hashlib import sha256
 from pathlib import Path
 
 from msgspec import Struct
 
 from standfast.boot.identity.admission import machine_secret
-from standfast.boot.identity.contents import Shared, node_files
+from standfast.boot.identity.contents import HOSTS, LaidFile, Shared, addresses_in, is_loopback, node_files
 from standfast.boot.identity.overlay import laid_over, overlay_files
 from standfast.boot.identity.sealing import Statement, pack, seal
 from standfast.boot.identity.ssh_keys import host_keys, login_key, write_known_hosts
@@ -66,27 +67,54 @@ def read_shared(paths: BootPaths) -> Shared:
         authkey=read_file(key) if key.exists() else b"",
         authkey_file=name.lstrip("/"),
         authorized_keys=login,
+        members=_members(paths, (node.name for node in loaded.cluster.nodes)),
     )
+
+
+def _members(paths: BootPaths, names: Iterable[str]) -> tuple[tuple[str, str], ...]:
+    """Return those that stand in this machine's /etc/hosts: so nodes with disks are known to those without."""
+    file = Path(paths.prefix or "/", HOSTS)
+    known = addresses_in(read_file(file).decode(errors="replace")) if file.exists() else {}
+    found = ((name, known.get(name.lower(), "")) for name in names)
+    return tuple((name, address) for name, address in found if address and not is_loopback(address))
+
+
+def files_of(paths: BootPaths, site: Site, node: BootNode, shared: Shared) -> dict[str, LaidFile]:
+    """Return all that is laid over a node's root. Raises StandfastError, OSError."""
+    own = node_files(site, node, shared, host_keys(paths, node.name))
+    return laid_over(own, overlay_files(paths, site, node))
+
+
+def is_stale(paths: BootPaths, site: Site, node: BootNode, files: dict[str, LaidFile]) -> bool:
+    """Whether a node would get other files than these at its next boot. Raises OSError."""
+    secret = machine_secret(paths, node.name)
+    return bool(secret) and (
+        _last_sealed(paths, node).digest != _digest(secret, site.image_of(node), pack(files))
+        or not Path(site.www, FOLDER, node.name).exists()
+    )
+
+
+def _digest(secret: str, image: int, packed: bytes) -> str:
+    return sha256(f"{secret} {image} ".encode() + packed).hexdigest()
+
+
+def _last_sealed(paths: BootPaths, node: BootNode) -> _Sealed:
+    try:
+        return read_record(Path(paths.sealed, node.name), _Sealed)
+    except (OSError, UnreadableError):
+        return _Sealed("", 0)
 
 
 def _write(paths: BootPaths, site: Site, node: BootNode, shared: Shared) -> bool:
     """Make one node's identity where it has changed; returns whether it has."""
-    files = laid_over(
-        node_files(site, node, shared, host_keys(paths, node.name)), overlay_files(paths, site, node)
-    )
-    secret = machine_secret(paths, node.name)
-    if not secret:
-        return False  # what is wrong with its files was told already, not first when it boots
-    packed = pack(files)
-    image = site.image_of(node)
-    digest = sha256(f"{secret} {image} ".encode() + packed).hexdigest()
-    record, target = Path(paths.sealed, node.name), Path(site.www, FOLDER, node.name)
-    try:
-        before = read_record(record, _Sealed)
-    except (OSError, UnreadableError):
-        before = _Sealed("", 0)
-    if before.digest == digest and target.exists():
+    files = files_of(
+        paths, site, node, shared
+    )  # what is wrong with them is told now, not first when it boots
+    if not is_stale(paths, site, node, files):
         return False
+    secret, image, packed = machine_secret(paths, node.name), site.image_of(node), pack(files)
+    record, target = Path(paths.sealed, node.name), Path(site.www, FOLDER, node.name)
+    before, digest = _last_sealed(paths, node), _digest(secret, image, packed)
     number = before.number + 1
     replace_file(target, seal(paths, Statement(node.name, number, image), packed, secret), mode=0o644)
     replace_file(record, json.dumps({"digest": digest, "number": number}).encode())

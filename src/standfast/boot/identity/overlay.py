@@ -1,6 +1,7 @@
 """The administrator's own files for nodes: for all, for a group, for one node; the more special one wins.
 
-A file that ends in .template is filled in: $node, $address, $domain, $group.
+A file that ends in .template is filled in: $node, $address, $domain, $group. One that ends in .removed takes the
+file of that name away, the image's, too.
 """
 
 import os
@@ -17,6 +18,10 @@ from standfast.node.files.files import read_file
 FILES_MAX = 2000  # of one folder of overlays
 TOTAL_BYTES_MAX = 64 * 1024 * 1024  # what all nodes need is better in the image
 TEMPLATE = ".template"
+REMOVED = ".removed"
+REMOVALS = (
+    "etc/cluster/overlay-removed"  # on a node: a path below the root on each line (image/first_stage.sh)
+)
 
 
 def overlay_files(paths: BootPaths, site: Site, node: BootNode) -> dict[str, LaidFile]:
@@ -24,7 +29,13 @@ def overlay_files(paths: BootPaths, site: Site, node: BootNode) -> dict[str, Lai
     files: dict[str, LaidFile] = {}
     for folder in overlay_folders(paths, node):
         if folder.is_dir():
-            files |= _read_folder(folder, site, node)
+            for path, file in _read_folder(folder, site, node).items():
+                files.pop(path.removesuffix(REMOVED) if path.endswith(REMOVED) else f"{path}{REMOVED}", None)
+                files[path] = file
+    if removed := sorted(path for path in files if path.endswith(REMOVED)):
+        lines = "".join(f"{path.removesuffix(REMOVED)}\n" for path in removed)
+        files = {path: file for path, file in files.items() if path not in removed}
+        files[REMOVALS] = LaidFile(os.fsencode(lines))
     if sum(len(file.data) for file in files.values()) > TOTAL_BYTES_MAX:
         size = TOTAL_BYTES_MAX // 1024**2
         raise _refuse(
@@ -61,6 +72,8 @@ def _read_folder(folder: Path, site: Site, node: BootNode) -> dict[str, LaidFile
                 raise _refuse(f"{folder}: more than {FILES_MAX} files; put them into the image")
             data = read_file(path, TOTAL_BYTES_MAX)
             target = str(path.relative_to(folder))
+            if target.endswith(REMOVED) and ("\n" in target or name == REMOVED):
+                raise _refuse(f"{path}: this names no file that can be removed; rename it")
             if target.endswith(TEMPLATE):
                 target, data = target.removesuffix(TEMPLATE), _fill_in(path, data, site, node)
             files[target] = LaidFile(data, stat.S_IMODE(found.st_mode))

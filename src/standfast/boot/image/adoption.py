@@ -12,6 +12,7 @@ from pathlib import Path
 from standfast.boot.image import base
 from standfast.boot.image.first_stage import Modules, build_first_stage, compressed
 from standfast.boot.image.manifest import Manifest, unusable
+from standfast.boot.image.shared_root import flaws
 from standfast.boot.image.store import ImageStore, building, next_number, place
 
 
@@ -31,6 +32,8 @@ def adopt_folder(store: ImageStore, folder: Path, say: Callable[[str], None]) ->
         raise unusable(
             "the first stage of a boot takes its programs from an image; make one first: standfast boot image build"
         )
+    for flaw in flaws(root):
+        say(f"warning: {flaw}")
     public_key = Path(store.paths.site_public_key).read_bytes()
     with building(store, say) as scratch:
         store.images.mkdir(parents=True, exist_ok=True)

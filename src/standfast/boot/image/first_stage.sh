@@ -12,6 +12,7 @@ fi
 
 PAUSE_S=60         # from a failure that only a person can mend until the machine boots anew
 CARD_S=15          # longest time for a card to appear
+CLOCK_S=5          # a clock that differs less from the boot server's is left alone
 SERVICE_PORT=16853
 ROOM=/run/standfast-root # what the root is made of; visible in the running system
 export PATH=/bin OPENSSL_CONF=/dev/null
@@ -134,6 +135,13 @@ digest() {
   echo "${sum%% *}"
 }
 
+# need_memory KB WHAT CURE
+need_memory() {
+  free="$(awk '/^MemAvailable/ { print $2 }' /proc/meminfo)"
+  [ "$free" -gt $(($1 + 65536)) ] ||
+    give_up "$2 needs $(($1 / 1024)) MB of memory beside what programs need, and only $((free / 1024)) MB are free; $3"
+}
+
 # The layers of the root, each checked against the signed list of the image's files.
 fetch_image() {
   fetch "$server/img/$image/manifest" /manifest
@@ -146,9 +154,7 @@ fetch_image() {
   while read -r kind _ size _; do
     [ "$kind" != layer ] || need=$((need + size / 1024))
   done </manifest
-  free="$(awk '/^MemAvailable/ { print $2 }' /proc/meminfo)"
-  [ "$free" -gt $((need + 65536)) ] ||
-    give_up "image $image needs $((need / 1024)) MB of memory beside what programs need, and only $((free / 1024)) MB are free; give the machine more, or its root by NFS"
+  need_memory $need "image $image" "give the machine more, or its root by NFS"
   mkdir -p $ROOM/image
   mount -t tmpfs -o "size=$((need + 1024))k,mode=755" image $ROOM/image
   say "image $image is fetched from $host ($((need / 1024)) MB)"
@@ -175,6 +181,20 @@ mount_nfs() {
     pause
   done
   lower=$ROOM/shared
+  [ ! -e $ROOM/shared/boot/kept.squashfs ] || keep $ROOM/shared/boot/kept.squashfs
+}
+
+# keep LAYER: what the cluster needs is in memory, and the server is asked only for the contents of other files.
+keep() {
+  need=$(($(stat -c %s "$1") / 1024))
+  need_memory $need "what a node keeps of image $image" "give the machine more"
+  mkdir -p $ROOM/image $ROOM/kept
+  mount -t tmpfs -o "size=$((need + 1024))k,mode=755" image $ROOM/image
+  cp "$1" $ROOM/image/kept.squashfs && mount -t squashfs -o ro,loop $ROOM/image/kept.squashfs $ROOM/kept ||
+    give_up "boot/kept.squashfs in $nfs cannot be used; build a new image, or remove that file: nodes then hang whenever their server is away"
+  say "$((need / 1024)) MB of it are kept in memory"
+  lower=$ROOM/kept:$lower
+  top=kept-root
 }
 
 # --- who this machine is -----------------------------------------------------------------------------------------
@@ -200,17 +220,27 @@ open_identity() {
     tar -t -f /identity.tar >/dev/null 2>&1
 }
 
+# set_clock HEADERS: to the boot server's time, before anything runs that tells or counts by it. The rest is chrony's.
+set_clock() {
+  case "$1" in *"Date: "*" GMT"*) told="${1#*Date: }" ;; *) return ;; esac
+  theirs="$(date -u -D '%a, %d %b %Y %H:%M:%S' -d "${told%% GMT*}" +%s)" || return
+  off=$((theirs - $(date +%s)))
+  [ "${off#-}" -gt $CLOCK_S ] || return
+  date -s "@$theirs" >/dev/null && say "the clock was off by ${off#-} s, and is set to that of $host"
+}
+
 fetch_identity() {
   mkdir -p /identity
   wait_s=2
-  until why="$(timeout 20 wget -q -O /identity/all "$server/identity/$name" 2>&1)"; do
+  until why="$(timeout 20 wget -q -S -O /identity/all "$server/identity/$name" 2>&1)"; do
     case "$why" in
       *" 404 "*) give_up "$host has no identity for $name, since its machine is not admitted; run there: standfast boot node admit $name" ;;
     esac
-    why="${why#wget: }"
+    why="${why##*wget: }"
     say "cannot fetch the identity of $name from $host: ${why:-no answer}; tried again in $wait_s s"
     pause
   done
+  set_clock "$why"
   tar -x -f /identity/all -C /identity 2>/dev/null && is_signed /identity/statement ||
     give_up "the identity of $name on $host is not signed by the boot server that made this image; another server answers, or its files were changed: run there: standfast boot apply"
   grep -qx "node $name" /identity/statement ||
@@ -288,12 +318,14 @@ tell identity
 if [ -n "$nfs" ]; then mount_nfs; else fetch_image; fi
 tell image
 
-mkdir -p $ROOM/changes /root
+mkdir -p $ROOM/changes /layers /root
 mount -t tmpfs -o "size=${room:-50%},mode=755" changes $ROOM/changes
 mkdir $ROOM/changes/upper $ROOM/changes/work
-mount -t overlay -o "lowerdir=$lower,upperdir=$ROOM/changes/upper,workdir=$ROOM/changes/work" root /root ||
+mount -t overlay -o "lowerdir=$lower,upperdir=$ROOM/changes/upper,workdir=$ROOM/changes/work${top:+,metacopy=on}" root /layers &&
+  mount -o bind "/layers/$top" /root && umount /layers ||
   give_up "the root cannot be put together; see the kernel's messages above"
 tar -x -f /identity.tar -C /root || give_up "the identity of $name cannot be unpacked; is there enough memory?"
+[ ! -e /root/etc/cluster/overlay-removed ] || while IFS= read -r file; do rm -f "/root/$file"; done </root/etc/cluster/overlay-removed
 say "systemd takes over"
 tell root
 for folder in dev run sys proc; do /bin/busybox mount -o move "/$folder" "/root/$folder"; done

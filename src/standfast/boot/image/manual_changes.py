@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from standfast.boot.image import base
 from standfast.boot.image.build_tools import link_or_copy, pack, run, unpack
 from standfast.boot.image.manifest import Manifest, unusable
+from standfast.boot.image.shared_root import flaws, remove_identity
 from standfast.boot.image.store import ImageStore, building, next_number, place
 
 # In a view of files of its own, so that nothing stays mounted, whatever happens.
@@ -46,6 +47,9 @@ def change_image(store: ImageStore, number: int, say: Callable[[str], None]) -> 
         unpack((store.images / str(number) / layer.name for layer in before.layers), root)
         if not _visit(root, scratch / "entered", say):
             return None
+        remove_identity(root)
+        for flaw in flaws(root):
+            say(f"warning: {flaw}")
         packages = run(("chroot", str(root), "dpkg-query", "-W", "-f", "${Package} ${Version}\\n"), "dpkg")
         say("the new image is packed")
         with tempfile.TemporaryDirectory(

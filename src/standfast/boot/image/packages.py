@@ -8,12 +8,12 @@ from collections.abc import Iterable, Mapping
 KERNEL = "linux-image-amd64"
 
 # What a machine needs to boot, to be a member of a cluster, to fence others, and to be looked after.
-PACKAGES = (
+NODE_PACKAGES = (
     *("systemd-sysv", "udev", "dbus", "kmod", "netbase", "busybox-static", "openssl"),
     *("corosync", "fence-agents", "ipmitool", "iproute2", "iputils-arping", "iputils-ping", "procps"),
     *("openssh-server", "chrony", "nfs-common", "systemd-journal-remote", "curl", "less", "python3"),
-    "apache2",
 )
+PACKAGES = (*NODE_PACKAGES, "apache2")
 
 # Libraries for renting machines in clouds, 200 MB of them, which the package fence-agents wants; who names one has it.
 CLOUD_LIBRARIES: Mapping[str, tuple[str, ...]] = {

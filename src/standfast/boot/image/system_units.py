@@ -56,8 +56,6 @@ StartLimitIntervalSec=0
 [Service]
 Type=exec
 ExecStart=/bin/sh /usr/local/lib/standfast/tell_stages.sh
-# It asks the daemon while that joins, and is not to hold it up.
-CPUWeight=20
 # The daemon may begin anew while this node joins.
 Restart=on-failure
 RestartSec=5

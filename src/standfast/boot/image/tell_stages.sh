@@ -11,7 +11,7 @@ host="${server#*://}"
 
 tell() {
   read -r up _ </proc/uptime
-  curl --silent --max-time 5 "http://${host%%[:/]*}:16853/stage?stage=$1&uptime=$up&image=$image&node=$node" || :
+  busybox timeout 5 busybox wget -q -O /dev/null "http://${host%%[:/]*}:16853/stage?stage=$1&uptime=$up&image=$image&node=$node" || :
 }
 
 tell started

@@ -10,6 +10,8 @@ from msgspec import Struct
 from standfast.boot.site.settings import Root, Site
 from standfast.conf.model import Cluster
 
+BEHIND_S_MAX = 600.0  # ten looks of a second boot server at the first
+
 
 class BootFacts(Struct, frozen=True, kw_only=True):
     """What was looked at."""
@@ -26,6 +28,14 @@ class BootFacts(Struct, frozen=True, kw_only=True):
     loopback_hosts: tuple[
         str, ...
     ] = ()  # overlays of /etc/hosts that put a node's name at a loopback address
+    stale: tuple[str, ...] = ()  # nodes whose identities are not made of today's files
+    unnamed: tuple[
+        str, ...
+    ] = ()  # nodes of cluster.conf that do not stand in the /etc/hosts of those that boot from here
+    warnings: tuple[str, ...] = ()  # of cluster.conf: that the failure of one node stops all
+    flawed_roots: tuple[str, ...] = ()  # what should not be in the roots that NFS serves
+    serves_nfs: bool = True
+    behind_s: float = 0.0  # since the first boot server was copied, on a second one
 
 
 def find_faults(facts: BootFacts) -> Iterator[str]:
@@ -40,15 +50,38 @@ def find_faults(facts: BootFacts) -> Iterator[str]:
         yield f"{name} does not run: standfast boot apply starts it, and its log says why it ended"
     if facts.differing:
         yield f"files are not as boot.toml says ({facts.differing[0]}, ...): standfast boot apply"
+    if facts.stale:
+        yield f"{', '.join(facts.stale)} would boot with an older cluster.conf, or older overlays: standfast boot apply"
+    if facts.behind_s > BEHIND_S_MAX:
+        yield (
+            f"{site.mirror_of} was copied last {facts.behind_s / 60:.0f} minutes ago, and nodes may get what is outdated; "
+            f"this says why: standfast boot mirror {site.mirror_of}"
+        )
+    if not facts.serves_nfs and _over_nfs(site):
+        yield f"{_over_nfs(site)} have their root over NFS, and no NFS server runs here: apt-get install nfs-kernel-server"
     for number in sorted({site.image_of(node) for node in site.nodes} - facts.images):
         names = ", ".join(node.name for node in site.nodes if site.image_of(node) == number)
         if number:
             yield f"image {number}, which {names} boot, is missing or damaged: build one, or use another"
         else:
             yield f"there is no image for {names}: standfast boot image build"
+    yield from facts.flawed_roots
     for file in facts.loopback_hosts:
         yield f"{file} puts a node's name at a loopback address: corosync would listen there; use the real address"
     yield from _cluster_faults(facts)
+
+
+def find_risks(site: Site) -> Iterator[str]:
+    """Yield what is no fault, since a person has chosen it, and is good to know."""
+    if names := _over_nfs(site):
+        yield (
+            f"{names}: the root is on this server; while that does not answer, the services' programs hang, and in an "
+            f'adopted root fence agents too. root = "ram" has no such danger'
+        )
+
+
+def _over_nfs(site: Site) -> str:
+    return ", ".join(node.name for node in site.nodes if site.root_of(node) is Root.NFS)
 
 
 def _cluster_faults(facts: BootFacts) -> Iterator[str]:
@@ -65,11 +98,12 @@ def _cluster_faults(facts: BootFacts) -> Iterator[str]:
             yield f"{node.name} boots from here and is not in cluster.conf: ccs_tool addnode, or standfast boot node remove"
         elif not entry.methods:
             yield f"{node.name} has no fence device in cluster.conf: nobody could switch it off, or on again"
-        if site.root_of(node) is Root.NFS and entry is not None:
-            yield (
-                f"{node.name} has its root on this server: while that does not answer, programs that are not in its memory "
-                f'hang, fence agents too. root = "ram" has no such danger'
-            )
+    if facts.unnamed and not site.dns:
+        yield (
+            f"{', '.join(facts.unnamed)} of cluster.conf neither boot from here nor stand in /etc/hosts, so the others "
+            f"cannot find them: standfast boot node add; or write them into that file, then: standfast boot apply"
+        )
+    yield from facts.warnings
     waits_s = cluster.fence_daemon.post_join_delay_s
     if waits_s is not None and facts.spread_s > waits_s:
         yield (

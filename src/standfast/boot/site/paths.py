@@ -66,6 +66,11 @@ class BootPaths(Struct, frozen=True, kw_only=True):
         return f"{self.state_dir}/sealed"
 
     @property
+    def last_in_force(self) -> str:
+        """The last cluster.conf of which it is known that it was in force."""
+        return f"{self.state_dir}/last-in-force.conf"
+
+    @property
     def stages(self) -> str:
         """The folder with what each node last told of its boot."""
         return f"{self.state_dir}/stages"

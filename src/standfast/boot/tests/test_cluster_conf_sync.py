@@ -33,10 +33,20 @@ def test_only_a_newer_file_that_can_be_used_is_kept(tmp_path) -> None:
     paths = boot_paths_under(str(tmp_path))
     Path(paths.cluster_conf).parent.mkdir(parents=True)
     assert keep(paths, CONF.format(4))
-    assert not keep(paths, CONF.format(4).replace('"a"', '"b"'))
+    assert not keep(paths, CONF.format(4))
     assert not keep(paths, CONF.format(3))
     assert not keep(paths, '<cluster config_version="9"/>')
     assert Path(paths.cluster_conf).read_text() == CONF.format(4)
+
+
+def test_the_file_in_force_wins_against_one_of_its_version_that_never_was(tmp_path) -> None:
+    paths = boot_paths_under(str(tmp_path))
+    Path(paths.cluster_conf).parent.mkdir(parents=True)
+    refused = CONF.format(4).replace('"a"', '"b"')
+    Path(paths.cluster_conf).write_text(refused)
+    assert keep(paths, CONF.format(4))
+    assert Path(paths.cluster_conf).read_text() == CONF.format(4)
+    assert Path(f"{paths.cluster_conf}.never-in-force").read_text() == refused
 
 
 def test_a_node_that_the_cluster_keeps_is_not_removed(tmp_path, monkeypatch) -> None:
@@ -56,7 +66,7 @@ def test_a_node_that_the_cluster_keeps_is_not_removed(tmp_path, monkeypatch) -> 
     ssh.parent.mkdir()
     ssh.write_text(
         f'#!/bin/sh\ncase "$*" in *"ccs_tool update"*) echo "b runs a service" >&2; exit 1 ;; '
-        f'*"cat /etc"*) cat {paths.cluster_conf} ;; esac\n'
+        f"*/versions*) cat {paths.cluster_conf} ;; esac\n"
     )
     ssh.chmod(0o755)
     monkeypatch.setenv("PATH", f"{ssh.parent}:{os.environ['PATH']}")

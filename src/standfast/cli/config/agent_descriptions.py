@@ -1,18 +1,20 @@
 """What programs of others say of themselves: fence agents, and the resource agents that a cluster.conf names."""
 
 import os
+import re
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from threading import Timer
 
-from standfast.conf.document import Element, walk
+from standfast.conf.document import Element
+from standfast.conf.fencing.fence_agent_quirks import PREFIX as FENCE_PREFIX
 from standfast.errors import AgentError
 from standfast.resources.agent import AgentMetadata
-from standfast.resources.agent_call import AGENT_PATH
+from standfast.resources.agent_call import AGENT_PATH, OWN_AGENT
 from standfast.resources.builtin import CERTAIN_AGENTS
 from standfast.resources.metadata import METADATA_BYTES_MAX, parse_metadata
 from standfast.resources.ocf_agents import PREFIX, as_resource
@@ -20,6 +22,8 @@ from standfast.resources.ocf_agents import PREFIX, as_resource
 METADATA_S_MAX = 20.0  # longest run of an agent that describes itself
 ASKED_MAX = 32  # agents of one kind that are asked; a file with more of them is not from the field
 AT_ONCE = 4
+AGENT_BYTES_MAX = 1024 * 1024  # how much of a resource agent is read; the longest known has 90 KB
+_TYPE = re.compile(r"""<resource-agent\b[^<>]*?\sname=\\?["']([\w.-]+)\\?["']""")
 
 
 def what_it_prints(words: Sequence[str], environ: Mapping[str, str]) -> bytes:
@@ -44,12 +48,14 @@ def what_it_prints(words: Sequence[str], environ: Mapping[str, str]) -> bytes:
     return text
 
 
-def resource_agents_of_others(root: Element, folder: Path, ocf_root: Path) -> Mapping[str, AgentMetadata]:
+def resource_agents_of_others(
+    of_rm: Iterable[Element], folder: Path, ocf_root: Path
+) -> Mapping[str, AgentMetadata]:
     """Return what the agents say that a cluster.conf names and that are not ours, by type in lower case.
 
-    `folder` has rgmanager's, each named for its type. Those that are not here, or say nothing, are left out.
+    `of_rm` are all elements of its <rm>, `folder` has rgmanager's. Those that are not here, or say nothing, are left out.
     """
-    kinds = {element.name for rm in root.elements("rm") for element in walk(rm)}
+    kinds = {element.name for element in of_rm}
     files = sorted(_files(kinds, folder, ocf_root))[:ASKED_MAX]
     with ThreadPoolExecutor(AT_ONCE) as pool:
         found = list(pool.map(lambda one: _ask(one[0], one[1], ocf_root), files)) if files else []
@@ -62,13 +68,52 @@ def resource_agent_of_others(kind: str, folder: Path, ocf_root: Path) -> AgentMe
     return next((agent for agent in said if agent is not None), None)
 
 
+def types_in(folder: Path) -> Mapping[str, Path]:
+    """Return the agents in a folder of rgmanager's by type in lower case, of each the first; none is run for it.
+
+    The daemon goes by their metadata, which stand in the agent or beside it. Where they do not, the file's name has to do.
+    """
+    try:
+        files = sorted(filter(_is_agent, folder.iterdir()), reverse=True)
+    except OSError:
+        return {}  # most machines have no such folder
+    return {_type_of(file).lower(): file for file in files}
+
+
+def beginning(file: Path) -> str:
+    """Return an agent's text; "" where it cannot be read."""
+    try:
+        with file.open("rb") as stream:
+            return stream.read(AGENT_BYTES_MAX).decode(errors="replace")
+    except OSError:
+        return ""
+
+
+def _is_agent(file: Path) -> bool:
+    """Whether the daemon would ask this file: not a backup, nor one of fence-agents, nor a link to ours."""
+    if (
+        file.name.startswith(FENCE_PREFIX)
+        or file.name.endswith("~")
+        or file.suffix.lower().startswith(".rpm")
+    ):
+        return False
+    is_ours = file.is_symlink() and file.readlink() == Path(OWN_AGENT)
+    return not is_ours and file.suffix != ".metadata" and file.is_file() and os.access(file, os.X_OK)
+
+
+def _type_of(file: Path) -> str:
+    texts = (beginning(one) for one in (file, file.with_suffix(".metadata")) if one.is_file())
+    return next((found[1] for found in map(_TYPE.search, texts) if found), file.stem)
+
+
 def _files(kinds: set[str], folder: Path, ocf_root: Path) -> Iterator[tuple[str, Path]]:
+    installed = types_in(folder)
     for kind in kinds:
         if kind.startswith(PREFIX) and kind.count(".") >= 2:
             _, provider, name = kind.split(".", 2)
             yield kind, ocf_root / "resource.d" / provider / name
-        elif kind.lower() not in CERTAIN_AGENTS:
-            yield from ((kind, folder / name) for name in (kind, f"{kind}.sh"))
+        elif kind.lower() not in CERTAIN_AGENTS and kind.lower() in installed:
+            yield kind, installed[kind.lower()]
 
 
 def _ask(kind: str, file: Path, ocf_root: Path) -> AgentMetadata | None:

@@ -48,19 +48,22 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
             text = file.read(BYTES_MAX)
     except OSError:
         return 1
-    out.writelines(f"{name}\n" for name in names_in(text, argv[0]))
+    out.write("".join(f"{name}\n" for name in names_in(text, argv[0])))
     return 0
 
 
 def names_in(text: bytes, kind: str) -> list[str]:
     """Return the names of that kind in a cluster.conf, as far as it can be read."""
     places = _PLACES[kind]
+    last_words = {place.rpartition("/")[2] for place in places}
     found: dict[str, None] = {}
     path: list[str] = []
 
     def begin(element: str, attributes: dict[str, str]) -> None:
         path.append(element)
-        before = places.get("/".join(path)) if len(path) <= 4 else None
+        if element not in last_words or len(path) > 4:
+            return
+        before = places.get("/".join(path))
         name = attributes.get("name") or attributes.get("ref")
         if before is not None and name and name.isprintable():
             found[before + name] = None

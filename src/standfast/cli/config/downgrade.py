@@ -19,7 +19,7 @@ from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.builtin_yielding import YIELDING_TYPES
 from standfast.resources.first_release import unknown_to_it
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
-from standfast.wire.rollout import GetTour, TourStanding
+from standfast.wire.rollout import GetRollout, RolloutStanding
 
 PROGRAM = "standfast version"
 FIRST = "0.1.0"
@@ -78,6 +78,6 @@ def _in_file(path: Path) -> Iterator[str]:
 
 def _in_cluster(ask: Ask) -> Iterator[str]:
     with suppress(UnreachableError):
-        answer = ask(GetTour(), timeout_s=ANSWER_S_MAX)
-        if isinstance(answer, TourStanding) and answer.tour is not None and not answer.tour.is_over:
+        answer = ask(GetRollout(), timeout_s=ANSWER_S_MAX)
+        if isinstance(answer, RolloutStanding) and answer.rollout is not None and not answer.rollout.is_over:
             yield "the cluster would forget the rollout that is under way; wait for it, or: standfast rollout --cancel"

@@ -14,12 +14,14 @@ from msgspec import Struct
 from standfast.cli.config.agent_descriptions import (
     ASKED_MAX,
     AT_ONCE,
+    beginning,
     resource_agents_of_others,
+    types_in,
     what_it_prints,
 )
 from standfast.cli.config.host_lookup import addresses_of
 from standfast.conf.corosync.node_addresses import names_in, service_addresses
-from standfast.conf.document import Document, Element, walk
+from standfast.conf.document import Document, Element, all_of_rm, walk
 from standfast.conf.fencing.fence_agent_quirks import PREFIX, cuts_access, is_fence_agent
 from standfast.conf.fencing.fence_option_names import canonical
 from standfast.conf.findings import Finding
@@ -30,7 +32,7 @@ from standfast.conf.parse import read
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import AgentError
 from standfast.resources.agent import AgentMetadata
-from standfast.resources.agent_call import AGENT_DIRECTORY, OWN_AGENT
+from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS, CERTAIN_AGENTS
 from standfast.resources.builtin_yielding import YIELDING_TYPES
 from standfast.resources.initscript_knows_status import knows_status
@@ -43,7 +45,6 @@ from standfast.resources.pacemaker_only import why_refused
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 IP_BYTES_MAX = 64 * 1024 * 1024  # longest answer of it
 IP_S_MAX = 5.0  # longest run of `ip address`
-AGENT_BYTES_MAX = 1024 * 1024  # how much of a resource agent is read; the longest known has 90 KB
 _NUMBERS = frozenset({"integer", "second"})  # kinds of parameters in the metadata of fence agents
 
 
@@ -75,15 +76,15 @@ def see_machine(
     if document is None and data:
         document = read(data)
     root = document.root if isinstance(document, Document) else None
+    of_rm = () if root is None else all_of_rm(root)
     named = () if root is None else _named_agents(root)
     described, endless = _described(named, environ)
-    others = {} if root is None else resource_agents_of_others(root, Path(AGENT_DIRECTORY), Path(OCF_ROOT))
+    others = {} if root is None else resource_agents_of_others(of_rm, Path(AGENT_DIRECTORY), Path(OCF_ROOT))
+    installed = types_in(Path(AGENT_DIRECTORY))
     known_agents = {**BUILTIN_AGENTS, **others, **CERTAIN_AGENTS}
     return Machine(
         hostname=os.uname().nodename,
-        agents=frozenset(
-            (*BUILTIN_AGENTS, *_foreign_agents(Path(AGENT_DIRECTORY)), *_ocf_agents(Path(OCF_ROOT)))
-        ),
+        agents=frozenset((*BUILTIN_AGENTS, *installed, *_ocf_agents(Path(OCF_ROOT)))),
         fence_agents=frozenset(
             (
                 *_fence_agents(search_path(environ)),
@@ -108,7 +109,7 @@ def see_machine(
             )
             for agent, known in described.items()
         },
-        addresses={} if root is None else _node_addresses(root),
+        addresses={} if root is None else _node_addresses(root, of_rm),
         networks=own_networks(search_path(environ)),
         parameters={
             kind: frozenset(parameter.name for parameter in agent.parameters)
@@ -127,8 +128,9 @@ def see_machine(
             for kind, agent in known_agents.items()
         },
         refused=_refused(Path(OCF_ROOT), data),
-        without_status=frozenset() if root is None else frozenset(_without_status(root)),
-        shadowed=_shadowed(Path(AGENT_DIRECTORY)),
+        without_status=frozenset(_without_status(of_rm)),
+        unreadable_times={} if "cron" in others else _unreadable_times(of_rm),
+        shadowed=_shadowed(installed),
         instances={kind: agent.maxinstances for kind, agent in known_agents.items()},
         unique={
             kind: frozenset(
@@ -189,11 +191,6 @@ def own_networks(path: str) -> tuple[str, ...] | None:
     )
 
 
-def _foreign_agents(folder: Path) -> Iterator[str]:
-    """The types of other people's agents, as far as their files are named for them, such as lvm.sh."""
-    yield from (file.stem.lower() for file in _programs(folder))
-
-
 def _ocf_agents(root: Path) -> Iterator[str]:
     """The types of the OCF agents, as cluster.conf has them."""
     for provider in root.glob("resource.d/*"):
@@ -206,35 +203,41 @@ def _refused(root: Path, data: bytes) -> Mapping[str, str]:
         f"{OCF_PREFIX}{provider}.{name}".lower(): root / "resource.d" / provider / name
         for provider, name in named_agents(data.decode(errors="replace"))
     }
-    return {kind: why for kind, file in files.items() if (why := why_refused(_beginning(file)))}
+    return {kind: why for kind, file in files.items() if (why := why_refused(beginning(file)))}
 
 
-def _without_status(root: Element) -> Iterator[str]:
+def _without_status(of_rm: Sequence[Element]) -> Iterator[str]:
     """Yield the init scripts of services that no check can ask; one on a disk that is not here is not judged."""
-    scripts = (
-        element for rm in root.elements("rm") for element in walk(rm) if element.name.lower() == "script"
-    )
-    for file in sorted({(script.get("file") or "").strip() for script in scripts}):
-        if file.startswith("/") and Path(file).is_file() and knows_status(_beginning(Path(file))) is False:
+    scripts = (element for element in of_rm if element.name.lower() == "script")
+    for file in {(script.get("file") or "").strip() for script in scripts}:
+        status = _file_status(file) if file.startswith("/") else None
+        if status and stat.S_ISREG(status.st_mode) and knows_status(beginning(Path(file))) is False:
             yield file
 
 
-def _beginning(file: Path) -> str:
-    """Return an agent's text; "" where it cannot be read."""
-    try:
-        with file.open("rb") as stream:
-            return stream.read(AGENT_BYTES_MAX).decode(errors="replace")
-    except OSError:
-        return ""
+def _unreadable_times(of_rm: Sequence[Element]) -> Mapping[tuple[str, str], str]:
+    """Return what our agent would say against the schedules and time zones of jobs."""
+    jobs = [one for one in of_rm if one.name.lower() == "cron"]
+    if not jobs:
+        return {}
+    from standfast.cron_times import read_schedule, read_zone  # only here: it costs start-up time
+
+    readers = {"schedule": read_schedule, "timezone": read_zone}
+    found = {}
+    for name, value in {pair for job in jobs for pair in job.attributes if pair[0] in readers}:
+        try:
+            readers[name](value.strip())
+        except ValueError as error:
+            found[name, value] = str(error)
+    return found
 
 
-def _shadowed(folder: Path) -> Mapping[str, str]:
-    """Return the files of agents that have a type of ours, as far as they are named for it, and no package brings them."""
+def _shadowed(installed: Mapping[str, Path]) -> Mapping[str, str]:
+    """Return the files of agents that have a type of ours, as far as no package brings them."""
     return {
-        file.stem.lower(): str(file)
-        for file in sorted(_programs(folder))
-        if file.stem.lower() in CERTAIN_AGENTS and file.name != "drbd.sh"  # of Debian's drbd-utils
-        if not (file.is_symlink() and file.readlink() == Path(OWN_AGENT))
+        kind: str(file)
+        for kind, file in installed.items()
+        if kind in CERTAIN_AGENTS and file.name != "drbd.sh"  # of Debian's drbd-utils
     }
 
 
@@ -254,9 +257,9 @@ def _fence_agents(path: str) -> Iterator[str]:
         yield from (name for name in names if os.access(Path(folder) / name, os.X_OK))
 
 
-def _node_addresses(root: Element) -> Mapping[str, tuple[str, ...]]:
+def _node_addresses(root: Element, of_rm: Sequence[Element]) -> Mapping[str, tuple[str, ...]]:
     """Return those of the nodes' names, where there is a service that could have taken one."""
-    if not service_addresses(root):
+    if not service_addresses(of_rm):
         return {}
     return addresses_of([name for node in nodes_of(root) for name in names_in(node)])
 
@@ -268,7 +271,7 @@ def _named_agents(root: Element) -> tuple[str, ...]:
 
 def _disks(root: Element) -> Mapping[str, str]:
     """What the devices of the file are here; those that this machine has not, such as disks of other nodes, are left out."""
-    named = (text_of(element, "device") for element in walk(root))
+    named = (text_of(element, "device") for element in walk(root) if element.get("device"))
     return {text: number for text in named if text and (number := _disk(text))}
 
 
@@ -276,11 +279,16 @@ def _disk(text: str) -> str:
     """Return the number of a block device, "" where there is none. No disk is read for it."""
     tag, equals, value = text.partition("=")
     folder = {"LABEL": "label", "UUID": "uuid", "PARTLABEL": "partlabel", "PARTUUID": "partuuid"}.get(tag)
+    status = _file_status(str(Path(f"/dev/disk/by-{folder}", value)) if equals and folder else f"/{text}")
+    return str(status.st_rdev) if status and stat.S_ISBLK(status.st_mode) else ""
+
+
+def _file_status(path: str) -> os.stat_result | None:
+    """Return what the kernel knows of a file, None where it shows none."""
     try:
-        status = Path(f"/dev/disk/by-{folder}", value).stat() if equals and folder else Path("/", text).stat()
+        return os.stat(path.rstrip("/"))  # noqa: PTH116 - a Path costs five times as much, for each of thousands
     except (OSError, ValueError):
-        return ""
-    return str(status.st_rdev) if stat.S_ISBLK(status.st_mode) else ""
+        return None
 
 
 def _is_unfit(agent: str, environ: Mapping[str, str]) -> bool:

@@ -68,6 +68,7 @@ class Surroundings(Struct, frozen=True, kw_only=True):
     devices: tuple[Device, ...] = ()
     files: tuple[SecretFile, ...] = ()
     programs: tuple[tuple[str, str], ...] = ()  # program that is missing, and its package
+    other_acknowledger: str = ""  # the fence_ack_manual that a shell finds first, where it is not ours
     open_files: int | None = None
     kernel: tuple[int, int] | None = None
 
@@ -167,6 +168,13 @@ def _check_files(seen: Surroundings) -> Iterator[Finding]:
 def _check_programs(seen: Surroundings) -> Iterator[Finding]:
     for program, package in seen.programs:
         yield Finding(Grade.ERROR, "packages", f"{program} is not installed", f"apt-get install {package}")
+    if seen.other_acknowledger:
+        what = (
+            f"a shell finds {seen.other_acknowledger}, which is not Standfast's: it says Done whatever becomes of it, "
+            "and without a daemon here it waits for the next one"
+        )
+        cure = "link Standfast's fence_ack_manual into /usr/local/bin, or call it by its whole path"
+        yield Finding(Grade.WARNING, "packages", what, cure)
 
 
 def _check_system(seen: Surroundings) -> Iterator[Finding]:

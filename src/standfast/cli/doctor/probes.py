@@ -29,6 +29,7 @@ from standfast.conf.redact import secrets_of
 NAME_S_MAX = 5.0  # longest look-up of a name
 WAYS_S_MAX = 20.0  # longest time for the other nodes to answer
 _AT_ONCE = 16
+_SCRIPT_BYTES_MAX = 64 * 1024
 _UNIT_FOLDERS = ("etc/systemd/system", "usr/local/lib/systemd/system", "usr/lib/systemd/system")
 _RESUMERS = ("usr/lib/libvirt/libvirt-guests.sh", "usr/libexec/libvirt-guests.sh")
 _ON_BOOT = re.compile(r"""^\s*ON_BOOT=["']?(\w+)""", re.MULTILINE)
@@ -83,9 +84,20 @@ def see_surroundings(
             *(pair for pair in _PROGRAMS if not shutil.which(pair[0], path=search_path(environ))),
             *missing,
         ),
+        other_acknowledger=_other_acknowledger(environ.get("PATH", "")),
         open_files=resource.getrlimit(resource.RLIMIT_NOFILE)[0],
         kernel=_kernel(os.uname().release),
     )
+
+
+def _other_acknowledger(path: str) -> str:
+    """Return the fence_ack_manual that is found first where it is one that writes into the override file, else ""."""
+    found = shutil.which("fence_ack_manual", path=path) or ""
+    try:
+        with Path(found).open("rb") as stream:
+            return found if b"fenced_override" in stream.read(_SCRIPT_BYTES_MAX) else ""
+    except OSError:
+        return ""
 
 
 def find_starters(element: Element, root: Path = Path("/")) -> Iterator[Starter]:

@@ -271,7 +271,7 @@ def _past(then: Whereabouts, at_ms: int, known: Known) -> str:
 
 
 def _steps(then: Whereabouts) -> tuple[Step, ...]:
-    lines = then.steps if then.lost is None else (*then.steps, then.lost)
+    lines = (*then.steps, *then.in_place, *(() if then.lost is None else (then.lost,)))
     return tuple(Step(line.at_ms, line.event, line.subject, _told(line)) for line in lines)
 
 

@@ -4,7 +4,7 @@ from standfast.cli.client import Ask, status_in
 from standfast.cli.rollout import machine, obstacles
 from standfast.errors import StandfastError, UnreachableError
 from standfast.wire.control import Answer, DrainNode, Failure, GetStatus, Moves, Status
-from standfast.wire.rollout import GetTour, TourCall, TourOrder, TourStanding
+from standfast.wire.rollout import GetRollout, RolloutCall, RolloutOrder, RolloutStanding
 
 ANSWER_S_MAX = 60.0  # the plan of a cluster with thousands of services takes a while
 _LASTING = frozenset({"permission-denied", "rollout-order", "rollout-release", "node-unknown"})
@@ -23,10 +23,10 @@ class Cluster:
             raise UnreachableError(status.unavailable, code="not-quorate")
         return status
 
-    def tour(self, call: TourCall | None = None) -> TourStanding:
-        """Return the tour, as it is after this call."""
-        answer = self._ask(call or GetTour(), timeout_s=ANSWER_S_MAX)
-        if not isinstance(answer, TourStanding):
+    def rollout(self, call: RolloutCall | None = None) -> RolloutStanding:
+        """Return the rollout, as it is after this call."""
+        answer = self._ask(call or GetRollout(), timeout_s=ANSWER_S_MAX)
+        if not isinstance(answer, RolloutStanding):
             raise _refusal(answer)
         return answer
 
@@ -37,15 +37,15 @@ class Cluster:
             raise _refusal(answer)
         return answer
 
-    def needs(self, name: str, order: TourOrder) -> str:
+    def needs(self, name: str, order: RolloutOrder) -> str:
         """Return why the other nodes cannot do without this one now, whatever runs on it."""
-        standing = self.tour()
+        standing = self.rollout()
         votes = name in standing.vital_but_for_device and machine.quorum_device_answers()
         return obstacles.others_out(self.status(), order, name) or obstacles.quorum_lost(
             standing, name, device_votes=votes
         )
 
-    def obstacle(self, name: str, order: TourOrder) -> str:
+    def obstacle(self, name: str, order: RolloutOrder) -> str:
         """Return why this node cannot be taken out now."""
         for node in self.status().nodes:
             if node.name == name and (found := obstacles.absence(node)):

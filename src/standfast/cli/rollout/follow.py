@@ -10,61 +10,61 @@ from msgspec.structs import replace
 from standfast.cli.rollout.cluster import Cluster
 from standfast.cli.services.clustat_text import printable
 from standfast.errors import StandfastError, UnreachableError
-from standfast.wire.rollout import Tour, TourOrder, TourPhase
+from standfast.wire.rollout import Rollout, RolloutOrder, RolloutPhase
 
 PAUSE_S = 0.3  # between two looks
 
 
-def render_order(order: TourOrder) -> str:
+def render_order(order: RolloutOrder) -> str:
     """Return what is done, and where."""
     deeds = (shlex.join(order.command), order.unit, "a reboot" if order.reboot else "")
     by = f", asked for by {order.operator}" if order.operator else ""
     return printable(f"{', then '.join(filter(None, deeds))}: on {', then '.join(order.nodes)}{by}") + "\n"
 
 
-def render_end(tour: Tour) -> str:
+def render_end(rollout: Rollout) -> str:
     """Return how it has ended, and what to do; "" while it goes on."""
-    nodes = tour.order.nodes
-    if tour.phase is TourPhase.DONE:
+    nodes = rollout.order.nodes
+    if rollout.phase is RolloutPhase.DONE:
         return f"The rollout is done: {', '.join(nodes)}.\n"
-    if tour.goes_on:
+    if rollout.goes_on:
         return ""
-    done, left = nodes[: tour.finished], nodes[tour.finished + 1 :]
-    lines = [f"The rollout {'was cancelled' if tour.is_cancelled else 'has stopped'} at {tour.node}."]
+    done, left = nodes[: rollout.finished], nodes[rollout.finished + 1 :]
+    lines = [f"The rollout {'was cancelled' if rollout.is_cancelled else 'has stopped'} at {rollout.node}."]
     lines[0] += f" Done: {', '.join(done)}." if done else ""
     lines[0] += f" Not touched: {', '.join(left)}." if left else ""
-    if not tour.is_cancelled:
+    if not rollout.is_cancelled:
         lines.append(
             "When that is mended: standfast rollout --continue; to give up: standfast rollout --cancel"
         )
-    elif tour.phase not in {TourPhase.WAITING, TourPhase.REFILLING}:
-        lines.append(f"{tour.node} stays without services until: standfast undrain {tour.node}")
+    elif rollout.phase not in {RolloutPhase.WAITING, RolloutPhase.REFILLING}:
+        lines.append(f"{rollout.node} stays without services until: standfast undrain {rollout.node}")
     return "".join(f"{line}\n" for line in lines)
 
 
 def follow(
-    cluster: Cluster, tour: Tour, out: TextIO, *, until: Callable[[Tour], bool], told: int = 0
-) -> Tour:
+    cluster: Cluster, rollout: Rollout, out: TextIO, *, until: Callable[[Rollout], bool], told: int = 0
+) -> Rollout:
     """Print its lines after the first `told`, and return it when it goes on no more. Raises StandfastError."""
     while True:
         out.writelines(
             f"{line.node}{'|' if line.is_output else ':'} {printable(line.text)}\n"
-            for line in tour.lines[max(0, len(tour.lines) - (tour.told - told)) :]
+            for line in rollout.lines[max(0, len(rollout.lines) - (rollout.told - told)) :]
         )
         out.flush()
-        told = tour.told
-        if not tour.goes_on or until(tour):
-            return tour
+        told = rollout.told
+        if not rollout.goes_on or until(rollout):
+            return rollout
         time.sleep(PAUSE_S)
-        tour = _look(cluster, tour, out)
+        rollout = _look(cluster, rollout, out)
 
 
-def _look(cluster: Cluster, last: Tour, out: TextIO) -> Tour:
+def _look(cluster: Cluster, last: Rollout, out: TextIO) -> Rollout:
     """This node's daemon may be away for a while: it has its turn, too."""
     began_s, is_said = time.monotonic(), False
     while True:
         try:
-            tour = cluster.tour().tour
+            rollout = cluster.rollout().rollout
         except UnreachableError:
             away_s = time.monotonic() - began_s
             if away_s > last.order.limit_s:
@@ -77,9 +77,9 @@ def _look(cluster: Cluster, last: Tour, out: TextIO) -> Tour:
                 is_said = True
             time.sleep(PAUSE_S)
             continue
-        if tour is not None and tour.follows == last.order.id:
-            return replace(last, phase=TourPhase.DONE)
-        if tour is None or tour.order.id != last.order.id:
+        if rollout is not None and rollout.follows == last.order.id:
+            return replace(last, phase=RolloutPhase.DONE)
+        if rollout is None or rollout.order.id != last.order.id:
             text = f"the cluster knows nothing of this rollout any more; it was at {last.node}; see: standfast history"
             raise StandfastError(text, code="rollout-gone")
-        return tour
+        return rollout

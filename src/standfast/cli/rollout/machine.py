@@ -1,4 +1,4 @@
-"""What a rollout asks of this machine: whether it is up or about to go down, and which of its units have failed.
+"""What a rollout asks of this machine: whether it is up or about to go down, and which units and packages have failed.
 
 Source: systemctl(1); logind keeps the time of `shutdown -r +5` in a file (src/login/logind-dbus.c).
 """
@@ -13,6 +13,7 @@ from standfast.wire.paths import PREFIX_VARIABLE
 
 ANSWER_S_MAX = 60.0
 SCHEDULED = Path("/run/systemd/shutdown/scheduled")
+UNFINISHED = frozenset({"half-installed", "unpacked", "half-configured"})
 OWN_UNITS = "standfast-ask@"  # one that has failed has only kept an update from running
 
 
@@ -39,6 +40,13 @@ def failed_units() -> tuple[str, ...]:
     """Return their names."""
     lines = said_by("systemctl", "list-units", "--failed", "--plain", "--no-legend", "--full").splitlines()
     return tuple(line.split()[0] for line in lines if line.strip() and not line.startswith(OWN_UNITS))
+
+
+def unfinished_packages() -> tuple[str, ...]:
+    """Return those that dpkg has left half way: apt's nightly unit succeeds also then. Source: dpkg(1), "Package states"."""
+    lines = said_by("dpkg-query", "--show", "--showformat", "${db:Status-Status} ${binary:Package}\n")
+    states = (line.partition(" ") for line in lines.splitlines())
+    return tuple(name for state, _, name in states if state in UNFINISHED)
 
 
 def quorum_device_answers() -> bool:

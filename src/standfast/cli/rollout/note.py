@@ -12,7 +12,7 @@ NOTE_BYTES_MAX = 4 * 1024 * 1024  # the names of 10,000 services fit
 
 
 class TurnNote(Struct, frozen=True, kw_only=True):
-    """Of the tour `id`. `running` are the services that ran before the turn, `failed_units` those that had failed then.
+    """Of the rollout `id`. `running` are the services that ran before the turn, the next two what had failed then.
 
     `step` is the one in which the work began, `pid` its process in `boot`; `status` is how it ended, negative by a signal.
     """
@@ -21,6 +21,7 @@ class TurnNote(Struct, frozen=True, kw_only=True):
     unit: str = ""  # that does the work, where no command does
     running: tuple[str, ...] = ()
     failed_units: tuple[str, ...] = ()
+    unfinished_packages: tuple[str, ...] = ()
     step: int | None = None
     boot: str = ""
     pid: int = 0
@@ -33,7 +34,7 @@ def note_path(prefix: str) -> Path:
 
 
 def read_note(path: Path) -> TurnNote:
-    """Return the note; one of no tour where there is none, or a damaged one."""
+    """Return the note; one of no rollout where there is none, or a damaged one."""
     try:
         with path.open("rb") as file:
             return from_json(file.read(NOTE_BYTES_MAX + 1), TurnNote, bytes_max=NOTE_BYTES_MAX)

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator
 
 from standfast.cli.services.drain import SETTLED
 from standfast.wire.control import Moves, NodeState, NodeStatus, Status
-from standfast.wire.rollout import TourOrder, TourStanding
+from standfast.wire.rollout import RolloutOrder, RolloutStanding
 
 
 def absence(node: NodeStatus) -> str:
@@ -18,7 +18,7 @@ def absence(node: NodeStatus) -> str:
     return ""
 
 
-def others_out(status: Status, order: TourOrder, name: str) -> str:
+def others_out(status: Status, order: RolloutOrder, name: str) -> str:
     """Return why the other nodes are not all there to carry the services."""
     for node in status.nodes:
         if node.name == name or node.estranged or (node.name in order.without and not node.victim):
@@ -32,7 +32,7 @@ def others_out(status: Status, order: TourOrder, name: str) -> str:
     return "the services are locked; unlock them with: clusvcadm -u" if status.locked else ""
 
 
-def quorum_lost(standing: TourStanding, name: str, *, device_votes: bool) -> str:
+def quorum_lost(standing: RolloutStanding, name: str, *, device_votes: bool) -> str:
     """Return why the others would have no quorum; `device_votes`: a quorum device is known to answer."""
     if name in standing.vital:
         return f"without {name} the cluster would have no quorum"
@@ -41,7 +41,7 @@ def quorum_lost(standing: TourStanding, name: str, *, device_votes: bool) -> str
     return ""
 
 
-def services_lost(plan: Moves, order: TourOrder, name: str) -> str:
+def services_lost(plan: Moves, order: RolloutOrder, name: str) -> str:
     """Return which service would not run elsewhere, by the plan of draining a node."""
     for move in plan.moves:
         if move.target == move.source == name:

@@ -14,7 +14,9 @@ from standfast.cli.rollout.machine import ended, said_by
 ASKING_S_MAX = 1800.0  # lists and packages are fetched meanwhile
 REBOOT_REQUIRED = Path("/var/run/reboot-required")
 DNF_SETTINGS = Path("/etc/dnf/automatic.conf")
-_NOTHING = re.compile(r"^pkgs that look like they should be upgraded: *$", re.MULTILINE)
+_NOTHING = re.compile(
+    r"^(pkgs that look like they should be upgraded: *$|Skipping update check: today is )", re.MULTILINE
+)
 
 
 def has_work(unit: str) -> bool:
@@ -31,10 +33,9 @@ def has_work(unit: str) -> bool:
 
 
 def _apt_has_work() -> bool:
-    if not shutil.which("unattended-upgrade") or _apt_setting("APT::Periodic::Unattended-Upgrade") in {
-        "",
-        "0",
-    }:
+    if not shutil.which("unattended-upgrade") or _apt_setting("APT::Periodic::Enable") == "0":
+        return False
+    if _apt_setting("APT::Periodic::Unattended-Upgrade") in {"", "0"}:
         return False
     if REBOOT_REQUIRED.exists() and _is_yes(_apt_setting("Unattended-Upgrade::Automatic-Reboot/b")):
         return True

@@ -21,13 +21,13 @@ from standfast.errors import StandfastError, UnreachableError
 from standfast.wire.control import Status
 from standfast.wire.rollout import (
     WAIT_S_MAX,
-    BeginTour,
-    ChangeTour,
-    Tour,
-    TourChange,
-    TourOrder,
-    TourPhase,
-    TourVerb,
+    BeginRollout,
+    ChangeRollout,
+    Rollout,
+    RolloutChange,
+    RolloutOrder,
+    RolloutPhase,
+    RolloutVerb,
 )
 
 PROGRAM = "standfast rollout"
@@ -127,7 +127,7 @@ def _misuse(
 
 def _order(
     status: Status, given: Mapping[str, str], command: tuple[str, ...], environ: Mapping[str, str]
-) -> TourOrder:
+) -> RolloutOrder:
     """Return what the options ask for. Raises StandfastError."""
     if "--reboot" in given and not machine.has_systemd(environ):
         raise _fault("systemd does not rule this machine, so --reboot cannot restart it")
@@ -141,7 +141,7 @@ def _order(
     limit_s, settle_s = _seconds(given, "--limit", LIMIT_S), _seconds(given, "--settle", SETTLE_S)
     if limit_s <= settle_s:
         raise _fault(f"--limit has to be longer than the {settle_s} s of --settle")
-    return TourOrder(
+    return RolloutOrder(
         id=os.urandom(8).hex(),
         nodes=nodes,
         command=command,
@@ -174,8 +174,8 @@ def _fault(text: str) -> StandfastError:
     return StandfastError(text, code="rollout-order")
 
 
-def _begin(cluster: Cluster, order: TourOrder, given: Mapping[str, str], out: TextIO) -> int:
-    _refuse_second(cluster.tour().tour)
+def _begin(cluster: Cluster, order: RolloutOrder, given: Mapping[str, str], out: TextIO) -> int:
+    _refuse_second(cluster.rollout().rollout)
     for name in order.nodes:
         if found := cluster.obstacle(name, order):
             raise StandfastError(f"nothing was begun: {found}", code="rollout-refused")
@@ -185,48 +185,54 @@ def _begin(cluster: Cluster, order: TourOrder, given: Mapping[str, str], out: Te
             plan = cluster.drain(name, drained=True, plan=True)
             out.write(render_plan("drain", name, plan) if plan.moves else f"{name}: no services\n")
         return 0
-    tour = cluster.tour(BeginTour(order)).tour
-    if tour is None or tour.order.id != order.id:
-        _refuse_second(tour)
+    rollout = cluster.rollout(BeginRollout(order)).rollout
+    if rollout is None or rollout.order.id != order.id:
+        _refuse_second(rollout)
         raise StandfastError(f"the cluster has not heard it; see: {PROGRAM}", code="rollout-refused")
-    return _watch(cluster, tour, given, out)
+    return _watch(cluster, rollout, given, out)
 
 
-def _refuse_second(tour: Tour | None) -> None:
-    if tour is not None and not tour.is_over:
-        text = f"another rollout is at {tour.node}; see it with: {PROGRAM}; end it with: {PROGRAM} --cancel"
+def _refuse_second(rollout: Rollout | None) -> None:
+    if rollout is not None and not rollout.is_over:
+        text = (
+            f"another rollout is at {rollout.node}; see it with: {PROGRAM}; end it with: {PROGRAM} --cancel"
+        )
         raise StandfastError(text, code="rollout-refused")
 
 
 def _look(cluster: Cluster, verb: str, given: Mapping[str, str], out: TextIO) -> int:
-    tour = cluster.tour().tour
+    rollout = cluster.rollout().rollout
     if verb == "--json":
-        out.write(json.encode(tour).decode() + "\n")
+        out.write(json.encode(rollout).decode() + "\n")
         return 0
-    if tour is None or (verb and tour.is_over):
+    if rollout is None or (verb and rollout.is_over):
         out.write("There is no rollout under way.\n")
         return 1 if verb == "--continue" else 0
-    out.write(render_order(tour.order))
-    told = tour.told if verb else 0
+    out.write(render_order(rollout.order))
+    told = rollout.told if verb else 0
     if verb == "--cancel":
-        while tour is not None and not tour.is_over:  # it may have taken a step meanwhile
-            tour = _change(cluster, tour, TourVerb.CANCEL, "an operator has cancelled the rollout")
-        out.write("" if tour is None else render_end(tour))
+        while rollout is not None and not rollout.is_over:  # it may have taken a step meanwhile
+            rollout = _change(cluster, rollout, RolloutVerb.CANCEL, "an operator has cancelled the rollout")
+        out.write("" if rollout is None else render_end(rollout))
         return 0
-    if verb == "--continue" and tour.stopped:
-        tour = _change(cluster, tour, TourVerb.RESUME, "an operator lets the rollout go on") or tour
-    return _watch(cluster, tour, given, out, told)
+    if verb == "--continue" and rollout.stopped:
+        rollout = (
+            _change(cluster, rollout, RolloutVerb.RESUME, "an operator lets the rollout go on") or rollout
+        )
+    return _watch(cluster, rollout, given, out, told)
 
 
-def _change(cluster: Cluster, tour: Tour, verb: TourVerb, text: str) -> Tour | None:
-    after = cluster.tour(ChangeTour(TourChange(id=tour.order.id, step=tour.step, verb=verb, text=text))).tour
-    return after if after is not None and after.order.id == tour.order.id else None
+def _change(cluster: Cluster, rollout: Rollout, verb: RolloutVerb, text: str) -> Rollout | None:
+    after = cluster.rollout(
+        ChangeRollout(RolloutChange(id=rollout.order.id, step=rollout.step, verb=verb, text=text))
+    ).rollout
+    return after if after is not None and after.order.id == rollout.order.id else None
 
 
-def _watch(cluster: Cluster, tour: Tour, given: Mapping[str, str], out: TextIO, told: int = 0) -> int:
-    tour = follow(cluster, tour, out, told=told, until=lambda _: "--no-wait" in given)
-    out.write(render_end(tour) or f"It goes on; watch it on any node with: {PROGRAM}\n")
-    return 0 if tour.goes_on or tour.phase is TourPhase.DONE else 1
+def _watch(cluster: Cluster, rollout: Rollout, given: Mapping[str, str], out: TextIO, told: int = 0) -> int:
+    rollout = follow(cluster, rollout, out, told=told, until=lambda _: "--no-wait" in given)
+    out.write(render_end(rollout) or f"It goes on; watch it on any node with: {PROGRAM}\n")
+    return 0 if rollout.goes_on or rollout.phase is RolloutPhase.DONE else 1
 
 
 def _for_unit(cluster: Cluster, given: Mapping[str, str], environ: Mapping[str, str], out: TextIO) -> None:

@@ -1,6 +1,6 @@
 """One node's turn in a rollout: out, the work, well again, services back.
 
-Each look begins with the tour as the cluster has it, so that the program may be ended anywhere, and started again.
+Each look begins with the rollout as the cluster has it, so that the program may be ended anywhere, and started again.
 """
 
 import io
@@ -21,7 +21,14 @@ from standfast.cli.services.drain import way
 from standfast.errors import StandfastError, UnreachableError
 from standfast.wire.control import Move
 from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.rollout import LINE_CHARS_MAX, ChangeTour, Tour, TourChange, TourPhase, TourVerb
+from standfast.wire.rollout import (
+    LINE_CHARS_MAX,
+    ChangeRollout,
+    Rollout,
+    RolloutChange,
+    RolloutPhase,
+    RolloutVerb,
+)
 
 PAUSE_S = 0.3  # between two looks
 SHOW_S = 3.0  # between two pieces of the command's output
@@ -53,163 +60,169 @@ class Turn:
         heard_s = time.monotonic()
         while time.monotonic() - heard_s < ALONE_S_MAX:
             try:
-                tour = self._cluster.tour().tour
-                if tour is None or not tour.goes_on or tour.node != self._name:
+                rollout = self._cluster.rollout().rollout
+                if rollout is None or not rollout.goes_on or rollout.node != self._name:
                     return
                 try:
-                    self._look(tour)
+                    self._look(rollout)
                 except OSError as failure:
-                    self._stop(tour, f"{failure.filename or self._path}: {failure.strerror}")
+                    self._stop(rollout, f"{failure.filename or self._path}: {failure.strerror}")
                 finally:
                     heard_s = time.monotonic()
             except UnreachableError:
                 self._well_since_s = None
             time.sleep(PAUSE_S)
 
-    def _look(self, tour: Tour) -> None:
-        if self._step != (tour.order.id, tour.step):
-            self._step = (tour.order.id, tour.step)
+    def _look(self, rollout: Rollout) -> None:
+        if self._step != (rollout.order.id, rollout.step):
+            self._step = (rollout.order.id, rollout.step)
             self._moves, self._well_since_s = None, None
             self._is_rebooting = self._has_asked_again = False
         note = read_note(self._path)
-        if note.id != tour.order.id:
-            note = TurnNote(id=tour.order.id, unit=tour.order.unit)
-        match tour.phase:
-            case TourPhase.WAITING:
-                self._wait(tour, note)
-            case TourPhase.EMPTYING:
-                self._empty(tour, note)
-            case TourPhase.RUNNING:
-                self._work(tour, note)
-            case TourPhase.REBOOTING:
-                self._reboot(tour)
-            case TourPhase.RETURNING:
-                self._return(tour, note)
-            case TourPhase.REFILLING:
-                self._refill(tour, note)
-            case TourPhase.DONE:
+        if note.id != rollout.order.id:
+            note = TurnNote(id=rollout.order.id, unit=rollout.order.unit)
+        match rollout.phase:
+            case RolloutPhase.WAITING:
+                self._wait(rollout, note)
+            case RolloutPhase.EMPTYING:
+                self._empty(rollout, note)
+            case RolloutPhase.RUNNING:
+                self._work(rollout, note)
+            case RolloutPhase.REBOOTING:
+                self._reboot(rollout)
+            case RolloutPhase.RETURNING:
+                self._return(rollout, note)
+            case RolloutPhase.REFILLING:
+                self._refill(rollout, note)
+            case RolloutPhase.DONE:
                 pass
             case _:
-                assert_never(tour.phase)
+                assert_never(rollout.phase)
 
-    def _wait(self, tour: Tour, note: TurnNote) -> None:
+    def _wait(self, rollout: Rollout, note: TurnNote) -> None:
         status = self._cluster.status()
-        if found := obstacles.unrest(status) or self._cluster.obstacle(self._name, tour.order):
-            self._await(tour, found)
+        if found := obstacles.unrest(status) or self._cluster.obstacle(self._name, rollout.order):
+            self._await(rollout, found)
             return
         failed = machine.failed_units() if self._has_systemd else ()
-        write_note(self._path, replace(note, running=obstacles.running(status), failed_units=failed))
+        unfinished = machine.unfinished_packages() if self._has_systemd else ()
+        note = replace(note, failed_units=failed, unfinished_packages=unfinished)
+        write_note(self._path, replace(note, running=obstacles.running(status)))
         moves = self._cluster.drain(self._name, drained=True, plan=True).moves
-        self._advance(tour, TourPhase.EMPTYING, f"it goes out; {_told(moves, 'no service is on it')}")
+        self._advance(rollout, RolloutPhase.EMPTYING, f"it goes out; {_told(moves, 'no service is on it')}")
 
-    def _empty(self, tour: Tour, note: TurnNote) -> None:
+    def _empty(self, rollout: Rollout, note: TurnNote) -> None:
         if self._moves is None:
             self._moves = self._cluster.drain(self._name, drained=True).moves
         status = self._cluster.status()
         here = (f"{name} is still here" for name in obstacles.running(status, on=self._name))
         if found := obstacles.unrest(status) or next(here, ""):
-            self._await(tour, found)
+            self._await(rollout, found)
             return
-        expected = set(note.running) - set(tour.order.may_stop)
+        expected = set(note.running) - set(rollout.order.may_stop)
         if found := next(obstacles.missing(status, expected), "") or self._cluster.needs(
-            self._name, tour.order
+            self._name, rollout.order
         ):
             self._cluster.drain(self._name, drained=False)
-            self._stop(tour, f"{found}; so it takes services again", TourPhase.WAITING)
-        elif tour.order.unit:
-            self._advance(tour, TourPhase.RUNNING, f"{tour.order.unit} may run")
-        elif tour.order.command and note.status != 0:
-            self._advance(tour, TourPhase.RUNNING, "the command runs")
+            self._stop(rollout, f"{found}; so it takes services again", RolloutPhase.WAITING)
+        elif rollout.order.unit:
+            self._advance(rollout, RolloutPhase.RUNNING, f"{rollout.order.unit} may run")
+        elif rollout.order.command and note.status != 0:
+            self._advance(rollout, RolloutPhase.RUNNING, "the command runs")
         else:
-            self._after_work(tour, "")
+            self._after_work(rollout, "")
 
-    def _work(self, tour: Tour, note: TurnNote) -> None:
+    def _work(self, rollout: Rollout, note: TurnNote) -> None:
         """A command that has begun in this step is never run again in it, whatever became of it."""
-        is_begun = note.step == tour.step or bool(tour.order.unit)
+        is_begun = note.step == rollout.step or bool(rollout.order.unit)
         if is_begun and note.status == 0:
-            self._after_work(tour, f"{tour.order.unit or 'the command'} has ended; ")
+            self._after_work(rollout, f"{rollout.order.unit or 'the command'} has ended; ")
         elif is_begun and note.status is not None:
-            self._stop(tour, f"{ending(note.status)}; all that it said is in {LOG} there")
-        elif tour.boot != self._boot:
-            self._stop(tour, "its machine was restarted, and nobody knows whether the work was done")
-        elif tour.order.unit:
+            self._stop(rollout, f"{ending(note.status)}; all that it said is in {LOG} there")
+        elif rollout.boot != self._boot:
+            self._stop(rollout, "its machine was restarted, and nobody knows whether the work was done")
+        elif rollout.order.unit:
             pass  # its end is noted by `standfast rollout --after`
         elif note.status is None and note.boot == self._boot and is_alive(note.pid):
-            self._await(tour, f"the command still runs, as process {note.pid}")
+            self._await(rollout, f"the command still runs, as process {note.pid}")
         elif is_begun:
-            self._stop(tour, f"nobody has seen how the command ended; see {LOG} there")
+            self._stop(rollout, f"nobody has seen how the command ended; see {LOG} there")
         else:
-            self._run(tour, replace(note, step=tour.step, boot=self._boot, pid=0, status=None))
+            self._run(rollout, replace(note, step=rollout.step, boot=self._boot, pid=0, status=None))
 
-    def _run(self, tour: Tour, note: TurnNote) -> None:
+    def _run(self, rollout: Rollout, note: TurnNote) -> None:
         write_note(self._path, note)
         with open(open_log(self._prefix), "rb") as log:  # noqa: PTH123 - a descriptor
-            command = Command(tour.order.command, self._environ, self._name, log.fileno())
+            command = Command(rollout.order.command, self._environ, self._name, log.fileno())
             with suppress(OSError):
                 write_note(self._path, replace(note, pid=command.process.pid))
             while command.process.poll() is None:
                 try:
                     command.process.wait(SHOW_S)
                 except subprocess.TimeoutExpired:
-                    self._show(tour, command.news())
+                    self._show(rollout, command.news())
             self._output = command.news()
         write_note(self._path, replace(note, status=command.process.returncode))
 
-    def _show(self, tour: Tour, output: tuple[str, ...]) -> None:
+    def _show(self, rollout: Rollout, output: tuple[str, ...]) -> None:
         if output:
             with suppress(StandfastError):
-                change = TourChange(id=tour.order.id, step=tour.step, verb=TourVerb.SHOW, output=output)
-                self._cluster.tour(ChangeTour(change))
+                change = RolloutChange(
+                    id=rollout.order.id, step=rollout.step, verb=RolloutVerb.SHOW, output=output
+                )
+                self._cluster.rollout(ChangeRollout(change))
 
-    def _after_work(self, tour: Tour, before: str) -> None:
-        if tour.order.reboot:
-            self._advance(tour, TourPhase.REBOOTING, f"{before}it reboots")
+    def _after_work(self, rollout: Rollout, before: str) -> None:
+        if rollout.order.reboot:
+            self._advance(rollout, RolloutPhase.REBOOTING, f"{before}it reboots")
         else:
-            self._advance(tour, TourPhase.RETURNING, f"{before}it has to be well for {tour.order.settle_s} s")
-
-    def _reboot(self, tour: Tour) -> None:
-        if tour.boot != self._boot:
             self._advance(
-                tour, TourPhase.RETURNING, f"it is back, and has to be well for {tour.order.settle_s} s"
+                rollout, RolloutPhase.RETURNING, f"{before}it has to be well for {rollout.order.settle_s} s"
+            )
+
+    def _reboot(self, rollout: Rollout) -> None:
+        if rollout.boot != self._boot:
+            self._advance(
+                rollout,
+                RolloutPhase.RETURNING,
+                f"it is back, and has to be well for {rollout.order.settle_s} s",
             )
         elif self._is_rebooting:
             pass
-        elif found := self._cluster.needs(self._name, tour.order):
-            self._await(tour, found)
+        elif found := self._cluster.needs(self._name, rollout.order):
+            self._await(rollout, found)
         else:
             said = io.StringIO()
             self._is_rebooting = reboot.main((), self._environ, said, said) == 0
             if not self._is_rebooting:
                 self._stop(
-                    tour, f"it does not reboot: {said.getvalue().strip() or 'systemctl reboot has failed'}"
+                    rollout, f"it does not reboot: {said.getvalue().strip() or 'systemctl reboot has failed'}"
                 )
 
-    def _return(self, tour: Tour, note: TurnNote) -> None:
+    def _return(self, rollout: Rollout, note: TurnNote) -> None:
         """It has to stay well: a command such as `reboot` has ended well before the machine goes down."""
         own = next(node for node in self._cluster.status().nodes if node.local)
         if found := obstacles.absence(own) or (machine.unsteady() if self._has_systemd else ""):
             self._well_since_s = None
-            self._await(tour, found)
+            self._await(rollout, found)
             return
         if self._well_since_s is None:
             self._well_since_s = time.monotonic()
-        if time.monotonic() - self._well_since_s < tour.order.settle_s:
+        if time.monotonic() - self._well_since_s < rollout.order.settle_s:
             return
-        failed = set(machine.failed_units() if self._has_systemd else ()) - set(note.failed_units)
-        if failed:
-            names = ", ".join(sorted(failed))
-            self._stop(tour, f"it is not well, since {names} failed; mend that, or: systemctl reset-failed")
+        if self._has_systemd and (harm := _harm(note)):
+            self._stop(rollout, f"it is not well, since {harm}")
             return
         moves = self._cluster.drain(self._name, drained=False, plan=True).moves
-        self._advance(tour, TourPhase.REFILLING, f"it is well; {_told(moves, 'no service comes back')}")
+        self._advance(rollout, RolloutPhase.REFILLING, f"it is well; {_told(moves, 'no service comes back')}")
 
-    def _refill(self, tour: Tour, note: TurnNote) -> None:
+    def _refill(self, rollout: Rollout, note: TurnNote) -> None:
         if self._moves is None:
             self._moves = self._cluster.drain(self._name, drained=False).moves
         due = {move.service for move in self._moves if move.target == self._name}
         status = self._cluster.status()
         if found := obstacles.unrest(status):
-            self._await(tour, found)
+            self._await(rollout, found)
             return
         astray = sorted(
             due.intersection(obstacles.running(status)) - {*obstacles.running(status, on=self._name)}
@@ -220,34 +233,45 @@ class Turn:
             self._cluster.drain(self._name, drained=False)
             self._has_asked_again = True
         elif found:
-            self._stop(tour, found)
+            self._stop(rollout, found)
         elif astray:
-            self._stop(tour, f"{astray[0]} does not run on it any more; see: standfast why {astray[0]}")
+            self._stop(rollout, f"{astray[0]} does not run on it any more; see: standfast why {astray[0]}")
         else:
-            self._advance(tour, TourPhase.DONE, "done")
+            self._advance(rollout, RolloutPhase.DONE, "done")
 
-    def _await(self, tour: Tour, text: str) -> None:
-        if tour.awaits != text[:LINE_CHARS_MAX]:
-            self._change(tour, TourVerb.AWAIT, None, text)
+    def _await(self, rollout: Rollout, text: str) -> None:
+        if rollout.awaits != text[:LINE_CHARS_MAX]:
+            self._change(rollout, RolloutVerb.AWAIT, None, text)
 
-    def _advance(self, tour: Tour, phase: TourPhase, text: str) -> None:
-        self._change(tour, TourVerb.ADVANCE, phase, text)
+    def _advance(self, rollout: Rollout, phase: RolloutPhase, text: str) -> None:
+        self._change(rollout, RolloutVerb.ADVANCE, phase, text)
 
-    def _stop(self, tour: Tour, text: str, phase: TourPhase | None = None) -> None:
-        self._change(tour, TourVerb.STOP, phase, text)
+    def _stop(self, rollout: Rollout, text: str, phase: RolloutPhase | None = None) -> None:
+        self._change(rollout, RolloutVerb.STOP, phase, text)
 
-    def _change(self, tour: Tour, verb: TourVerb, phase: TourPhase | None, text: str) -> None:
-        change = TourChange(
-            id=tour.order.id,
-            step=tour.step,
+    def _change(self, rollout: Rollout, verb: RolloutVerb, phase: RolloutPhase | None, text: str) -> None:
+        change = RolloutChange(
+            id=rollout.order.id,
+            step=rollout.step,
             verb=verb,
             phase=phase,
             text=text[:LINE_CHARS_MAX],
             boot=self._boot,
             output=self._output,
         )
-        self._cluster.tour(ChangeTour(change))
+        self._cluster.rollout(ChangeRollout(change))
         self._output = ()
+
+
+def _harm(before: TurnNote) -> str:
+    """Return what has failed on this machine during the turn, and what to do."""
+    if units := sorted(set(machine.failed_units()) - set(before.failed_units)):
+        return f"{', '.join(units)} failed; mend that, or: systemctl reset-failed"
+    if packages := sorted(set(machine.unfinished_packages()) - set(before.unfinished_packages)):
+        return (
+            f"dpkg has not finished {len(packages)} of its packages, such as {packages[0]}; see: dpkg --audit"
+        )
+    return ""
 
 
 def _told(moves: tuple[Move, ...], otherwise: str) -> str:

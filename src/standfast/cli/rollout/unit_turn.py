@@ -12,7 +12,15 @@ from standfast.cli.rollout.follow import follow
 from standfast.cli.rollout.note import note_path, read_note, write_note
 from standfast.errors import StandfastError
 from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.rollout import BeginTour, ChangeTour, Tour, TourChange, TourOrder, TourPhase, TourVerb
+from standfast.wire.rollout import (
+    BeginRollout,
+    ChangeRollout,
+    Rollout,
+    RolloutChange,
+    RolloutOrder,
+    RolloutPhase,
+    RolloutVerb,
+)
 
 PAUSE_S = 1.0  # between two looks whether another node is done
 
@@ -24,19 +32,21 @@ def is_outside(environ: Mapping[str, str]) -> bool:
     )
 
 
-def before(cluster: Cluster, order: TourOrder, out: TextIO) -> None:
+def before(cluster: Cluster, order: RolloutOrder, out: TextIO) -> None:
     """Return when this node is out, or the unit has nothing to do. Raises StandfastError where it may not run."""
     if not pending_upgrades.has_work(order.unit):
         out.write(f"{order.unit} has nothing to install\n")
         return
-    tour = follow(cluster, _begin(cluster, order, out), out, until=lambda now: now.phase is TourPhase.RUNNING)
-    if tour.goes_on:
+    rollout = follow(
+        cluster, _begin(cluster, order, out), out, until=lambda now: now.phase is RolloutPhase.RUNNING
+    )
+    if rollout.goes_on:
         return
-    if not tour.is_over:  # nothing was changed, so that nobody has to look before the next night
-        if tour.phase is not TourPhase.WAITING:
-            cluster.drain(tour.node, drained=False)
-        cluster.tour(ChangeTour(TourChange(id=order.id, step=tour.step, verb=TourVerb.CANCEL)))
-    raise _refusal(order, tour.stopped or "it was cancelled")
+    if not rollout.is_over:  # nothing was changed, so that nobody has to look before the next night
+        if rollout.phase is not RolloutPhase.WAITING:
+            cluster.drain(rollout.node, drained=False)
+        cluster.rollout(ChangeRollout(RolloutChange(id=order.id, step=rollout.step, verb=RolloutVerb.CANCEL)))
+    raise _refusal(order, rollout.stopped or "it was cancelled")
 
 
 def after(environ: Mapping[str, str], unit: str) -> None:
@@ -47,28 +57,30 @@ def after(environ: Mapping[str, str], unit: str) -> None:
         write_note(path, replace(note, status=0))
 
 
-def _begin(cluster: Cluster, order: TourOrder, out: TextIO) -> Tour:
+def _begin(cluster: Cluster, order: RolloutOrder, out: TextIO) -> Rollout:
     """Wait for the other nodes, whose timers ring at the same hour."""
     deadline_s, awaited = time.monotonic() + order.limit_s, ""
     while True:
-        tour = cluster.tour().tour
-        if tour is not None and tour.order.id == order.id:
-            return tour
-        if tour is None or tour.is_over:
+        rollout = cluster.rollout().rollout
+        if rollout is not None and rollout.order.id == order.id:
+            return rollout
+        if rollout is None or rollout.is_over:
             found = cluster.obstacle(order.nodes[0], order)
-            if found and cluster.tour().tour == tour:  # else another node was quicker, and is the obstacle
+            if (
+                found and cluster.rollout().rollout == rollout
+            ):  # else another node was quicker, and is the obstacle
                 raise _refusal(order, found)
             if not found:
-                cluster.tour(BeginTour(order))
+                cluster.rollout(BeginRollout(order))
             continue
-        if tour.stopped or time.monotonic() > deadline_s:
-            raise _refusal(order, f"the rollout at {tour.node} is not over; see: standfast rollout")
-        if awaited != tour.node:
-            awaited = tour.node
+        if rollout.stopped or time.monotonic() > deadline_s:
+            raise _refusal(order, f"the rollout at {rollout.node} is not over; see: standfast rollout")
+        if awaited != rollout.node:
+            awaited = rollout.node
             out.write(f"it is the turn of {awaited}; this node waits\n")
             out.flush()
         time.sleep(PAUSE_S)
 
 
-def _refusal(order: TourOrder, why: str) -> StandfastError:
+def _refusal(order: RolloutOrder, why: str) -> StandfastError:
     return StandfastError(f"{order.unit} may not run now: {why}", code="rollout-refused")

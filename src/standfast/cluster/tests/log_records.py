@@ -25,9 +25,10 @@ def log_records():
 
 def _collect(kind, found):
     if isinstance(kind, inspect.StructType):
-        if kind.cls.__name__ in found:
+        name = kind.tag or kind.cls.__name__  # a tag is sent, the name of a class is not
+        if name in found:
             return
-        found[kind.cls.__name__] = [field.encode_name for field in kind.fields]
+        found[name] = [field.encode_name for field in kind.fields]
     if isinstance(kind, inspect.EnumType):
         assert isinstance(kind.cls, EnumMeta)
         found[kind.cls.__name__] = [member.value for member in kind.cls]

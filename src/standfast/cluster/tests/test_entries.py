@@ -11,7 +11,7 @@ from standfast.cluster import apply as folding
 from standfast.cluster import decide as policy
 from standfast.cluster.entry import Decision, Entry, Fact, Inventory, Observation, Request, decode, encode
 from standfast.cluster.proposal import BeginEpoch
-from standfast.cluster.state import ClusterState, Rollout, digest, is_kept, part_digests
+from standfast.cluster.state import ClusterState, Distribution, digest, is_kept, part_digests
 from standfast.cluster.tests.test_late_entries import state_after
 from standfast.fencing.domain import RETRY_MS
 from standfast.ids import Incarnation, NodeId, ServiceName
@@ -170,9 +170,9 @@ def test_epoch_is_kept_when_a_majority_of_the_votes_has_it_on_its_disks() -> Non
 def test_update_that_a_minority_has_on_its_disks_is_not_acknowledged(
     written: tuple[NodeId, ...], ends: int
 ) -> None:
-    rollout = Rollout(
+    distribution = Distribution(
         version=1, old_version=0, request="u1", asked_by=NodeId(1), deadline_ms=0, waiting=(), written=written
     )
-    state = at_rest(replace(START, rollout=rollout))
+    state = at_rest(replace(START, distribution=distribution))
     assert len([o for o in state.outcomes if o.request == "u1"]) == ends
-    assert (state.rollout is None) is bool(ends)
+    assert (state.distribution is None) is bool(ends)

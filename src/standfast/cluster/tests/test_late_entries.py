@@ -26,7 +26,7 @@ from standfast.cluster.proposal import (
     BeginStaging,
     DeclareVictim,
     Evict,
-    FinishRollout,
+    FinishDistribution,
     Kill,
     Override,
     Proposal,
@@ -120,7 +120,7 @@ def test_decision_about_a_service_that_is_unknown_changes_nothing() -> None:
         Answer(request="r9", code=Code.SUCCESS, because=""),
         RejectConfig(request="r9", reason="lost-race", because=""),
         ActivateConfig(request="r9", because=""),
-        FinishRollout(version=1, because=""),
+        FinishDistribution(version=1, because=""),
         Override(request="r9", victim=TWO, because=""),
         DeclareVictim(nodeid=TWO, incarnation=LIFE[TWO], because=""),
         DeclareVictim(nodeid=NodeId(9), incarnation=LIFE[TWO], because=""),
@@ -253,8 +253,8 @@ def test_second_update_does_not_disturb_the_one_that_the_members_are_checking() 
 
 def test_update_does_not_end_before_everybody_has_answered() -> None:
     state = active(2)
-    assert decided(state, FinishRollout(version=2, because="")) == one_later(state)
-    assert decided(state, FinishRollout(version=3, because="")) == one_later(state)
+    assert decided(state, FinishDistribution(version=2, because="")) == one_later(state)
+    assert decided(state, FinishDistribution(version=3, because="")) == one_later(state)
 
 
 def test_member_that_wrote_an_update_is_not_heard_again() -> None:

@@ -35,3 +35,8 @@ def test_few_new_services_do_not_wait_for_the_file() -> None:
 def test_disk_that_hangs_holds_the_new_services_up_for_as_long_as_the_update_waits_for_it() -> None:
     story, _ = updated(INITIALIZED_AT_ONCE + 1)
     assert started(story.tell("time 60000")) == INITIALIZED_AT_ONCE + 1
+
+
+def test_node_that_has_the_file_looks_for_none_of_them_before_the_answer_is_out() -> None:
+    story, _ = updated(INITIALIZED_AT_ONCE + 1)
+    assert len(story.world.machines[1].daemon.services.unseen) == INITIALIZED_AT_ONCE + 1

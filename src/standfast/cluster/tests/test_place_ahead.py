@@ -1,7 +1,10 @@
 """What the overview says of a configuration is what the coordinator then decides."""
 
-from hypothesis import given
+from random import Random
+
+from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from standfast.cluster.place_ahead import place_services
 from standfast.conf.model import (
@@ -85,3 +88,27 @@ def test_service_that_runs_nowhere_has_a_node_without_a_good_verdict_only(
 def test_nothing_runs_without_quorum(cluster: Cluster, alone: NodeId) -> None:
     places = place_services(cluster, {alone}, {service.name: alone for service in cluster.rm.services})
     assert (places.quorate, {placement.target for placement in places.placements}) == (False, {None})
+
+
+@settings(max_examples=10)
+@given(clusters(exclusive=False), online_sets, st.integers())
+def test_decisions_in_a_row_place_many_services_as_single_ones_do(
+    few: Cluster, online: set[NodeId], seed: int
+) -> None:
+    chance = Random(seed)
+    names = [ServiceName(f"service:s{number}") for number in range(4 * coordinator_decisions.AT_ONCE_MAX)]
+    services = tuple(
+        replace(
+            chance.choice(few.rm.services),
+            name=name,
+            priority=chance.randrange(3),
+            exclusive=chance.random() < 0.005,
+            depend=chance.choice(names[:number]) if number and chance.random() < 0.1 else None,
+        )
+        for number, name in enumerate(names)
+    )
+    cluster = replace(few, rm=replace(few.rm, services=services))
+    running = {name: chance.choice(NODES) for name in chance.sample(names, chance.randrange(len(names)))}
+    assert place_services(cluster, online, running) == place_services(
+        cluster, online, running, decisions_max=1
+    )

@@ -6,7 +6,9 @@ import msgspec
 from msgspec.structs import replace
 
 from standfast.cluster.releases import FIELDS_SINCE, KINDS_SINCE, encoded
+from standfast.cluster.replica import checkpoint_for_all, fingerprinted
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, digest
+from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.log_records import RELEASED, log_records
 from standfast.cluster.tests.test_late_entries import state_after
 
@@ -63,3 +65,14 @@ def test_a_state_that_an_earlier_release_has_read_has_the_same_fingerprint(monke
     read = msgspec.json.decode(msgspec.json.encode(state), type=ClusterState)
     assert digest(read) == digest(replace(state, protocol=1))
     assert msgspec.json.encode(state, order="deterministic") == encoded(state, 1)
+
+
+def test_fingerprint_with_later_fields_is_not_sent_while_an_earlier_release_comes_in():
+    story = ClusterStory()
+    for command in ("nodes 1 2 3", "service web", "begin"):
+        story.tell(command)
+    session = story.world.machines[1].daemon.session
+    session = fingerprinted(replace(session, checkpoints=((64, session.state),)))
+    hellos = (*session.hellos[:-1], replace(session.hellos[-1], protocol=1))
+    assert checkpoint_for_all(session).index == 64
+    assert checkpoint_for_all(replace(session, hellos=hellos)) is None

@@ -75,6 +75,7 @@ def test_device_that_failed_when_it_was_needed_is_named_though_it_answers() -> N
         'device "pdu2" failed to fence node2 3 times in a row, at last 2 h ago, from node1: timed out; mend it, then: '
         "standfast fence check"
     )
+    assert list(unproven_by_deeds(with_device(state, "fence_manual"), (), 7300)) == []
 
 
 @pytest.mark.parametrize(

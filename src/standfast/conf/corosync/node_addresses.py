@@ -5,10 +5,10 @@ A service may not have one of them: where it stops, its agent would take the clu
 Source: corosync.conf(5), ip_version and "ADDRESS RESOLUTION".
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 
-from standfast.conf.document import BLANKS, Element, walk
+from standfast.conf.document import BLANKS, Element
 from standfast.conf.findings import NOWHERE, Finding, Spot, error, warning
 from standfast.conf.machine import Machine
 from standfast.conf.messaging_build import nodes_of
@@ -26,7 +26,7 @@ def check_addresses(cluster: Cluster, addresses: Addresses) -> tuple[Finding, ..
     return tuple(_check(cluster, addresses))
 
 
-def check_service_addresses(root: Element, machine: Machine) -> Iterator[Finding]:
+def check_service_addresses(root: Element, of_rm: Sequence[Element], machine: Machine) -> Iterator[Finding]:
     """Yield the addresses of services that are those of nodes: as the file has them, or as this machine finds them.
 
     The latter is a warning, since the nodes may find others.
@@ -41,8 +41,11 @@ def check_service_addresses(root: Element, machine: Machine) -> Iterator[Finding
             for each in map(_bare, machine.addresses.get(name, ())):
                 if each is not None and not each.is_loopback:
                     found.setdefault(each, f"node {node.get('name')}")
-    for element in service_addresses(root) if written or found else ():
-        text, spot = element.get("address") or "", element.at("address")
+    for element in service_addresses(of_rm) if written or found else ():
+        text = element.get("address") or ""
+        if (address := _bare(text)) not in written and address not in found:
+            continue
+        spot = element.at("address")
         errors = tuple(_taken(text, written, spot))
         yield from errors or _taken(text, found, spot, warning)
 
@@ -53,9 +56,9 @@ def names_in(node: Element) -> tuple[str, ...]:
     return tuple(name for name in names if name)
 
 
-def service_addresses(root: Element) -> tuple[Element, ...]:
-    """Return the ip resources."""
-    return tuple(element for rm in root.elements("rm") for element in walk(rm) if element.name == "ip")
+def service_addresses(of_rm: Sequence[Element]) -> tuple[Element, ...]:
+    """Return the ip resources among all elements of <rm>."""
+    return tuple(element for element in of_rm if element.name == "ip")
 
 
 def _check(cluster: Cluster, addresses: Addresses) -> Iterator[Finding]:

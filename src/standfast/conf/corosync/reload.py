@@ -12,6 +12,7 @@ from standfast.conf.corosync.node_addresses import names_of
 from standfast.conf.corosync.ports import link_ports
 from standfast.conf.corosync.quorum import expected_votes_of, quorum_of
 from standfast.conf.messaging import QuorumDevice, Totem
+from standfast.conf.messaging_build import with_idle_turns
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.ids import NodeId
 
@@ -191,7 +192,7 @@ def _timers(cluster: Cluster) -> dict[str, int]:
             ("join", totem.join_ms),
             ("fail_recv_const", totem.fail_recv_const),
             *consensus,
-            *totem.settings,
+            *with_idle_turns(totem.settings),  # it is no change that another release has read the file
         )
     )
 

@@ -78,6 +78,11 @@ def test_places_of_attributes_are_those_of_their_values_in_the_text() -> None:
     assert text[b.place.tail : b.place.end] == "</b>"
 
 
+def test_attributes_of_a_tag_of_several_lines_have_their_own_lines_and_columns() -> None:
+    b = parse("f", b'<a>\n <b v="1"\r\n  w="2\n" x="3"\r\ry\n="4" z="5"/></a>').root.elements()[0]
+    assert [b.at(name) for name in "vwxyz"] == [Spot(2, 5), Spot(3, 3), Spot(4, 3), Spot(6, 1), Spot(7, 6)]
+
+
 def test_byte_order_mark_and_crlf_are_understood() -> None:
     assert parse("f", b"\xef\xbb\xbf<?xml version='1.0'?>\r\n<a>\r\n<b/></a>").root.elements()[0].line == 3
 
@@ -154,3 +159,9 @@ def test_any_text_is_either_read_or_refused(text: str) -> None:
 def test_a_damaged_file_is_either_read_or_refused(damage: str, at: int) -> None:
     text = '<?xml version="1.0"?>\n<cluster name="c">\n<rm><ip address="10.0.0.1"/></rm>\n</cluster>\n'
     load("f", (text[:at] + damage + text[at:]).encode())
+
+
+@pytest.mark.timeout(60)  # hours, where each blank begins a search through all the others
+def test_attribute_is_found_in_a_tag_with_a_million_blanks() -> None:
+    root = parse("c.conf", b'<cluster name="c"' + b" " * 1_000_000 + b"/>").root
+    assert [found.name for found in root.place.attributes] == ["name"]

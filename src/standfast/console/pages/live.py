@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from time import monotonic
+from time import thread_time
 
 from msgspec import json
 from starlette.responses import Response, StreamingResponse
@@ -36,7 +36,7 @@ async def _events(visit: Visit, page: Picturing, need: Need | Right) -> AsyncIte
     shown = b""
     with visit.console.changes.listen() as listener:
         while visit.account:
-            began_s = monotonic()
+            began_s = thread_time()  # not the clock: a machine that stood still has done no work
             try:
                 visit.require(need)
                 content = bytes(page(visit, PART).body)
@@ -44,11 +44,12 @@ async def _events(visit: Visit, page: Picturing, need: Need | Right) -> AsyncIte
                 content = shown
             except RequestError:  # it is no more, or no more for this user: loading it says why
                 break
+            pause_s = max(PAUSE_S, (thread_time() - began_s) / SHARE_MAX)
             if content != shown:
                 shown = content
                 yield _event("page", content)
             yield _event("beat", json.encode(_beat(visit)))
-            await asyncio.sleep(max(PAUSE_S, (monotonic() - began_s) / SHARE_MAX))
+            await asyncio.sleep(pause_s)
             await listener.wait(BEAT_S)
             visit.look_again()
     yield _event("gone", b"")

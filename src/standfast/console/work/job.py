@@ -87,14 +87,15 @@ def leaving_stages(
     `stopped`: all others, where they have to stop for it.
     """
     told = (JobStep(Deed.REPLACE if stopped else Deed.ACTIVATE, member),)
+    down: tuple[tuple[JobStep, ...], ...] = ()
     gone: tuple[tuple[JobStep, ...], ...] = ()
     if node is not None:
         gone = ((JobStep(Deed.HIDE, node),),)
         if is_heard:
-            gone = ((JobStep(Deed.CLEAR, node),), *gone)
-    if stopped:
-        return (told, *gone, tuple(JobStep(Deed.START, one) for one in stopped))
-    return ((JobStep(Deed.STOP, node),), told, *gone) if node is not None and is_heard else (told, *gone)
+            down, gone = ((JobStep(Deed.STOP, node),),), ((JobStep(Deed.CLEAR, node),), *gone)
+    if stopped:  # a node that has left is still ending its corosync, and keeps its files until it is down
+        return (told, *down, *gone, tuple(JobStep(Deed.START, one) for one in stopped))
+    return (*down, told, *gone)
 
 
 def ending_stages(nodes: Sequence[PairedNode]) -> tuple[tuple[JobStep, ...], ...]:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from msgspec import Struct, structs
+from msgspec import Struct, json, structs
 
 from standfast.boot.loader_programs import loader_programs
 from standfast.boot.site.paths import boot_paths_under
@@ -47,10 +47,7 @@ _KERNEL = " ".join(
         "module_blacklist=sctp,ata_piix,ata_generic",
     )
 )
-_SETTINGS = f"""\
-kernel_options = "{_KERNEL}"
-packages = ["linux-image-cloud-amd64"]
-"""
+_LINUX = "linux-image-cloud-amd64"
 _ROUTER = """\
 # iPXE asks for an IPv6 router, too, and waits 13 s for one.
 enable-ra
@@ -133,13 +130,14 @@ class BootSite:
             for one in hall.rack.machines
         }
 
-    def become_boot_server(self) -> None:
-        """`core` becomes a boot server, without an image yet."""
+    def become_boot_server(self, *packages: str) -> None:
+        """`core` becomes a boot server, without an image yet; that will have these packages, too."""
         self.do("cp", "-r", f"{self._cache / _LOADERS}/.", "/")
         self.write("/etc/cluster/dnsmasq.d/lab.conf", _ROUTER)
         network = ("--network", "10.1.4.0/24", "--domain", "test.example.com")
         self.show("standfast", "boot", "init", *network)
-        self.write(_PATHS.settings, _SETTINGS + self.do("cat", _PATHS.settings))
+        settings = f'kernel_options = "{_KERNEL}"\npackages = {json.encode((_LINUX, *packages)).decode()}\n'
+        self.write(_PATHS.settings, settings + self.do("cat", _PATHS.settings))
 
     def build_image(self) -> None:
         """Make an image of Debian's packages, which are kept for the next time."""
@@ -245,10 +243,10 @@ class BootSite:
         self.wait(f"{SERVICE} answers from {' or '.join(owners)}", answers)
         return answer
 
-    def add_service(self, on: str) -> None:
-        """Bring the document's service into the running cluster, from one of its nodes."""
+    def add_service(self, on: str, service: str = _SERVICE_XML) -> None:
+        """Bring a service, as a rule the document's, into the running cluster, from one of its nodes."""
         node, new = self.nodes[on], f"{CONF}.new"
-        text = with_service(node.run(("cat", CONF), timeout_s=WAIT_S).stdout)
+        text = with_service(node.run(("cat", CONF), timeout_s=WAIT_S).stdout, service)
         node.run(("tee", new), text=text, timeout_s=WAIT_S)
         self.tell.run(node, "cat", new)
         self.tell.run(node, "ccs_tool", "update", new, limit_s=WAIT_S)
@@ -275,9 +273,9 @@ class BootSite:
             time.sleep(pause_s)
 
 
-def with_service(text: str) -> str:
-    """Return a cluster.conf of the next version that has the document's service."""
+def with_service(text: str, service: str = _SERVICE_XML) -> str:
+    """Return a cluster.conf of the next version that has a service, as a rule the document's."""
     head, version, rest = text.partition('config_version="')
     number, quote, rest = rest.partition('"')
     before, resources, after = rest.partition("<resources/>\n")
-    return f"{head}{version}{int(number) + 1}{quote}{before}{resources}{_SERVICE_XML}{after}"
+    return f"{head}{version}{int(number) + 1}{quote}{before}{resources}{service}{after}"

@@ -3,7 +3,7 @@
 import time
 from pathlib import Path
 
-from standfast.lab.emulated.boot_site import CONF, SERVICE, WAIT_S, BootSite, open_site, rack_of
+from standfast.lab.emulated.boot_site import CONF, SERVICE, WAIT_S, BootSite, open_site, rack_of, with_service
 from standfast.lab.story import Narrator
 
 
@@ -17,26 +17,26 @@ def tell_founding_story(narrator: Narrator, directory: Path) -> None:
         site.describe_cluster()
         for name in ("vapp1", "vapp2"):
             site.add(name)
-        _boot(site)
         _add_service(site)
+        _boot(site)
         _lose_owner(site)
         _add_third(site)
         _remove_third(site)
 
 
+def _add_service(site: BootSite) -> None:
+    site.tell.heading(f"The service {SERVICE} goes into the file, which all nodes will have")
+    site.write(CONF, with_service(site.do("cat", CONF)))
+    site.show("cat", CONF)
+    site.show("standfast", "boot", "apply")
+
+
 def _boot(site: BootSite) -> None:
-    site.tell.heading("They are switched on, and are a cluster")
+    site.tell.heading("They are switched on, and are a cluster that serves")
     site.switch_on("vapp1", "vapp2")
     site.show("standfast", "boot", "status")
-    site.show_members("vapp1", "vapp1", "vapp2")
-
-
-def _add_service(site: BootSite) -> None:
-    site.tell.heading(f"The service {SERVICE} goes into the file, which all nodes then have")
-    site.add_service("vapp1")
-    owner = site.await_answer("vapp1", "vapp2")
-    site.tell.say(f"a GET from core is answered by {owner}")
-    site.tell.run(site.nodes["vapp1"], "clustat")
+    site.tell.say(f"a GET from core is answered by {site.await_answer('vapp1', 'vapp2')}")
+    site.tell.run_on_all((site.nodes["vapp1"], site.nodes["vapp2"]), "clustat", limit_s=WAIT_S)
 
 
 def _lose_owner(site: BootSite) -> None:
@@ -61,11 +61,10 @@ def _add_third(site: BootSite) -> None:
     )  # 1 where the running cluster has answered in time that it cannot take that
     vapp1, new = site.nodes["vapp1"], f"{CONF}.new"
     vapp1.run(("tee", new), text=site.do("cat", CONF), timeout_s=WAIT_S)
-    site.tell.run(vapp1, "standfast", "reconfigure", "--yes", new, limit_s=WAIT_S)
     since = time.time()
     site.show("standfast", "boot", "node", "on", "vapp3")
-    for name in ("vapp1", "vapp2"):
-        site.tell.run(site.nodes[name], "standfast", "up", "--no-wait", limit_s=WAIT_S)
+    site.tell.run(vapp1, "standfast", "reconfigure", "--yes", new, limit_s=WAIT_S)
+    site.tell.run_on_all((vapp1, site.nodes["vapp2"]), "standfast", "up", "--no-wait", limit_s=WAIT_S)
     site.await_boots("vapp3", since=since)
     site.show_members("vapp3", "vapp1", "vapp2", "vapp3")
 

@@ -1,18 +1,21 @@
 """Machines on which one runs commands: those that have booted, by their address, and `core` with this machine's network."""
 
+import re
 import shlex
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from standfast.boot.node_ssh import ssh_command
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode
-from standfast.lab import remote_command
+from standfast.errors import StandfastError
 from standfast.lab.cluster import Node
 
 # One connection lasts for all commands: an emulated processor needs seconds to greet. Source: ssh_config(5).
 _KEEP = ("-o", "ControlMaster=auto", "-o", "ControlPath=/run/ssh-%C", "-o", "ControlPersist=yes")
+_IS_FIRST = re.compile(r"^NSpid:.*\t1$", re.MULTILINE)  # proc(5)
 
 
 class BootedMachine:
@@ -32,7 +35,10 @@ class BootedMachine:
 
 
 class CoreOutside:
-    """`core`, connected to the network of this machine instead of the lab's: to fetch packages, as root."""
+    """`core`, connected to the network of this machine instead of the lab's: to fetch packages, as root.
+
+    Who is root only among users of his own cannot come back to that network. So the command starts here.
+    """
 
     def __init__(self, core: Node) -> None:
         self.name = core.name
@@ -42,30 +48,30 @@ class CoreOutside:
         self, arguments: Sequence[str], *, timeout_s: float | None = None
     ) -> subprocess.CompletedProcess[str]:
         """Run a command there and return its output; raises StandfastError."""
-        return remote_command.run(
-            self._start, arguments, text=None, timeout_s=timeout_s, environment=None, check=False
-        )
-
-    def _start(
-        self,
-        arguments: Sequence[str],
-        *,
-        stdin: int,
-        stdout: int,
-        stderr: int,
-        environment: Mapping[str, str] | None = None,
-        directory: str | None = None,
-        terminal: bool = False,
-    ) -> remote_command.Remote:
-        del stdin  # in its place, the command is handed this machine's network
-        words = ("nsenter", "--net=/proc/self/fd/0", "sh", "-c", 'exec "$@" </dev/null', "sh", *arguments)
-        with Path("/proc/self/ns/net").open("rb") as network:
-            return self._core.start(
-                words,
-                stdin=network.fileno(),
-                stdout=stdout,
-                stderr=stderr,
-                environment=environment,
-                directory=directory,
-                terminal=terminal,
+        settings = self._core.run(("env", "--null"), check=True).stdout.split("\0")[:-1]
+        enter = ("nsenter", f"--target={self._first_process()}", "--mount", "--uts", "--ipc", "--pid")
+        try:
+            return subprocess.run(
+                (*enter, "--", *arguments),
+                env=dict(setting.partition("=")[::2] for setting in settings),
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                errors="replace",
+                timeout=timeout_s,
+                check=False,
             )
+        except subprocess.TimeoutExpired as failure:
+            text = f"{self.name}: {shlex.join(arguments)} has not ended after {failure.timeout:.0f} s"
+            raise StandfastError(text, code="lab-no-answer") from failure
+
+    def _first_process(self) -> int:
+        """Return the process id that the machine's first process has here."""
+        files = self._core.run(("readlink", "/proc/1/ns/mnt"), check=True).stdout.strip()
+        for folder in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError):  # it has ended, or is somebody else's
+                if str((folder / "ns/mnt").readlink()) == files and _IS_FIRST.search(
+                    (folder / "status").read_text()
+                ):
+                    return int(folder.name)
+        raise StandfastError(f"{self.name} is off", code="lab-no-machine")

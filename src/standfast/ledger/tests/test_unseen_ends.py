@@ -4,9 +4,11 @@ from standfast.ledger.causes import chain
 from standfast.ledger.interruptions import MISSED_MS, interruptions
 from standfast.ledger.sentences import reason
 from standfast.ledger.tests.nights import START_MS, started, told
+from standfast.ledger.whereabouts import whereabouts
 from standfast.wire.ledger import (
     DAEMON_STARTED,
     MISSED,
+    PART_DOWN,
     PARTS_RUN,
     PARTS_STOP,
     STARTED_ALONE,
@@ -334,3 +336,20 @@ def test_service_that_nobody_has_seen_since_its_daemon_ended_may_have_ended_long
     back = own(10, DAEMON_STARTED, "vapp1", "vapp1", took_ms=4000)
     off = own(60, DAEMON_STARTED, "vapp1", "vapp1", took_ms=20_000, silent_ms=10_000, unsure_ms=10_000)
     assert spans(RUNS, back, off, started(61, DB, "vapp1")) == [(50, 61, 44)]
+
+
+def test_part_that_is_restarted_in_place_is_an_interruption() -> None:
+    why = 'status on redis "db" returned 7 (not running): redis:db: redis does not run'
+    lines = told(RUNS, own(10, PART_DOWN, DB, "vapp1", text=why), own(10.4, PARTS_RUN, DB, "vapp1"))
+    (one,) = interruptions(lines)
+    assert (one.ms(0), one.source, one.target) == (400, "vapp1", "vapp1")
+    assert reason(chain(one.first, lines)) == "a part of it failed on vapp1: redis does not run"
+    found = whereabouts(lines, DB)
+    assert found is not None
+    assert [line.event for line in found.in_place] == [PART_DOWN, PARTS_RUN]
+
+
+def test_part_is_not_down_for_ever_where_its_daemon_was_restarted_meanwhile() -> None:
+    down, anew = own(10, PART_DOWN, DB, "vapp1"), own(12, DAEMON_STARTED, "vapp1", "vapp1")
+    assert spans(RUNS, down, anew) == [(10, None, 0)]
+    assert spans(RUNS, down, anew, (13, "member.online", "vapp1", {})) == [(10, 13, 0)]

@@ -50,9 +50,11 @@ _standfast() {
     COMPREPLY+=("${found[@]}")
     ;;
   nodes | services | devices | domains)
-    while IFS= read -r word; do
-      [[ $word != "$cur"* ]] || COMPREPLY+=("$(printf %q "$word")")
-    done < <(standfast names "$kind" 2>/dev/null)
+    local - IFS=$'\n' # split into lines, and expand nothing; read would take them byte by byte
+    set -f
+    for word in $(standfast names "$kind" 2>/dev/null); do
+      [[ $word != "$cur"* ]] || printf -v 'COMPREPLY[${#COMPREPLY[@]}]' %q "$word"
+    done
     ;;
   *) mapfile -t COMPREPLY < <(compgen -W "$kind" -- "$cur") ;;
   esac

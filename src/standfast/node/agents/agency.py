@@ -25,6 +25,7 @@ from standfast.node.agents.process import (
     Process,
     end_group,
     group_is_gone,
+    signal_group,
 )
 from standfast.node.agents.running_agents import note_intent, note_pid
 from standfast.node.agents.turns import Turns, turns_here
@@ -40,6 +41,10 @@ from standfast.wire.agent_calls import (
     SHORTAGES,
     TARGET_VARIABLE,
     WARNING,
+)
+
+BEHIND_S_MAX = (
+    30.0  # longest wait for the fork server to tell of an agent that is gone, or that it has not begun yet
 )
 
 logger = logging.getLogger(__name__)
@@ -87,6 +92,7 @@ class Agency:
         self.left_over = tuple(
             sorted(folder.iterdir())
         )  # notes of agents that an earlier daemon did not see end
+        self._earlier_notes = frozenset(note.name for note in self.left_over)
         self.turns = Turns(turns_here())
         self._folder = folder
         self._server = server
@@ -143,9 +149,9 @@ class Agency:
         """Return a name that no other agent has, not even one that an earlier daemon could not end."""
         while True:
             self._last_number += 1
-            note = self._folder / f"{record}.{os.getpid()}.{self._last_number}"
-            if not (note.exists() or note.is_symlink()):
-                return note
+            name = f"{record}.{os.getpid()}.{self._last_number}"
+            if name not in self._earlier_notes:
+                return self._folder / name
 
     def _begin(self, order: Order, note: Path, given: int, output: Output) -> Process:
         if order.program in SERVED_PROGRAMS:
@@ -184,13 +190,22 @@ class Agency:
             process.signal(signal.SIGTERM)
             await _first_of(process.ended, timeout_s=grace_s)
         if not process.ended.done():
-            process.signal(signal.SIGKILL)
-            await _first_of(process.ended, timeout_s=KILL_S_MAX)
+            await _kill(process)
         is_gone = process.ended.done()
         # The number of the group could only be another's by now if the kernel had gone through all numbers meanwhile.
         if is_gone and process.pid is not None:
             is_gone = await end_group(process.pid, grace_s=grace_s - (self._loop.time() - begun_at))
         return not given_up, given_up, is_gone
+
+
+async def _kill(process: Process) -> None:
+    """Kill an agent, and wait for its end. A fork server that is far behind with its work is no hang of the agent."""
+    process.signal(signal.SIGKILL)
+    if (pid := process.pid) is not None:
+        signal_group(pid, signal.SIGKILL)
+    await _first_of(process.ended, timeout_s=KILL_S_MAX)
+    if not process.ended.done() and (pid is None or group_is_gone(pid)):
+        await _first_of(process.ended, timeout_s=BEHIND_S_MAX)
 
 
 def _warnings(text: str) -> tuple[str, ...]:

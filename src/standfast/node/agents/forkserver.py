@@ -156,12 +156,17 @@ class ForkServer:
         self._loop.remove_writer(self._socket)
 
     def _receive(self) -> None:
-        assert self._socket is not None
+        """Take all answers: where hundreds of services move, a turn of the loop is long, and each agent has two."""
+        while self._socket is not None and self._receive_one(self._socket):
+            pass
+
+    def _receive_one(self, server: socket.socket) -> bool:
+        """Take one answer, or the server's end; False where there is nothing."""
         try:
-            packet = self._socket.recv(PACKET_BYTES_MAX)
+            packet = server.recv(PACKET_BYTES_MAX)
             answer = decode_answer(packet) if packet else None
         except BlockingIOError:
-            return
+            return False
         except (ConnectionError, UnreadableError) as failure:
             logger.error("agents.server-lost", extra={"reason": str(failure)})
             answer = None
@@ -169,6 +174,7 @@ class ForkServer:
             self._lost()
         else:
             self._take(answer)
+        return True
 
     def _take(self, answer: Answer) -> None:
         process = self._runs.get(answer.id)

@@ -109,14 +109,14 @@ def kill_services(
     deadline = time.monotonic() + limit_s
     pause_s = LOOK_S_MIN
     while found := {pid: began for pid, began in _of_services(prefix, killed).items() if pid not in spared}:
-        killed |= found
-        if time.monotonic() >= deadline:
+        if time.monotonic() >= deadline and killed:
             staying = ", ".join(process_text(pid) for pid in sorted(found))
             raise StandfastError(
                 f"of the services, these were killed and are still there: {staying}; they hang in the kernel, restart the "
                 f"machine",
                 code="processes-stay",
             )
+        killed |= found
         for pid in found:
             with suppress(ProcessLookupError, PermissionError):
                 os.kill(pid, signal.SIGKILL)

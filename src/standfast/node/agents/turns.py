@@ -1,4 +1,4 @@
-"""Turns: no more agents of services at once than this node can run; a stop goes before all else, a check comes last."""
+"""Turns: no more agents of services at once than this node can run; stops go first, and checks have their share."""
 
 import asyncio
 import resource
@@ -8,19 +8,22 @@ from standfast.resources.agent_call import AgentOperation
 from standfast.wire.agent_calls import RUNS_MAX
 
 _DESCRIPTORS = 8  # of the daemon's, for each agent: four while it starts, and as many for all else
+_STOP, _OTHER, _CHECK = range(3)  # ranks
 
 
 class Turns:
     """Who runs an agent now, and who waits for that.
 
-    Some turns are kept for stops, and some more for all but checks: a stop must not wait for checks that hang.
+    Some turns are kept for stops, and some more for all but checks: a stop must not wait for checks that hang. Checks have
+    a share that goes before all others: else nobody would look at what runs while hundreds of services start or stop.
     """
 
     def __init__(self, turns_max: int) -> None:
         """`turns_max`: agents at once, at least 1."""
         self._loop = asyncio.get_running_loop()
-        self._taken = 0
         self._ranks_max = (turns_max, max(1, turns_max * 3 // 4), max(1, turns_max // 2))
+        self._share = turns_max * 3 // 8
+        self._taken = [0 for _ in self._ranks_max]
         self._waiting: tuple[deque[asyncio.Future[None]], ...] = tuple(deque() for _ in self._ranks_max)
 
     async def take(self, operation: AgentOperation, give_up: asyncio.Future[None]) -> bool:
@@ -34,21 +37,35 @@ class Turns:
         if not give_up.done():
             return True
         if turn.done():
-            self.end()
+            self.end(operation)
         else:
             waiting.remove(turn)
         return False
 
-    def end(self) -> None:
-        """Give a turn back."""
-        self._taken -= 1
+    def end(self, operation: AgentOperation) -> None:
+        """Give back the turn that was taken for this operation."""
+        self._taken[_rank(operation)] -= 1
         self._admit()
 
     def _admit(self) -> None:
-        for waiting, taken_max in zip(self._waiting, self._ranks_max, strict=True):
-            while waiting and self._taken < taken_max:
-                self._taken += 1
-                waiting.popleft().set_result(None)
+        while self._waiting[_CHECK] and self._is_share_free():
+            self._let_in(_CHECK)
+        for rank, taken_max in enumerate(self._ranks_max):
+            while self._waiting[rank] and sum(self._taken) < taken_max:
+                self._let_in(rank)
+
+    def _is_share_free(self) -> bool:
+        """Whether one more check fits into the share, without a turn that is kept for stops."""
+        stops, others, checks = self._taken
+        return (
+            checks < self._share
+            and others + checks < self._ranks_max[_OTHER]
+            and stops + others + checks < self._ranks_max[_STOP]
+        )
+
+    def _let_in(self, rank: int) -> None:
+        self._taken[rank] += 1
+        self._waiting[rank].popleft().set_result(None)
 
 
 def turns_here() -> int:
@@ -66,8 +83,8 @@ def turns_here() -> int:
 def _rank(operation: AgentOperation) -> int:
     match operation:
         case AgentOperation.STOP:
-            return 0
+            return _STOP
         case AgentOperation.STATUS:
-            return 2
+            return _CHECK
         case _:
-            return 1
+            return _OTHER

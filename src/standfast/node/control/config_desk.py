@@ -7,11 +7,10 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Request
-from standfast.cluster.packed_entries import PACKED_SINCE, bytes_max, pack, spoken
+from standfast.cluster.packed_entries import PACKED_SINCE, bytes_max, pack
 from standfast.cluster.participant import Participant, permission
-from standfast.cluster.releases import TOKEN_SINCE
+from standfast.cluster.replica import spoken
 from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
-from standfast.conf.corosync.default_token import with_token_of_old
 from standfast.conf.corosync.reload import announcements, needs_corosync, refusals
 from standfast.conf.load import Loaded
 from standfast.conf.model import Cluster
@@ -20,7 +19,7 @@ from standfast.ids import NodeId
 from standfast.node.control.config_plan import make_plan
 from standfast.node.control.control_socket import Reply
 from standfast.node.control.operator_requests import Ask
-from standfast.node.corosync.live_reload import Follower
+from standfast.node.corosync.live_reload import Follower, as_all_read_it
 from standfast.resources.resource import Forest
 from standfast.wire.config import (
     Changes,
@@ -98,9 +97,7 @@ class ConfigDesk:
         if rejection is not None:
             reply(rejection)
             return
-        state = self._participant().session.state
-        if loaded.document is not None and state is not None and state.protocol < TOKEN_SINCE:
-            cluster = with_token_of_old(cluster, loaded.document.root)
+        cluster = as_all_read_it(cluster, loaded.document, self._participant().session.state)
         request = ConfigRequest(
             id="", asked_by=self._me, document=document, cluster=cluster, plan=plan, brought=brought
         )

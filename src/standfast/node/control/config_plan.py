@@ -39,18 +39,19 @@ def make_plan(
     messaging = announcements(state.config, cluster) if on_corosync else ()
     needs = (*plan.needs, *_faults(old, new))
     running = _trees(old)
-    services = tuple(replace(each, endings=_endings(each, running)) for each in plan.services)
+    services = tuple(replace(each, endings=_endings(each, running, old.theirs)) for each in plan.services)
     return replace(plan, changes=lines, messaging=messaging, needs=needs, services=services)
 
 
-def _endings(planned: ServicePlan, running: Trees) -> tuple[str, ...]:
+def _endings(planned: ServicePlan, running: Trees, theirs: tuple[str, ...]) -> tuple[str, ...]:
     """How what runs of a service is ended, by the tree with which it was started."""
     root = running.get(ServiceName(planned.service))
     if root is None:
         return ()
     is_whole = planned.what in {"stop", "restart", "relocate"}
     parts = frozenset(planned.stops)
-    return tuple(stop_rules(n for n in stop_order(root) if is_whole or f"{n.type}:{n.name}" in parts))
+    stopped = (node for node in stop_order(root) if is_whole or f"{node.type}:{node.name}" in parts)
+    return tuple(stop_rules(stopped, theirs))
 
 
 def _trees(forest: Forest) -> Trees:

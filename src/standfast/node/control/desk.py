@@ -74,7 +74,7 @@ from standfast.wire.fencing import CheckFencing, FenceNode, GetFencing
 from standfast.wire.forecast import GetForecast
 from standfast.wire.monitoring import GetMonitoring
 from standfast.wire.operations import Code
-from standfast.wire.rollout import BeginTour, ChangeTour, GetTour
+from standfast.wire.rollout import BeginRollout, ChangeRollout, GetRollout
 from standfast.wire.support import GatherSupport
 from standfast.wire.why_not_elsewhere import GetOtherPlaces, OtherPlaces
 
@@ -166,7 +166,7 @@ class Desk:
                 self._fencing.take_call(call, reply, self._ask_with)
             case GatherSupport():
                 self._support.take_call(call, reply)
-            case GetTour() | BeginTour() | ChangeTour():
+            case GetRollout() | BeginRollout() | ChangeRollout():
                 self._rollout.take_call(call, reply)
             case SetDebug(mask=mask):
                 self._around.debug(mask)

@@ -12,6 +12,8 @@ from standfast.node.files.files import remove_file, replace_file
 from standfast.wire.control import Status, encode_answer
 
 PAUSE_S = 2.0  # between two writings; the age of the file is that of what it says, give or take this
+SERVICES_A_PAUSE = 250  # for so many more of them it is one pause longer, since each is looked at
+PAUSES_MAX = 5
 
 logger = logging.getLogger(__name__)
 
@@ -30,7 +32,8 @@ class LastWord:
         """Write what is known, as long as the daemon lives."""
         while True:
             self._write()
-            await asyncio.sleep(until_next_s(PAUSE_S))
+            services = len((self._written and self._written.services) or ())
+            await asyncio.sleep(until_next_s(PAUSE_S * min(1 + services // SERVICES_A_PAUSE, PAUSES_MAX)))
 
     def forget(self) -> None:
         """The daemon ends, and nobody is to take its last word for the present."""

@@ -1,7 +1,8 @@
 """The override file of old scripts: who writes a victim's name into it declares that the node is off.
 
-It is there on every node, and only while a fencing that has failed is waited for. The fence_ack_manual of the package
-fence-agents, which a shell may find before ours, writes there, too (read in 4.12.1).
+It counts only while a fencing that has failed is waited for, and is there as long as the daemon runs: the fence_ack_manual
+of the package fence-agents, which a shell may find before ours, waits until the file exists (read in 4.12.1). Left waiting,
+it would acknowledge the next fencing of that node, which nobody has looked at.
 """
 
 import asyncio
@@ -13,6 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from standfast.cluster.state import ClusterState
+from standfast.conf.model import Cluster
 from standfast.node.control.control_socket import Reply
 from standfast.node.control.peer_credentials import Rights
 from standfast.node.files.event_history import NodeHistory
@@ -24,33 +26,50 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 
 
 class OverrideFile:
-    """A FIFO, made and removed as it is needed."""
+    """A FIFO, at the place that the configuration names."""
 
-    def __init__(self, take_call: Callable[[Call, Rights, Reply], None], history: NodeHistory) -> None:
-        """`take_call` acts on what an operator asks."""
+    def __init__(
+        self, take_call: Callable[[Call, Rights, Reply], None], history: NodeHistory, prefix: str
+    ) -> None:
+        """`take_call` acts on what an operator asks; `prefix` is that of all files that cluster.conf does not name."""
+        self._prefix = prefix
+        self._is_awaited = self._is_closed = False
         self._take_call = take_call
         self._history = history
         self._path = ""
         self._opened: int | None = None
 
-    def look(self, path: str) -> None:
-        """Have the file at this path, "" for nowhere."""
-        if path == self._path:
+    def look(self, state: ClusterState | None, at_start: Cluster) -> None:
+        """Have the file where the cluster's configuration says, and without one where that of the daemon's start does."""
+        was_awaited = self._is_awaited
+        self._is_awaited = state is not None and any(victim.last_failure for victim in state.fence.victims)
+        config = at_start if state is None else state.config
+        path = config.fence_daemon.override_path or f"{self._prefix}{USUAL_PATH}"
+        is_missed = self._is_awaited and not was_awaited and not self._is_there()
+        if self._is_closed or (path == self._path and not is_missed):
             return
-        self.close()
+        self._remove()
         self._path = path
-        if not path:
-            return
         try:
             self._opened = _open(Path(path))
         except OSError as failure:
-            text = f"{path} cannot be made: {failure.strerror}; use fence_ack_manual"
-            self._history.add("fence.no-override-file", "", text)
+            if self._is_awaited:
+                text = f"{path} cannot be made: {failure.strerror}; use fence_ack_manual"
+                self._history.add("fence.no-override-file", "", text)
             return
         asyncio.get_running_loop().add_reader(self._opened, self._read, self._opened)
 
     def close(self) -> None:
-        """Remove the file."""
+        """Remove the file for good."""
+        self._is_closed = True
+        self._remove()
+
+    def _is_there(self) -> bool:
+        with suppress(OSError):
+            return self._opened is not None and os.path.samestat(os.fstat(self._opened), os.lstat(self._path))
+        return False
+
+    def _remove(self) -> None:
         if self._opened is not None:
             asyncio.get_running_loop().remove_reader(self._opened)
             os.close(self._opened)
@@ -70,14 +89,13 @@ class OverrideFile:
             text = answer.text if isinstance(answer, Failure) else "somebody wrote into the override file"
             self._history.add("fence.override", name, text)
 
-        self._take_call(AcknowledgeFencing(name), Rights.ALL, note)  # only root can write there
-
-
-def override_path(state: ClusterState | None, prefix: str) -> str:
-    """Return where the file is to be now, "" for nowhere; `prefix` is that of all files that cluster.conf does not name."""
-    if state is None or not any(victim.last_failure for victim in state.fence.victims):
-        return ""
-    return state.config.fence_daemon.override_path or f"{prefix}{USUAL_PATH}"
+        if self._is_awaited:
+            self._take_call(AcknowledgeFencing(name), Rights.ALL, note)  # only root can write there
+        else:
+            text = (
+                "somebody wrote into the override file while no fencing has failed; nothing is acknowledged"
+            )
+            self._history.add("fence.override", name, text)
 
 
 def _open(path: Path) -> int:

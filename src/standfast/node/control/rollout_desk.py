@@ -1,4 +1,4 @@
-"""Calls about `standfast rollout`: each is put into the log, and answered with the tour as it is when it has come back."""
+"""Calls about `standfast rollout`: each is put into the log, and answered when it has come back."""
 
 import asyncio
 from collections.abc import Callable
@@ -10,19 +10,19 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Entry, Observation
 from standfast.cluster.failure_forecast import vital_nodes
 from standfast.cluster.participant import Participant, permission
-from standfast.cluster.rollout_state import TOUR_SINCE, Toured
+from standfast.cluster.rollout_state import ROLLOUT_SINCE, RolloutReported
 from standfast.node.control.control_socket import Reply
 from standfast.node.control.who_asks import asking
 from standfast.wire.control import Failure
 from standfast.wire.rollout import (
     ORDER_BYTES_MAX,
     WAIT_S_MAX,
-    BeginTour,
-    ChangeTour,
-    GetTour,
-    TourCall,
-    TourOrder,
-    TourStanding,
+    BeginRollout,
+    ChangeRollout,
+    GetRollout,
+    RolloutCall,
+    RolloutOrder,
+    RolloutStanding,
 )
 
 RETURN_S_MAX = 10.0  # longest wait for a report to come back; a change of the view may lose it
@@ -34,25 +34,25 @@ class RolloutDesk:
     def __init__(self, participant: Callable[[], Participant], send: Callable[[Entry], object]) -> None:
         self._participant = participant
         self._send = send
-        self._waiting: list[tuple[Toured, Reply]] = []
+        self._waiting: list[tuple[RolloutReported, Reply]] = []
 
-    def take_call(self, call: TourCall, reply: Reply) -> None:
+    def take_call(self, call: RolloutCall, reply: Reply) -> None:
         """Act on one call; the answer may come later."""
-        refusal = self.refusal()
+        refusal = self._unable() if isinstance(call, GetRollout) else self.refusal()
         if refusal is not None:
             reply(refusal)
             return
         match call:
-            case GetTour():
+            case GetRollout():
                 reply(self._standing(is_taken=False))
                 return
-            case BeginTour(order=order):
+            case BeginRollout(order=order):
                 if fault := self._fault(order):
                     reply(Failure(code="rollout-order", text=fault))
                     return
-                fact = Toured(order=replace(order, operator=asking.get()().partition(": ")[0]))
-            case ChangeTour(change=change):
-                fact = Toured(change=change)
+                fact = RolloutReported(order=replace(order, operator=asking.get()().partition(": ")[0]))
+            case ChangeRollout(change=change):
+                fact = RolloutReported(change=change)
             case _:
                 assert_never(call)
         if len(json.encode(fact)) > ORDER_BYTES_MAX:
@@ -64,39 +64,49 @@ class RolloutDesk:
         self.report(fact)
 
     def refusal(self) -> Failure | None:
-        """Why this node can neither tell nor change anything of a tour now."""
-        node = self._participant()
-        state = node.session.state
-        if state is None or not permission(node).may_act:
-            text = "this node has no quorum, or is not synced; see: standfast status"
-            return Failure(code="not-quorate", text=text)
-        spoken = {m.nodeid: m.protocol for m in state.members if m.protocol < TOUR_SINCE}
-        spoken |= {h.nodeid: h.protocol for h in node.session.hellos if h.protocol < TOUR_SINCE}
-        if old := [state.name_of(nodeid) for nodeid in sorted(spoken)]:
-            text = f"an earlier release, which knows no rollout, runs on {', '.join(old)}; upgrade it: docs/running.md"
-            return Failure(code="rollout-release", text=text)
+        """Why this node cannot change anything of a rollout now."""
+        if unable := self._unable():
+            return unable
+        # Who is silent may be of the first release, and would miss a report between its greeting and its snapshot.
+        if permission(self._participant()).spoken < ROLLOUT_SINCE:
+            text = "a node is joining, and has not yet said which release it runs; try again, or see: standfast status"
+            return Failure(code="rollout-joining", text=text)
         return None
 
-    def report(self, fact: Toured) -> None:
+    def report(self, fact: RolloutReported) -> None:
         """Tell the cluster."""
         self._send(Observation(incarnation=self._participant().session.me.incarnation, fact=fact))
 
-    def returned(self, fact: Toured, is_taken: bool) -> None:
+    def returned(self, fact: RolloutReported, is_taken: bool) -> None:
         """A report of this node has come back, or will not."""
         found = next((waiting for waiting in self._waiting if waiting[0] == fact), None)
         if found is not None:
             self._waiting.remove(found)
             found[1](self._standing(is_taken=is_taken))
 
-    def _standing(self, *, is_taken: bool) -> TourStanding:
+    def _unable(self) -> Failure | None:
+        """Why this node can neither tell nor change anything of a rollout now."""
+        node = self._participant()
+        state = node.session.state
+        if state is None or not permission(node).may_act:
+            text = "this node has no quorum, or is not synced; see: standfast status"
+            return Failure(code="not-quorate", text=text)
+        known = {m.nodeid: m.protocol for m in state.members if m.protocol < ROLLOUT_SINCE}
+        known |= {h.nodeid: h.protocol for h in node.session.hellos if h.protocol < ROLLOUT_SINCE}
+        if old := [state.name_of(nodeid) for nodeid in sorted(known)]:
+            text = f"an earlier release, which knows no rollout, runs on {', '.join(old)}; upgrade it: docs/running.md"
+            return Failure(code="rollout-release", text=text)
+        return None
+
+    def _standing(self, *, is_taken: bool) -> RolloutStanding:
         state = self._participant().session.state
         if state is None:
-            return TourStanding(None)
-        return TourStanding(
-            state.tour, is_taken, vital_nodes(state, has_device=True), vital_nodes(state, has_device=False)
+            return RolloutStanding(None)
+        return RolloutStanding(
+            state.rollout, is_taken, vital_nodes(state, has_device=True), vital_nodes(state, has_device=False)
         )
 
-    def _fault(self, order: TourOrder) -> str:
+    def _fault(self, order: RolloutOrder) -> str:
         known = {node.name for node in self._participant().session.config.nodes}
         if not order.nodes or not known.issuperset(order.nodes):
             return f"a rollout is for nodes of cluster.conf; choose among: {', '.join(sorted(known))}"

@@ -12,7 +12,7 @@ from standfast.conf.model import Cluster
 from standfast.errors import EngineError
 from standfast.ids import NodeId
 from standfast.node.corosync.corosync_process import check_key, check_local, key_file, resolve_addresses
-from standfast.node.files.files import read_file, remove_file, replace_file_durably, sync_folder
+from standfast.node.files.files import read_file, remove_file, replace_file, replace_file_durably, sync_folder
 
 _FALLBACK = re.compile(r"^\s*allow_knet_handle_fallback:\s*yes\s*$", re.MULTILINE)
 
@@ -39,7 +39,7 @@ class CorosyncFile:
         """
         text, _ = self._render(cluster)
         with self._turn, self._told():
-            replace_file_durably(self._proposed, text.encode(), mode=0o644)
+            replace_file(self._proposed, text.encode(), mode=0o644, sync=True)
 
     def withdraw(self) -> None:
         """Remove what was proposed, if it is there still."""

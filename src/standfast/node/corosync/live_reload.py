@@ -16,7 +16,8 @@ from standfast.cluster.releases import TOKEN_SINCE
 from standfast.cluster.replica import coordinator
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.corosync.cmap_check import REFUSAL_KEY, Value, find_address_change, missing
-from standfast.conf.corosync.default_token import with_present_token
+from standfast.conf.corosync.release_defaults import with_defaults_of_old, with_present_defaults
+from standfast.conf.document import Document
 from standfast.conf.findings import Finding
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
@@ -172,8 +173,8 @@ class Follower:
             return None
         if state.halt is not None:
             return None
-        if state.rollout is not None:
-            self._lacking = frozenset(state.rollout.waiting)
+        if state.distribution is not None:
+            self._lacking = frozenset(state.distribution.waiting)
             return None
         there = {m.nodeid for m in state.members if m.status is MemberStatus.ONLINE}
         return _Occasion(
@@ -255,9 +256,16 @@ class Follower:
         self.complaint = text
 
 
+def as_all_read_it(cluster: Cluster, document: Document | None, state: ClusterState | None) -> Cluster:
+    """Return a configuration that this node has read from a document as its oldest member would."""
+    if document is None or state is None or state.protocol >= TOKEN_SINCE:
+        return cluster
+    return with_defaults_of_old(cluster, document.root)
+
+
 def _in_force(state: ClusterState) -> Cluster:
     """Return the configuration as all members read it: an older one may have brought it, and have left since."""
     document = read(state.document.encode())
     if state.protocol < TOKEN_SINCE or isinstance(document, Finding):
         return state.config
-    return with_present_token(state.config, document.root)
+    return with_present_defaults(state.config, document.root)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from standfast.cluster.brought_config import may_be_taken_later
 from standfast.cluster.entry import Entry, Request, Snapshot
 from standfast.cluster.epoch import Epoch
-from standfast.cluster.packed_entries import PACKED_SINCE, bytes_max, pack, spoken
+from standfast.cluster.packed_entries import PACKED_SINCE, bytes_max, pack
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_effects import (
     AnswerRequest,
@@ -36,11 +36,12 @@ from standfast.cluster.participant_events import (
     EpochStored,
     Event,
 )
+from standfast.cluster.replica import spoken
 from standfast.conf.load import Loaded
 from standfast.engine.contract import Engine
 from standfast.fencing.domain import CancelAttempt, StartAttempt
 from standfast.node.control.desk import Desk
-from standfast.node.corosync.live_reload import Follower
+from standfast.node.corosync.live_reload import Follower, as_all_read_it
 from standfast.node.daemon.end_reason import Ending, Killed, Left, Refused, Restarting
 from standfast.node.daemon.sender import Sender
 from standfast.node.fencing.attempts import Attempts
@@ -189,11 +190,16 @@ class Actions:
         """Check a proposed configuration by what this node has, and put it beside the active one."""
         path = self._place.cluster_conf
         loaded = await self._read(document)
-        text = "" if loaded.cluster is not None else f"it is not valid here: {'; '.join(loaded.lines[:3])}"
-        if loaded.cluster is not None and self._follower is not None:
-            text = await self._follower.propose(loaded.cluster)
-        text = text or await asyncio.to_thread(stage_config, path, document, self._nodename)
+        if loaded.cluster is None:
+            text = f"it is not valid here: {'; '.join(loaded.lines[:3])}"
+        else:  # both files wait for the disk together
+            staged = self._tasks.create_task(asyncio.to_thread(stage_config, path, document, self._nodename))
+            cluster = as_all_read_it(loaded.cluster, loaded.document, self._participant().session.state)
+            unfit = "" if self._follower is None else await self._follower.propose(cluster)
+            unstaged = await staged
+            text = unfit or unstaged
         if text:
+            self._drop_staged()
             self._history.add("config.not-stored", self._nodename, text)
         self._tell(ConfigLaidOut(request=request, ok=not text, text=text))
 

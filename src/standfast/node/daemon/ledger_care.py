@@ -50,10 +50,10 @@ class LedgerCare:
         self._name = me.name
         owner.folded.append(self._folded)
 
-    def _noted(self, event: str, subject: str, text: str) -> None:
+    def _noted(self, event: str, subject: str, text: str, unsure_ms: int) -> None:
         if event == "daemon.ended":
             self._signs.end()
-        self.keeper.noted(event, subject, text)
+        self.keeper.noted(event, subject, text, unsure_ms)
 
     def _folded(self, before: Participant, event: Event, after: Participant) -> None:
         if isinstance(event, Delivered) and isinstance(event.entry, LedgerTalk):

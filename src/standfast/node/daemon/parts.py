@@ -23,7 +23,7 @@ from standfast.node.control.desk import Desk, may_leave_in_order
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.last_status import LastWord
 from standfast.node.control.move_plan import MovePlanner
-from standfast.node.control.override_file import OverrideFile, override_path
+from standfast.node.control.override_file import OverrideFile
 from standfast.node.control.status_line import is_frozen, is_leaving, may_run, standing, takes_part
 from standfast.node.daemon.actions import Actions
 from standfast.node.daemon.corosync_care import CorosyncCare
@@ -177,7 +177,7 @@ class Daemon:
             support=SupportCare(setup, self._owner, self._sender, tasks).desk,
             rollout=RolloutCare(setup, self._owner, self._sender, history, tasks).desk,
         )
-        self._override = OverrideFile(self._desk.take_call, self._history)
+        self._override = OverrideFile(self._desk.take_call, self._history, setup.place.prefix)
         self._addresses = AddressBook()
         self._memory = Memory(place.decisions, me.boot_id)
         self._scripts = EventScripts(
@@ -223,6 +223,7 @@ class Daemon:
         self._workshop.use(setup.config)
         self._workshop.recover_notes()
         self._addresses.use(setup.config)
+        self._override.look(None, setup.config)
         actions = Actions(
             place=setup.place,
             nodename=setup.me.name,
@@ -361,7 +362,7 @@ class Daemon:
         state = self._owner.participant.session.state
         self._memory.look(state)
         self._fencing.look(state)
-        self._override.look(override_path(state, self._setup.place.prefix))
+        self._override.look(state, self._setup.config)
         self._scripts.look()
         self._rgmanager_log.look()
         self._desk.status_watch.moved()

@@ -1,4 +1,4 @@
-"""What this node tells the others for operators: which of its disks fill up, and what its services' agents warn of."""
+"""What this node tells the others for operators: disks that fill up, a root that is away, what agents warn of."""
 
 import asyncio
 from collections.abc import Callable, Iterator
@@ -8,6 +8,7 @@ from standfast.cluster.remarks import Remark
 from standfast.decoding import one_line
 from standfast.disk_room import Disk, see_disks
 from standfast.ids import ServiceName
+from standfast.node.daemon.shared_root_watch import SharedRootWatch, own_mounts
 from standfast.node.services.all_services import Workshop
 from standfast.node.stall_detection import clock_ms
 from standfast.wire.paths import paths_under
@@ -26,6 +27,7 @@ class RemarkWatch:
         self._paths = paths_under(prefix)
         self._warnings = workshop.walker.resource_warnings
         self._tell = tell
+        self._root = SharedRootWatch(own_mounts())
         self._told: tuple[frozenset[tuple[str, str]], int] | None = None
 
     async def run(self) -> None:
@@ -37,15 +39,19 @@ class RemarkWatch:
 
     def _look(self, disks: list[Disk]) -> None:
         services = self._warnings.remarks()
-        subjects = frozenset(
-            {*((disk.mount_point, str(disk.is_full)) for disk in disks), *((name, "") for name in services)}
-        )
         now_ms = clock_ms()
+        alarms = [alarm] if (alarm := self._root.alarm(now_ms)) else []
+        subjects = frozenset(
+            {
+                *((disk.mount_point, str(disk.is_full)) for disk in disks),
+                *((name, "") for name in (*services, *alarms)),
+            }
+        )
         if self._told is not None and self._told[0] == subjects and now_ms - self._told[1] < AGAIN_MS:
             return
         self._told = subjects, now_ms
         remarks = [
-            *(Remark(ServiceName(""), text) for text in _sentences(disks)),
+            *(Remark(ServiceName(""), text) for text in (*alarms, *_sentences(disks))),
             *(Remark(name, one_line(text, CHARS_MAX)) for name, text in sorted(services.items())),
         ]
         self._tell(Noticed(remarks=tuple(remarks[:REMARKS_MAX])))

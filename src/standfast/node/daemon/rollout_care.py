@@ -11,7 +11,7 @@ from time import monotonic
 from standfast.cluster.entry import Observation, encode
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import Delivered, Event
-from standfast.cluster.rollout_state import Toured
+from standfast.cluster.rollout_state import RolloutReported
 from standfast.node.agents.process import OwnProcess
 from standfast.node.control.rollout_desk import RolloutDesk
 from standfast.node.control.who_asks import ASKED_BY_VARIABLE
@@ -19,22 +19,22 @@ from standfast.node.daemon.participant_loop import Owner
 from standfast.node.daemon.sender import Sender
 from standfast.node.daemon.startup_inputs import Setup, server_environment
 from standfast.node.files.event_history import NodeHistory
-from standfast.wire.rollout import PROGRAM, Tour, TourChange, TourPhase, TourVerb
+from standfast.wire.rollout import PROGRAM, Rollout, RolloutChange, RolloutPhase, RolloutVerb
 
-LOOK_S = 0.25  # between two looks, while a tour goes on
+LOOK_S = 0.25  # between two looks, while a rollout goes on
 
 _LATE = {
-    TourPhase.WAITING: "it has not begun",
-    TourPhase.EMPTYING: "its services have not gone",
-    TourPhase.RUNNING: "its work has not ended, and is left running",
-    TourPhase.REBOOTING: "it is not back from its reboot",
-    TourPhase.RETURNING: "it is not well",
-    TourPhase.REFILLING: "its services have not come back",
+    RolloutPhase.WAITING: "it has not begun",
+    RolloutPhase.EMPTYING: "its services have not gone",
+    RolloutPhase.RUNNING: "its work has not ended, and is left running",
+    RolloutPhase.REBOOTING: "it is not back from its reboot",
+    RolloutPhase.RETURNING: "it is not well",
+    RolloutPhase.REFILLING: "its services have not come back",
 }
 
 
 class RolloutCare:
-    """Looks after the tours in one life of the daemon."""
+    """Looks after the rollouts in one life of the daemon."""
 
     def __init__(
         self, setup: Setup, owner: Owner, sender: Sender, history: NodeHistory, tasks: asyncio.TaskGroup
@@ -49,61 +49,61 @@ class RolloutCare:
         tasks.create_task(self._watch())
 
     def _folded(self, before: Participant, event: Event, after: Participant) -> None:
-        old, new = _tour_of(before), _tour_of(after)
+        old, new = _rollout_of(before), _rollout_of(after)
         if new is not old:
             self._news.set()
         match event:
-            case Delivered(sender=self._setup.me.nodeid, entry=Observation(fact=Toured() as fact)):
+            case Delivered(sender=self._setup.me.nodeid, entry=Observation(fact=RolloutReported() as fact)):
                 if new is not None and new is not old:
                     self._note(new, fact)
                 self.desk.returned(fact, new is not old)
             case _:
                 pass
 
-    def _note(self, tour: Tour, fact: Toured) -> None:
+    def _note(self, rollout: Rollout, fact: RolloutReported) -> None:
         """Every user reads the history: the command and what it says are not in it."""
         if fact.change is None:
-            self._history.add("rollout.began", ", ".join(tour.order.nodes), tour.order.operator)
-        elif fact.change.text and fact.change.verb is not TourVerb.AWAIT:
-            event = "rollout.stopped" if fact.change.verb is TourVerb.STOP else "rollout.went-on"
-            self._history.add(event, tour.lines[-1].node, fact.change.text)
+            self._history.add("rollout.began", ", ".join(rollout.order.nodes), rollout.order.operator)
+        elif fact.change.text and fact.change.verb is not RolloutVerb.AWAIT:
+            event = "rollout.stopped" if fact.change.verb is RolloutVerb.STOP else "rollout.went-on"
+            self._history.add(event, rollout.lines[-1].node, fact.change.text)
 
     async def _watch(self) -> None:
-        """Each daemon counts the time of a phase by its own clock; the first whose limit is over stops the tour."""
+        """Each daemon counts the time of a phase by its own clock; the first whose limit is over stops the rollout."""
         seen, since_s = ("", 0), 0.0
         while True:
-            tour = _tour_of(self._owner.participant)
-            if tour is None or not tour.goes_on:
+            rollout = _rollout_of(self._owner.participant)
+            if rollout is None or not rollout.goes_on:
                 await self._news.wait()
                 self._news.clear()
                 continue
-            if (tour.order.id, tour.step) != seen:
-                seen, since_s = (tour.order.id, tour.step), monotonic()
+            if (rollout.order.id, rollout.step) != seen:
+                seen, since_s = (rollout.order.id, rollout.step), monotonic()
             if self.desk.refusal() is None:
-                if monotonic() - since_s > tour.order.limit_s:
-                    why = f": {tour.awaits}" if tour.awaits else ""
-                    self._stop(tour, f"after {tour.order.limit_s} s, {_LATE[tour.phase]}{why}")
-                elif tour.node == self._setup.me.name:
-                    self._keep_running(tour)
+                if monotonic() - since_s > rollout.order.limit_s:
+                    why = f": {rollout.awaits}" if rollout.awaits else ""
+                    self._stop(rollout, f"after {rollout.order.limit_s} s, {_LATE[rollout.phase]}{why}")
+                elif rollout.node == self._setup.me.name:
+                    self._keep_running(rollout)
             await asyncio.sleep(LOOK_S)
 
-    def _keep_running(self, tour: Tour) -> None:
+    def _keep_running(self, rollout: Rollout) -> None:
         program, self._program = self._program, None
         if program is not None and not program.ended.done():
             self._program = program
         elif program is not None and program.ended.result().status:
             self._stop(
-                tour, "the program that takes its turn has failed; see /var/log/cluster/rollout.log there"
+                rollout, "the program that takes its turn has failed; see /var/log/cluster/rollout.log there"
             )
         else:
             try:
-                self._program = self._start(tour)
+                self._program = self._start(rollout)
             except OSError as failure:
-                self._stop(tour, f"the program that takes its turn cannot be started: {failure.strerror}")
+                self._stop(rollout, f"the program that takes its turn cannot be started: {failure.strerror}")
 
-    def _start(self, tour: Tour) -> OwnProcess:
+    def _start(self, rollout: Rollout) -> OwnProcess:
         me = self._setup.me
-        asker = (ASKED_BY_VARIABLE, f"the rollout of {tour.order.operator}")
+        asker = (ASKED_BY_VARIABLE, f"the rollout of {rollout.order.operator}")
         nothing = os.open(os.devnull, os.O_RDWR | os.O_CLOEXEC)
         try:
             return OwnProcess(
@@ -115,10 +115,10 @@ class RolloutCare:
         finally:
             os.close(nothing)
 
-    def _stop(self, tour: Tour, text: str) -> None:
-        change = TourChange(id=tour.order.id, step=tour.step, verb=TourVerb.STOP, text=text)
-        self.desk.report(Toured(change=change))
+    def _stop(self, rollout: Rollout, text: str) -> None:
+        change = RolloutChange(id=rollout.order.id, step=rollout.step, verb=RolloutVerb.STOP, text=text)
+        self.desk.report(RolloutReported(change=change))
 
 
-def _tour_of(node: Participant) -> Tour | None:
-    return None if node.session.state is None else node.session.state.tour
+def _rollout_of(node: Participant) -> Rollout | None:
+    return None if node.session.state is None else node.session.state.rollout

@@ -7,7 +7,7 @@ ordered.
 
 The daemon's unit orders itself after what is there before the cluster. What comes with the services is ordered here: their
 file systems, and the control groups of containers and guests. Not on the disk, where a mount that fails at boot would delay
-the node.
+the node. Only the image of a node without disks, which has none, brings the files along.
 Source: systemd.unit(5), Before= and the drop-in folders for a type of unit (since 244); systemctl's systemctl-compat-halt.c,
 of 249 and of the change that went into 251.
 """
@@ -19,7 +19,8 @@ from pathlib import Path
 from standfast.node.files.files import replace_file
 from standfast.node.startstop.service_manager import BOOTED, DAEMON_UNIT, Systemd
 
-TYPES = ("mount", "scope")
+FILES = ("mount.d/standfast.conf", "scope.d/standfast.conf")  # below a folder of units
+INSTALLED = Path("/etc/systemd/system")
 TEXT = f"# What the cluster's services need is there until its daemon has stopped them.\n[Unit]\nBefore={DAEMON_UNIT}\n"
 
 logger = logging.getLogger(__name__)
@@ -27,8 +28,8 @@ logger = logging.getLogger(__name__)
 
 def order_stops(manager: Systemd, units: Path = BOOTED) -> None:
     """Have mounts and control groups stopped after the daemon's unit, for as long as the machine is up. Can block."""
-    files = [units / f"{kind}.d" / "standfast.conf" for kind in TYPES]
-    if all(file.exists() for file in files):
+    files = [units / name for name in FILES]
+    if all((units / name).exists() or (INSTALLED / name).exists() for name in FILES):
         return
     try:
         for file in files:

@@ -17,11 +17,13 @@ _FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 
 def stage_config(path: Path, document: str, nodename: str) -> str:
-    """Put a proposed document beside the file, and return "" or why that was not possible. Waits for the disk."""
+    """Put a proposed document beside the file, and return "" or why that was not possible.
+
+    Waits until the disk has its data. Its name need not outlast a loss of power: a daemon that starts drops it.
+    """
     staged = _staged(path, nodename)
     try:
         _write(staged, document.encode(), path.stat() if path.exists() else None)
-        sync_folder(path.parent)
     except OSError as failure:
         remove_file(staged)
         cure = "make room" if failure.errno in _FULL else "mend its folder"

@@ -32,6 +32,7 @@ LEVELS = {
     "service.recoverable": logging.WARNING,
     "check.failed": logging.WARNING,
     "part.failed": logging.WARNING,
+    "start.warning": logging.WARNING,
     "stop.warning": logging.WARNING,
     "clock.differs": logging.WARNING,
     "daemon.woke": logging.WARNING,
@@ -55,7 +56,7 @@ class NodeHistory:
 
     def __init__(self, path: Path) -> None:
         """Read what earlier daemons have left; what cannot be read is skipped. `heed` hears of each new event."""
-        self.heed: Callable[[str, str, str], None] | None = None
+        self.heed: Callable[[str, str, str, int], None] | None = None
         self._path = path
         self._lines: deque[HistoryLine] = deque(maxlen=LINES_MAX)
         self._is_failing = False
@@ -63,8 +64,8 @@ class NodeHistory:
         for older in (path.with_name(f"{path.name}.1"), path):
             self._lines.extend(_read(older))
 
-    def add(self, event: str, subject: str, text: str) -> None:
-        """Note that something happened now."""
+    def add(self, event: str, subject: str, text: str, unsure_ms: int = 0) -> None:
+        """Note that something happened now, or up to `unsure_ms` ago."""
         text = one_line(text, TEXT_CHARS_MAX)
         line = HistoryLine(at_ms=time.time_ns() // 1_000_000, event=event, subject=subject, text=text)
         self._lines.append(line)
@@ -81,7 +82,7 @@ class NodeHistory:
         else:
             self._is_failing = False
         if self.heed is not None:
-            self.heed(event, subject, text)
+            self.heed(event, subject, text, unsure_ms)
 
     def last(self, count: int) -> tuple[HistoryLine, ...]:
         """Return the last so many events, oldest first."""

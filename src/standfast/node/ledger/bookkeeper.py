@@ -77,7 +77,7 @@ class Bookkeeper:
             for line in self._absent.overdue(lines, now_ms(), late):
                 self._note(line)
 
-    def noted(self, event: str, subject: str, text: str) -> None:
+    def noted(self, event: str, subject: str, text: str, unsure_ms: int = 0) -> None:
         """Something stands in this node's history; what the log has told stands in the ledger already."""
         if is_of_the_log(event) or event == WOKE:
             return
@@ -85,7 +85,7 @@ class Bookkeeper:
             self._note(started_line(self._me, self._last_sign, now_ms()))
             return
         text = one_line(text, TEXT_CHARS_MAX)
-        self._note(LedgerLine(id="", at_ms=0, event=event, subject=subject, text=text))
+        self._note(LedgerLine(id="", at_ms=0, event=event, subject=subject, text=text, unsure_ms=unsure_ms))
 
     def _note(self, line: LedgerLine) -> None:
         """This node alone has seen it."""

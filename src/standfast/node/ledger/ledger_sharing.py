@@ -110,10 +110,10 @@ class LedgerSharing:
         self._ask()
 
     def _speaking(self) -> ClusterState | None:
-        """The state, where this node takes part and all members can read what is told; else None."""
+        """The state, where this node takes part and all in the view can read what is told; else None."""
         node = self._participant()
-        state = node.session.state
-        if state is None or state.protocol < LEDGER_SINCE or not permission(node).may_act:
+        state, allowed = node.session.state, permission(node)
+        if state is None or min(state.protocol, allowed.spoken) < LEDGER_SINCE or not allowed.may_act:
             return None
         return state if _is_online(state, self._nodeid) else None
 

@@ -14,6 +14,7 @@ from standfast.node.agents.running_agents import end_leftovers
 from standfast.node.event_loop_yielding import Breath
 from standfast.node.files.done_this_boot import read_note, write_note
 from standfast.node.services.runner import Runner
+from standfast.node.services.runner_context import Note
 from standfast.node.services.trees import Definitions, TreeStore
 from standfast.node.services.unitwatch import UnitWatch
 from standfast.node.services.walker import Walker
@@ -39,7 +40,7 @@ class Workshop:
         boot_id: BootId,
         prefix: str,
         tell: Callable[[Event], None],
-        note: Callable[[str, str, str], None],
+        note: Note,
         is_frozen: Callable[[ServiceName], bool],
     ) -> None:
         """`left_over` are the notes of an earlier daemon's agents, `booted` says what was done in this boot.

@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from standfast.kernel_calls import open_process
-from standfast.node.agents.running_agents import read_note
+from standfast.node.descriptor_reserve import set_aside
+from standfast.node.files.files import read_file
 from standfast.node.process_table import start_time
 from standfast.resources.resource import ResourceKey, ResourceNode, resources_below
 from standfast.wire.paths import paths_under
@@ -25,6 +26,7 @@ class EndWatch:
     def __init__(self, prefix: str, ended: Callable[[ResourceKey], None]) -> None:
         """`prefix`: of this node's files; `ended` is called soon after a process has ended."""
         self._paths = paths_under(prefix)
+        self._notes: dict[str, Path] = {}
         self._ended = ended
         self._loop = asyncio.get_running_loop()
         self._descriptors: dict[tuple[ResourceKey, _Noted], int] = {}
@@ -46,11 +48,15 @@ class EndWatch:
             timer.cancel()
         self._untold = {}
         self._told_at = {}
+        self._notes = {}
 
     def _watch(self, node: ResourceNode) -> bool:
         """Watch the processes of one resource; False where one is noted that does not live any more."""
         is_whole = True
-        for noted in _noted(Path(self._paths.main_process(f"{node.type}:{node.name}"))):
+        instance = f"{node.type}:{node.name}"
+        if instance not in self._notes:  # it is asked for after every check
+            self._notes[instance] = Path(self._paths.main_process(instance))
+        for noted in _noted(self._notes[instance]):
             watched = (node.key, noted)
             if watched in self._descriptors:
                 continue
@@ -89,7 +95,7 @@ class EndWatch:
 def _noted(note: Path) -> Iterator[_Noted]:
     """Yield the processes that a file names, none where it cannot be read."""
     try:
-        lines = read_note(note).splitlines()
+        lines = read_file(note).decode(errors="replace").splitlines()
     except OSError:
         return
     for line in lines:
@@ -106,6 +112,6 @@ def _open(noted: _Noted) -> int | None:
     except ProcessLookupError:
         return None
     if start_time(pid) == start:  # else the number may be another's
-        return descriptor
+        return set_aside(descriptor)
     os.close(descriptor)
     return None

@@ -1,4 +1,7 @@
-"""Which resources run and may soon fail, by their agents' own word: told when it begins and when it ends."""
+"""Which resources run and may soon fail, by their agents' own word: told when it begins and when it ends.
+
+What an agent says at the start stands until the stop, unless its checks say it, too: then they know when it is over.
+"""
 
 from collections.abc import Callable, Collection
 
@@ -9,6 +12,7 @@ from standfast.resources.resource import ResourceKey
 from standfast.resources.walk import RunAgent
 
 TEXT = "runs, but its agent calls it degraded"
+START_WARNING = "start.warning"
 
 Note = Callable[[str, str, str], None]
 
@@ -18,6 +22,7 @@ class ResourceWarnings:
 
     def __init__(self) -> None:
         self._degraded: dict[tuple[ServiceName, ResourceKey], str] = {}
+        self._of_start: dict[tuple[ServiceName, ResourceKey], tuple[str, ...]] = {}
         self._full: dict[tuple[ServiceName, ResourceKey], str] = {}
 
     def take(
@@ -36,6 +41,7 @@ class ResourceWarnings:
         if call.operation is AgentOperation.STATUS:
             is_degraded = call.agent.startswith(PREFIX) and exit_code in DEGRADED
             text = f"{name} {TEXT}" if is_degraded else "; ".join(warnings)
+        self._follow_start(service, call, exit_code, note, warnings)
         self._full.pop(place, "")
         if has_full_disk:
             self._full[place] = text
@@ -46,10 +52,36 @@ class ResourceWarnings:
         elif self._degraded.pop(place, "") and exit_code == 0 and note is not None:
             note("resource.well", service, f"{name} is not degraded any more")
 
+    def _follow_start(
+        self,
+        service: ServiceName,
+        call: RunAgent,
+        exit_code: int | None,
+        note: Note | None,
+        warnings: tuple[str, ...],
+    ) -> None:
+        place = (service, call.key)
+        standing = self._of_start.pop(place, ())
+        if call.operation is AgentOperation.START:
+            standing = warnings if exit_code == 0 else ()
+            if warnings and note is not None:
+                note(START_WARNING, service, "; ".join(warnings))
+        elif call.operation is AgentOperation.STOP:
+            standing = ()
+        else:
+            standing = tuple(text for text in standing if text not in warnings)
+        if standing:
+            self._of_start[place] = standing
+
     def full_disk(self, service: ServiceName, keys: Collection[ResourceKey]) -> str:
         """Return what the last checks of these file systems said of one that is full, "" where there is room."""
         return next((text for (name, key), text in self._full.items() if name == service and key in keys), "")
 
     def remarks(self) -> dict[ServiceName, str]:
         """Return what is to be told of services."""
-        return {service: text for (service, _), text in self._degraded.items()}
+        found: dict[ServiceName, list[str]] = {}
+        for (service, _), text in self._degraded.items():
+            found.setdefault(service, []).append(text)
+        for (service, _), texts in self._of_start.items():
+            found.setdefault(service, []).append(f"at its start: {'; '.join(texts)}")
+        return {service: "; ".join(texts) for service, texts in found.items()}

@@ -6,13 +6,15 @@ The file system stays mounted, so that somebody can make room there.
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 
+from msgspec.structs import replace
+
 from standfast.ids import ServiceName
 from standfast.node.services.walker import Walked
 from standfast.resources.checks import all_checks, only
-from standfast.resources.failure_reach import file_systems_before, started_from
+from standfast.resources.failure_reach import file_systems_before, restarted_around, started_from
 from standfast.resources.order import start_order
 from standfast.resources.resource import ResourceKey, ResourceNode, find_resource, resources_below
-from standfast.resources.walk import Stepped, start_walk, status_walk, stop_walk
+from standfast.resources.walk import Stepped, Walk, start_walk, status_walk, stop_walk
 
 TRY_AGAIN_MS = (
     600_000  # who does not work may have another reason, so it is started anew this often all the same
@@ -69,6 +71,18 @@ class RoomWait:
             return started, ""
         return await self._start_anew(root, started, give_up, now_ms)
 
+    async def take_ailing(self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None]) -> Walk:
+        """Let the parts wait that have failed beside a full disk, until `look`; return the walk without them."""
+        ailing = walked.walk.ailing
+        for key, why in walked.ailments.items():
+            part = restarted_around(root, key)
+            if part is not None and (
+                disk := await self._find_full_disk(root, key, walked.walk.started, give_up)
+            ):
+                self._wait(root, key, started_from(root, key) & part.keys, f"{disk}; {why}")
+                ailing = tuple(other for other in ailing if other != part.root)
+        return replace(walked.walk, ailing=ailing)
+
     async def take_failed_start(
         self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None], now_ms: int
     ) -> Result:
@@ -97,7 +111,8 @@ class RoomWait:
         if not is_due and await self._find_full_disk(root, first.key, started, give_up):
             return started, ""
         check = only(all_checks(root), self.keys)
-        if (await self._carry_out(root, status_walk(root, check, 0, started), give_up)).ok:
+        looked = await self._carry_out(root, status_walk(root, check, 0, started), give_up)
+        if looked.ok and not looked.ailments:
             self.forget()  # it has run all the while, and only its check needed room
             return started, ""
         return await self._start_anew(root, started, give_up, now_ms)
@@ -108,11 +123,16 @@ class RoomWait:
         disk = await self._find_full_disk(root, key, walked.walk.started, give_up)
         if not disk or walked.given_up:
             return False
+        # What comes after a part that waits alone has been running all the while.
+        more = frozenset() if key in self.keys else started_from(root, key)
+        self._wait(root, key, more, f"{disk}; {walked.text}")
+        return True
+
+    def _wait(self, root: ResourceNode, key: ResourceKey, keys: frozenset[ResourceKey], why: str) -> None:
         node = find_resource(root, key)
         assert node is not None, f"{key} is not in the tree"
-        self.keys |= started_from(root, key)
-        self.text = f"{node.type}:{node.name} waits for room: {disk}; {walked.text}"
-        return True
+        self.keys |= keys
+        self.text = f"{node.type}:{node.name} waits for room: {why}"
 
     async def _find_full_disk(
         self,

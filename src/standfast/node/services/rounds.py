@@ -19,10 +19,13 @@ from standfast.resources.checks import (
     begin_schedule,
     next_deadline_ms,
     only,
+    together_ms,
     unseen_ms,
 )
+from standfast.resources.failure_reach import restarted_around
 from standfast.resources.resource import ResourceKey, ResourceNode
-from standfast.resources.walk import Stepped, Walk, status_walk
+from standfast.resources.walk import Stepped, status_walk
+from standfast.wire.ledger import PART_DOWN, PARTS_RUN
 
 ROUND_GRACE_S = 1.0  # how long a round of checks may go on once the service is to be stopped
 
@@ -37,7 +40,7 @@ class Checked(Protocol):
         """Take these steps through the tree, one after the other."""
         ...
 
-    async def mend(self, root: ResourceNode, walk: Walk, give_up: asyncio.Future[None]) -> str:
+    async def mend(self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None]) -> str:
         """Restart or stop the parts that a round of checks has found ailing; why the service has failed, or ""."""
         ...
 
@@ -58,6 +61,8 @@ class Rounds:
         self._part_timer: asyncio.TimerHandle | None = None  # while parts wait for their restart
         self._waiting: set[ResourceKey] | None = None  # those of them that have failed, until it has begun
         self._is_reduced = False  # as the cluster was told
+        self._is_down = False  # as the ledger was told: a part is being restarted, or waits
+        self._is_news = False  # the ledger may have heard since that the service has started
         self._room_wait = room_wait
         self._service = service
         self._around = around
@@ -76,6 +81,9 @@ class Rounds:
         self._schedule = begin_schedule(root, self._now_ms(), round_ms=self._around.round_ms)
         self._at_once = set()
         self.pause.started()
+        if not self._room_wait.keys:
+            self._tell_whole()
+        self._is_news = True
         self._around.units.begin(root)
         self._arm()
         # Only here: a check that lets a dead process pass must not lead to the next one at once.
@@ -112,7 +120,8 @@ class Rounds:
             self._timer = None
         deadline_ms = None if self._schedule is None else next_deadline_ms(self._schedule)
         if deadline_ms is not None:
-            self._timer = self._loop.call_at(deadline_ms / 1000, self._due)
+            at_ms = together_ms(deadline_ms, self._around.round_ms, len(self._around.definitions.services))
+            self._timer = self._loop.call_at(at_ms / 1000, self._due)
 
     def _due(self) -> None:
         assert self._schedule is not None
@@ -135,10 +144,13 @@ class Rounds:
         stepped = status_walk(root, schedule, now_ms, self._checked.started, stopped=stopped)
         walked = await self._checked.walk(root, stepped, self._end_round)
         text = ""
+        for key, why in walked.ailments.items():
+            if restarted_around(root, key) is not None:
+                self._tell_down(why, unseen_ms(schedule, {key}, now_ms, self._now_ms()))
         if not walked.ok and not walked.given_up:
             text = await self._checked.bear(root, walked, self._end_round)
         elif not walked.given_up and not self._holds_parts(walked):
-            text = await self._checked.mend(root, walked.walk, self._end_round)
+            text = await self._checked.mend(root, walked, self._end_round)
             if walked.walk.ailing:
                 self._part_pause.started()
         self._round = None
@@ -156,14 +168,29 @@ class Rounds:
             ailing = {failure.key for failure in walked.failures}
             since_ms = unseen_ms(schedule, ailing, now_ms, self._now_ms())
             self.pause.failed()
+            self._is_down = False  # the cluster tells the rest
             self._around.tell(CheckFailed(self._service, text, since_ms))
             return
+        if self._room_wait.keys:
+            self._tell_down(self._room_wait.text)
+        elif self._waiting is None:
+            self._tell_whole()
         reduced = "; ".join(filter(None, (self._mender.reduced, self._room_wait.text)))
         if reduced or self._is_reduced:
             self._around.tell(PartStopped(self._service, reduced))
         self._is_reduced = bool(reduced)
         self._ends.begin(root)  # a service manager may have replaced a process that ended
         self.check_at_once(set())
+
+    def _tell_down(self, why: str, unsure_ms: int = 0) -> None:
+        if self._is_news or not self._is_down:
+            self._around.note(PART_DOWN, self._service, why, unsure_ms)
+        self._is_down, self._is_news = True, False
+
+    def _tell_whole(self) -> None:
+        if self._is_down:
+            self._around.note(PARTS_RUN, self._service, "it is whole again")
+        self._is_down = False
 
     def _holds_parts(self, walked: Walked) -> bool:
         """Tell whether the parts that ail have to wait for their restart; the checks go on meanwhile."""

@@ -23,7 +23,6 @@ from standfast.resources.resource import ResourceNode, resources_below
 from standfast.resources.walk import (
     Purpose,
     Stepped,
-    Walk,
     begin_walk,
     start_walk,
     status_walk,
@@ -106,7 +105,7 @@ class Runner:
         looked = await self.walk(
             root, status_walk(root, all_checks(root), self._now_ms(), self.started), never
         )
-        if looked.ok and not await self.mend(root, looked.walk, never):
+        if looked.ok and not await self.mend(root, looked, never):
             logger.info("service.adopted", extra={"service": self.service})
             self._rounds.begin(root)
             return True
@@ -182,7 +181,7 @@ class Runner:
         for clock in checks.clocks:
             alone = only(checks, {clock.key})
             looked = await self.walk(root, status_walk(root, alone, self._now_ms()), never)
-            if looked.ok:
+            if looked.ok and not looked.ailments:
                 return False, stopped.text
         return None, ""
 
@@ -270,7 +269,7 @@ class Runner:
         self._mender.follow(root, delta.start)
         self._room_wait.follow(root, delta.start)
         ok, text = await self._go_up(root, up_walk(root, delta, self.started))
-        if delta.stop and ok:
+        if delta.stop and ok and not self._room_wait.keys:
             self._around.note(PARTS_RUN, self.service, "it is whole again")
         return ok, text
 
@@ -307,13 +306,10 @@ class Runner:
             return True, ""
         walked = await self.walk(root, stop_walk(root, self.started), self._give_up)
         self.started = walked.walk.started
-        warning = "; ".join(walked.warnings)
-        if warning:
-            self._around.note(STOP_WARNING, self.service, warning)
         if not walked.ok:
             return False, walked.text
         self._forget()
-        return True, warning
+        return True, "; ".join(walked.warnings)
 
     def _forget(self) -> None:
         """Nothing of the service runs here any more, or it is not ours."""
@@ -366,8 +362,9 @@ class Runner:
         self._rounds.begin(root)
         return not text, text
 
-    async def mend(self, root: ResourceNode, walk: Walk, give_up: asyncio.Future[None]) -> str:
+    async def mend(self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None]) -> str:
         """Restart or stop the parts that a round of checks has found ailing; why the service has failed, or ""."""
+        walk = await self._room_wait.take_ailing(root, walked, give_up)
         self.started, text = await self._mender.mend(root, walk, give_up, self._now_ms())
         if not text:
             self.started, text = await self._room_wait.look(root, self.started, give_up, self._now_ms())
@@ -390,7 +387,10 @@ class Runner:
             target=target,
             note=self._around.note,
         )
-        return await self._around.walker.carry_out(errand, stepped)
+        walked = await self._around.walker.carry_out(errand, stepped)
+        if walked.warnings and walked.walk.purpose is Purpose.STOP:
+            self._around.note(STOP_WARNING, self.service, "; ".join(walked.warnings))
+        return walked
 
     def _now_ms(self) -> int:
         return int(self._loop.time() * 1000)

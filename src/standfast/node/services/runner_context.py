@@ -13,6 +13,13 @@ from standfast.node.services.walker import Walker
 from standfast.resources.resource import ResourceKey, ResourceNode
 
 
+class Note(Protocol):
+    """The node's history."""
+
+    def __call__(self, event: str, subject: str, text: str, unsure_ms: int = 0, /) -> None:
+        """Note that something happened now, or up to `unsure_ms` ago."""
+
+
 class Shared(Protocol):
     """The parts, and what is known of all services together."""
 
@@ -22,7 +29,7 @@ class Shared(Protocol):
     definitions: Definitions
     units: UnitWatch
     tell: Callable[[Event], None]
-    note: Callable[[str, str, str], None]  # an event, its subject, and a text, for the node's history
+    note: Note
     prefix: str
     breath: Breath
 

@@ -6,16 +6,17 @@ worthless, so it need not survive a loss of power. One that cannot be read still
 
 import logging
 import shutil
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from pathlib import Path
 
-from msgspec import Struct, json
+from msgspec import Struct, json, structs
 
 from standfast.conf.model import Cluster
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId, ServiceName
 from standfast.node.files.files import put_in_place, read_record, remove_file, replace_file
 from standfast.resources.agent import Agents
+from standfast.resources.builtin_yielding import YIELDING
 from standfast.resources.resource import Forest, ResourceNode, Tree, startable, what_is_missing
 from standfast.resources.tree import build_trees
 from standfast.wire.agent_calls import NO_ROOM
@@ -154,9 +155,9 @@ class Definitions:
         self._trees: dict[ServiceName, Tree] = {}
 
     @property
-    def services(self) -> tuple[ServiceName, ...]:
+    def services(self) -> Collection[ServiceName]:
         """The configured services, in the file's order."""
-        return tuple(self._trees)
+        return self._trees.keys()
 
     def use(self, cluster: Cluster) -> None:
         """Build the trees of this configuration."""
@@ -167,7 +168,8 @@ class Definitions:
 
     def forest_of(self, cluster: Cluster) -> Forest:
         """Return the trees of another configuration, by this node's agents."""
-        return build_trees(cluster.rm, self._agents)
+        theirs = tuple(ours.type for ours in YIELDING if self._agents.get(ours.type) != ours)
+        return structs.replace(build_trees(cluster.rm, self._agents), theirs=theirs)
 
     def tree(self, service: ServiceName) -> Tree | None:
         """Return the service's tree; None where it is not configured."""

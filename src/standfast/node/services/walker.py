@@ -79,7 +79,10 @@ class Errand(Struct, frozen=True, kw_only=True):
 
 
 class Walked(Struct, frozen=True, kw_only=True):
-    """How a walk ended. `text` says why it failed, for a person; `warnings` what he has to know all the same."""
+    """How a walk ended. `text` says why it failed, for a person; `warnings` what he has to know all the same.
+
+    `ailments` say why each check failed of which only a part of the service is concerned.
+    """
 
     walk: Walk
     ok: bool
@@ -87,6 +90,7 @@ class Walked(Struct, frozen=True, kw_only=True):
     failures: tuple[Failure, ...] = ()
     text: str = ""
     warnings: tuple[str, ...] = ()
+    ailments: dict[ResourceKey, str] = {}
 
 
 class Walker:
@@ -154,6 +158,7 @@ class Walker:
     async def _walk(self, errand: Errand, stepped: Stepped) -> Walked:
         walk, effects = stepped
         reasons, warnings = list[str](), list[str]()
+        ailments: dict[ResourceKey, str] = {}
         while True:
             (effect,) = effects
             if isinstance(effect, Finished):
@@ -163,6 +168,7 @@ class Walker:
                     failures=effect.failures,
                     text="; ".join(reasons),
                     warnings=tuple(warnings),
+                    ailments=ailments,
                 )
             outcome = await self._call(errand, effect)
             if outcome is None or outcome.given_up:
@@ -186,6 +192,7 @@ class Walker:
             walk, effects = step(walk, exited)
             failures = tuple(failure for failure in walk.failures if failure not in known)
             reasons.extend(_reason(f, outcome) for f in failures if f.sequel in _DECISIVE)
+            ailments.update((f.key, _reason(f, outcome)) for f in failures if f.sequel is Sequel.CONTAINED)
             if not errand.is_search:
                 _tell(errand, effect, outcome, failures)
 
@@ -227,7 +234,7 @@ class Walker:
             finally:
                 slow.cancel()
         finally:
-            self._agency.turns.end()
+            self._agency.turns.end(call.operation)
 
     async def _pause(self, errand: Errand, reason: str) -> None:
         """Wait before the next try, and say why: for all services together, since it is the machine that lacks something."""

@@ -120,6 +120,23 @@ def find_running(place: Place, steps: Steps, limit_s: float = DAEMON_READY_S_MAX
     return None
 
 
+def await_departure(place: Place, steps: Steps) -> None:
+    """Wait until a daemon that is leaving has ended, or stays after all. Raises UnreachableError."""
+    daemon = find_daemon(place.control_socket)
+    if daemon is None:
+        return
+    with daemon:
+        if is_leaving(ask_status(place.control_socket)):
+            with steps.step("daemon-leaves", f"Waiting for standfastd, process {daemon.pid}, to leave"):
+                while not daemon.has_ended(1.0) and is_leaving(ask_status(place.control_socket)):
+                    pass
+
+
+def is_leaving(status: Status | None) -> bool:
+    """Whether a daemon has answered, and is on its way out of the cluster."""
+    return status is not None and status.election is not None and status.election.leaving
+
+
 def ask_status(path: Path) -> Status | None:
     """Return the daemon's status, None where no daemon answers. Raises UnreachableError where it hangs."""
     try:

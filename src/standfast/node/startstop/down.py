@@ -33,6 +33,7 @@ from standfast.node.startstop.daemon_call import (
     failure_text,
     find_lock_holder,
     find_running,
+    is_leaving,
 )
 from standfast.node.startstop.service_manager import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, service_manager
 from standfast.node.startstop.steps import Step, Steps
@@ -207,7 +208,7 @@ class _Stop:
         """Wait until the daemon that leaves has ended; False where it does not leave, or not any more."""
         while not daemon.has_ended(1.0):
             status = ask_status(self._place.control_socket)
-            if status is not None and not (status.election is not None and status.election.leaving):
+            if status is not None and not is_leaving(status):
                 return False
             meanwhile()
         return True

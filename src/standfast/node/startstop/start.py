@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Mapping
-from contextlib import ExitStack
 from pathlib import Path
 
 from msgspec import Struct
@@ -23,7 +22,7 @@ from standfast.node.corosync.running_corosync import (
 from standfast.node.files.files import read_file
 from standfast.node.files.place import Place
 from standfast.node.startstop.common import take_turn
-from standfast.node.startstop.daemon_call import ask_status, find_running
+from standfast.node.startstop.daemon_call import ask_status, await_departure, find_running
 from standfast.node.startstop.joining import (
     Waiting,
     await_fence_domain,
@@ -77,8 +76,10 @@ class Start:
         """Do it all, and return the last sentence. Raises StandfastError, OSError."""
         cluster, me = self._preparation.configuration()
         engine = choose_engine(cluster, self._wishes.engine, self._place, self._sequencer)
-        with ExitStack() as turn:
-            turn.enter_context(take_turn(self._place, self._program))
+        with take_turn(self._place, self._program):
+            pass  # a stop that is under way is not undone
+        await_departure(self._place, self._steps)  # without the turn: a stop by force may be what ends it
+        with take_turn(self._place, self._program):
             started = self._programs(cluster, me, engine)
         if not self._wishes.waits:
             return f"{me.name} is started"

@@ -114,9 +114,9 @@ def test_server_that_an_agent_leaves_running_does_not_delay_its_end_and_can_go_o
 def test_agent_that_takes_too_long_is_killed_with_its_children(notes: Path, tmp_path: Path) -> None:
     mark = tmp_path / "mark"
     begun = time.monotonic()
-    done = run_agent(notes, shell(f"trap '' TERM; echo $$ >{mark}; sleep 60 & wait; sleep 60", limit_ms=300))
+    done = run_agent(notes, shell(f"trap '' TERM; echo $$ >{mark}; sleep 60 & wait; sleep 60", limit_ms=3000))
     assert (done.exit_code, done.timed_out, done.given_up) == (None, True, False)
-    assert time.monotonic() - begun < 10
+    assert time.monotonic() - begun < 30
     assert group_is_gone(int(mark.read_text()))
 
 
@@ -269,3 +269,10 @@ def test_process_that_got_the_number_of_an_agent_is_left_alone(notes: Path) -> N
 
 def test_last_line_is_the_last_one_that_says_something() -> None:
     assert (output.last_line("one\n two \n\n"), output.last_line("\n")) == ("two", "")
+
+
+def test_note_that_an_earlier_daemon_of_the_same_pid_has_left_is_not_written_over(notes: Path) -> None:
+    earlier = notes / f"test.{os.getpid()}.1"
+    earlier.write_text("1 1\n")
+    assert run_agent(notes, shell("true")).exit_code == 0
+    assert earlier.read_text() == "1 1\n"

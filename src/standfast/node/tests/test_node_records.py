@@ -28,7 +28,7 @@ def tree() -> ResourceNode:
     assert loaded.cluster is not None
     definitions = Definitions(BUILTIN_AGENTS)
     definitions.use(loaded.cluster)
-    found = definitions.tree(definitions.services[0])
+    found = definitions.tree(next(iter(definitions.services)))
     assert found is not None
     assert found.root is not None
     return found.root

@@ -10,6 +10,7 @@ from standfast.resources.failure_reach import (
     file_systems_before,
     independent_subtrees,
     outermost,
+    restarted_around,
     started_from,
 )
 from standfast.resources.resource import Independence, Place, ResourceKey, resources_below
@@ -82,3 +83,11 @@ def test_full_disk_is_a_reason_only_for_what_may_write_there(failed: str, disks:
 def test_what_is_started_after_a_resource_may_need_it() -> None:
     b = ResourceKey("service:s/script:a/script:b")
     assert started_from(tree_of(TREE), b) == {b, "service:s/script:a/x"}
+
+
+@pytest.mark.parametrize(("independence", "is_restarted"), [("0", False), ("1", True), ("2", False)])
+def test_only_a_critical_part_is_restarted_in_place(independence: str, is_restarted: bool) -> None:
+    root = tree_of(
+        f'<service name="s"><script name="a" file="/a" __independent_subtree="{independence}"/></service>'
+    )
+    assert (restarted_around(root, root.children[0].key) is not None) is is_restarted

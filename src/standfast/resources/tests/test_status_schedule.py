@@ -14,6 +14,7 @@ from standfast.resources.checks import (
     carry_schedule,
     due,
     next_deadline_ms,
+    together_ms,
     tolerate,
     unseen_ms,
 )
@@ -212,3 +213,11 @@ def test_memory_holds_no_more_failures_than_allowed(gaps: list[int], failures: i
         assert passes == (len(remembered) < failures)
         remembered += [now_s] if passes else []
         assert len(schedule.tolerances[0].failed_at_ms) == len(remembered) <= failures
+
+
+def test_rounds_of_many_services_begin_together_and_hardly_late() -> None:
+    due_ms = range(30_001, 40_001, 10)
+    begun_ms = [together_ms(at_ms, 10_000, len(due_ms)) for at_ms in due_ms]
+    assert len(set(begun_ms)) == 10
+    assert all(0 <= begun - at_ms < 1000 for at_ms, begun in zip(due_ms, begun_ms, strict=True))
+    assert together_ms(30_001, 10_000, 1) == 30_001

@@ -55,3 +55,8 @@ def test_agent_of_another_make_has_its_time() -> None:
 def test_nothing_is_said_of_what_ends_no_program() -> None:
     without_stop = replace(resource('<script name="a" file="/a"/>'), actions=())
     assert list(stop_rules([resource('<ip address="10.0.0.1"/>'), without_stop])) == []
+
+
+def test_agent_to_which_ours_has_given_way_is_of_another_make() -> None:
+    (told,) = stop_rules([resource('<nginx name="a"/>')], theirs=("nginx",))
+    assert told == f"nginx:a is stopped by its own agent, which has 10 min; {FAILS}"

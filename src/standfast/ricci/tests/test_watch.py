@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from standfast.ids import NodeId
 from standfast.ricci.own_node import OwnNode
-from standfast.ricci.watch import PAUSE_S, Watch
+from standfast.ricci.watch import Watch
 from standfast.wire.control import (
     Answer,
     AwaitStatus,
@@ -94,7 +94,9 @@ def test_daemon_is_asked_again_only_after_it_has_answered(tmp_path: Path) -> Non
     asyncio.run(story())
 
 
-def test_node_whose_daemon_comes_is_reported_at_once(tmp_path: Path) -> None:
+def test_node_whose_daemon_comes_is_reported_at_once(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("standfast.ricci.watch.BEAT_S", 60)
+
     async def story() -> None:
         async with following(tmp_path / "socket") as reports:
             down = await anext(reports)
@@ -105,7 +107,9 @@ def test_node_whose_daemon_comes_is_reported_at_once(tmp_path: Path) -> None:
     asyncio.run(story())
 
 
-def test_cluster_conf_that_comes_is_reported_at_once(tmp_path: Path) -> None:
+def test_cluster_conf_that_comes_is_reported_at_once(tmp_path: Path, monkeypatch) -> None:
+    for name in ("PAUSE_S", "BEAT_S"):
+        monkeypatch.setattr(f"standfast.ricci.watch.{name}", 60)
     conf = tmp_path / "conf" / "cluster.conf"
     conf.parent.mkdir()
 
@@ -117,7 +121,7 @@ def test_cluster_conf_that_comes_is_reported_at_once(tmp_path: Path) -> None:
             assert (await anext(reports)).because == "this node belongs to no cluster"
             await asyncio.sleep(0.1)  # it begins to wait after it has told
             conf.touch()
-            async with asyncio.timeout(PAUSE_S / 2):
+            async with asyncio.timeout(20):
                 assert (await anext(reports)).cluster == "c"
 
     asyncio.run(story())

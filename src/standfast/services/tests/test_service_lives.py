@@ -199,7 +199,7 @@ def test_node_that_leaves_is_noticed_though_no_record_has_changed() -> None:
     leaves = replace(situation, leaving=frozenset({1}))
     overview = prepared(leaves, prepared(situation)).overview
     assert overview is not None
-    assert overview.open == {"base"}
+    assert overview.open == ((0, "base"),)
 
 
 def room_on(situation: Situation) -> list[tuple[int, int]]:

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from standfast.ids import ServiceName
 from standfast.services.record import ServiceRecord
-from standfast.services.sorted_records import changed, find, with_record, without
+from standfast.services.sorted_records import changed, find, part_of, with_part, with_record, without
 
 names = st.text("abc", max_size=2).map(ServiceName)
 
@@ -33,3 +33,18 @@ def test_records_are_found_replaced_and_taken_out_as_in_a_dict(
     found = find(records, name)
     assert (None if found is None else found.generation) == last.pop(name, None)
     assert [r.name for r in without(records, name)] == sorted(last)
+
+
+@given(st.lists(names), st.lists(st.tuples(names, st.booleans())))
+def test_changes_to_a_part_are_those_to_the_whole(
+    there: list[ServiceName], changes: list[tuple[ServiceName, bool]]
+) -> None:
+    def after_changes(records: tuple[ServiceRecord, ...]) -> tuple[ServiceRecord, ...]:
+        for name, stays in changes:
+            new = ServiceRecord(name=name, generation=1)
+            records = with_record(records, new) if stays else without(records, name)
+        return records
+
+    whole = tuple(ServiceRecord(name=name) for name in sorted(set(there)))
+    part = part_of(whole, (name for name, _ in changes))
+    assert with_part(whole, part, after_changes(part)) == after_changes(whole)

@@ -50,8 +50,8 @@ def unfinished(last_looks: tuple[LastLook, ...], excuses: Excuses) -> list[str]:
     lines.extend(f"L2 node {v.nodeid} is still a victim" for v in state.fence.victims)
     lines.extend(f"L2 request {r.id} is still open" for r in state.requests)
     lines.extend(f"L2 what node {s.nodeid} offers is still not judged" for s in last_looks if s.offers)
-    if state.rollout is not None:
-        lines.append(f"L2 version {state.rollout.version} is still not written everywhere")
+    if state.distribution is not None:
+        lines.append(f"L2 version {state.distribution.version} is still not written everywhere")
     lines.extend(_services(state, last_looks, excuses))
     return lines
 

@@ -54,7 +54,7 @@ def who_is_fenced_was_off(history: Sequence[Step]) -> Verdict:
 
 def before_deceit(history: Sequence[Step]) -> Sequence[Step]:
     """Return what happened before a device made a node that is on count as fenced; what follows, no rule can judge."""
-    for success in _successes(history):
+    for success in _successes(history) if Misled in map(type, history) else ():
         if success.was_off is False and success.misled:
             return history[: success.place]
     return history

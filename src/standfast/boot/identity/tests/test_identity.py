@@ -17,7 +17,7 @@ from standfast.boot.identity.admission import (
     open_admission,
     open_admissions,
 )
-from standfast.boot.identity.identities import write_identities
+from standfast.boot.identity.identities import files_of, is_stale, read_shared, write_identities
 from standfast.boot.identity.sealing import Statement, seal
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode, Site
@@ -201,3 +201,25 @@ def test_the_most_special_overlay_wins(paths, site, tmp_path) -> None:
     Path(paths.overlays, "all/etc/issue.template").write_text("$nodename")
     with pytest.raises(ConfError, match=r"issue\.template: 'nodename' cannot be filled in; known are \$node"):
         write_identities(paths, site)
+
+
+def test_members_with_disks_are_known_by_the_boot_server_s_own_hosts(paths, site) -> None:
+    Path(paths.prefix, "etc/hosts").write_text(
+        "127.0.1.1 vapp2\n10.1.4.33 VAPP3 # has a disk\n10.9.9.9 vapp1 other\n"
+    )
+    hosts = files_of(paths, site, NODE, read_shared(paths))["etc/hosts"].data.decode()
+    assert hosts.splitlines()[-1] == "10.1.4.33 vapp3"
+    assert not {"127.0.1.1", "10.9.9.9"} & set(hosts.split())
+
+
+def test_an_identity_is_stale_until_it_is_made_of_today_s_files(paths, site) -> None:
+    def stale() -> bool:
+        return is_stale(paths, site, NODE, files_of(paths, site, NODE, read_shared(paths)))
+
+    assert not stale()  # its machine is not known, and it has none
+    Path(paths.machines).mkdir(parents=True)
+    Path(paths.machines, NODE.name).write_text(SECRET)
+    write_identities(paths, site)
+    assert not stale()
+    Path(paths.cluster_conf).write_text(CONF.replace('"4"', '"5"'))
+    assert stale()

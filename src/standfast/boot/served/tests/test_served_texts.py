@@ -73,6 +73,10 @@ def test_a_node_without_an_image_has_no_file_and_the_first_one_says_why(at) -> N
     assert "standfast boot image build" in texts["/data/bootserv/boot.ipxe"]
 
 
+def test_images_stay_exported_for_nodes_that_still_run_from_them(at) -> None:
+    assert "/exports" in served_texts(SITE, replace(at, is_exported=True), {})
+
+
 def test_images_are_exported_only_where_a_node_has_its_root_there(at) -> None:
     assert "/exports" not in served_texts(SITE, at, {})
     site = replace(SITE, nodes=(replace(NODES[0], root=Root.NFS),))
@@ -82,3 +86,11 @@ def test_images_are_exported_only_where_a_node_has_its_root_there(at) -> None:
         "standfast.root=nfs:10.1.4.1:/data/bootimage/3"
         in texts["/tftpboot/pxelinux.cfg/01-00-0c-29-10-52-d4"]
     )
+
+
+def test_a_second_boot_server_leaves_a_first_boot_to_the_first(at) -> None:
+    tokens = {"vapp1": "a" * 32}
+    first, second = (served_texts(replace(SITE, mirror_of=of), at, tokens) for of in ("", "10.1.4.2"))
+    for word in ("a" * 32, NODES[0].macs[0]):
+        assert (word in str(first), word in str(second)) == (True, False)
+    assert NODES[1].macs[0] in second["/conf/dnsmasq.conf"]

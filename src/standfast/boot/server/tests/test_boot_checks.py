@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.boot.server.boot_checks import BootFacts, find_faults
+from standfast.boot.server.boot_checks import BootFacts, find_faults, find_risks
 from standfast.boot.site.settings import BootNode, Root, Site
 from standfast.conf.load import load
 
@@ -32,6 +32,12 @@ def test_a_boot_server_in_order_has_no_fault() -> None:
     assert list(find_faults(FACTS)) == []
 
 
+def test_a_root_over_nfs_is_a_risk_and_no_fault() -> None:
+    site = replace(FACTS.site, root=Root.NFS)
+    assert list(find_faults(replace(FACTS, site=site))) == []
+    assert next(find_risks(site)).startswith("vapp1, vapp2: the root is on this server")
+
+
 @pytest.mark.parametrize(
     ("change", "said"),
     [
@@ -51,7 +57,11 @@ def test_a_boot_server_in_order_has_no_fault() -> None:
             {"cluster": replace(CLUSTER, nodes=tuple(replace(node, methods=()) for node in CLUSTER.nodes))},
             "vapp1 has no fence device",
         ),
-        ({"site": replace(FACTS.site, root=Root.NFS)}, "vapp1 has its root on this server"),
+        ({"site": replace(FACTS.site, root=Root.NFS), "serves_nfs": False}, "no NFS server runs here"),
+        (
+            {"site": replace(FACTS.site, mirror_of="10.1.4.2"), "behind_s": 3600},
+            "10.1.4.2 was copied last 60 minutes",
+        ),
         (
             {"spread_s": 40},
             "the first node waits 6 s for the others before it fences them: set <fence_daemon post_join",

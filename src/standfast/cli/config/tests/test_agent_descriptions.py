@@ -1,9 +1,17 @@
 """What the resource agents of others say of themselves, for the checks of a cluster.conf."""
 
+import os
+import re
+import subprocess
+import sys
 from pathlib import Path
 
+import pytest
+
 from standfast.cli.config.agent_descriptions import resource_agents_of_others
+from standfast.conf.document import all_of_rm
 from standfast.conf.parse import parse
+from standfast.resources.agent_call import AGENT_DIRECTORY
 
 METADATA = """<resource-agent name="{}"><version>1.0</version><parameters>
 <parameter name="{}" required="1"/><parameter name="size"/></parameters><actions/></resource-agent>"""
@@ -31,7 +39,9 @@ def test_agents_that_the_file_names_say_what_they_take(tmp_path: Path) -> None:
     put(tmp_path / "cluster/broken", "exit 1")
     for other in ("ip.sh", "unnamed.sh"):  # ours, and one that the file has not
         put(tmp_path / "cluster" / other, f"touch {tmp_path}/asked")
-    found = resource_agents_of_others(parse("f", CONF.encode()).root, tmp_path / "cluster", tmp_path / "ocf")
+    found = resource_agents_of_others(
+        all_of_rm(parse("f", CONF.encode()).root), tmp_path / "cluster", tmp_path / "ocf"
+    )
     assert {kind: [one.name for one in agent.parameters] for kind, agent in found.items()} == {
         "ocf.our.crane": ["name", "hook", "size"],
         "cron": ["name", "size"],  # ours gives way
@@ -39,3 +49,26 @@ def test_agents_that_the_file_names_say_what_they_take(tmp_path: Path) -> None:
     }
     assert [kind for kind, agent in found.items() if agent.hints] == ["ocf.our.crane"]
     assert not (tmp_path / "asked").exists()
+
+
+@pytest.mark.skipif(
+    os.geteuid() != 0 or not Path(AGENT_DIRECTORY).is_dir(), reason="root mounts over that folder"
+)
+def test_check_knows_an_agent_by_its_metadata_whatever_its_file_is_called(tmp_path: Path) -> None:
+    folder = tmp_path / "cluster"
+    for file, kind in (("mytomcat.sh", "tomcat"), ("apache.sh", "myapache"), ("mysql.sh~", "mysql")):
+        put(folder / file, f"cat <<EOF\n{METADATA.format(kind, 'name')}\nEOF")
+    put(folder / "dns.sh", "cat ${0%.sh}.metadata")
+    (folder / "dns.metadata").write_text(METADATA.format("named", "name"))
+    resources = "".join(f'<{kind} name="a"/>' for kind in ("tomcat", "apache", "myapache", "mysql", "named"))
+    (tmp_path / "conf").write_text(
+        '<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes>'
+        f'<rm><service name="s">{resources}</service></rm></cluster>'
+    )
+    seeing = ("unshare", "--mount", "sh", "-ec", f'mount --bind "$0" {AGENT_DIRECTORY}; exec "$@"', folder)
+    check = (*seeing, Path(sys.prefix, "bin/standfast"), "check", tmp_path / "conf")
+    said = subprocess.run(
+        check, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+    ).stdout
+    shadowed = re.findall(rf"(\w+): Standfast's own agent runs, not {AGENT_DIRECTORY}/(\S+);", said)
+    assert (shadowed, "myapache" in said) == ([("tomcat", "mytomcat.sh"), ("named", "dns.sh")], False)

@@ -158,3 +158,20 @@ def test_agent_that_needs_pacemaker_is_named() -> None:
 def test_agent_whose_metadata_never_end_is_named_and_ended(tmp_path: Path) -> None:
     (line,) = load_here("f", CONF.encode(), agent(tmp_path, "exec yes '<parameter/>'")).lines
     assert "fence_ours does not come to an end when it is asked for its metadata" in line
+
+
+@pytest.mark.parametrize(
+    ("attributes", "told"),
+    [
+        ('schedule="@daily" timezone="UTC"', []),
+        ('schedule="0 25 * * *"', ['schedule "0 25 * * *" cannot be read: bad hour']),
+        ('schedule="0 2 * * *" timezone="Berlin"', ['timezone "Berlin" is not known']),
+    ],
+)
+def test_time_that_a_job_cannot_read_is_an_error(attributes: str, told: list[str]) -> None:
+    service = f'<rm><service name="s"><cron name="c" command="/a" {attributes}/></service></rm></cluster>'
+    loaded = load_here("f", CONF.replace("</cluster>", service).encode(), {"PATH": ""})
+    found = [
+        line.partition("error: cron c: ")[2].partition(";")[0] for line in loaded.lines if "[I136]" in line
+    ]
+    assert found == told

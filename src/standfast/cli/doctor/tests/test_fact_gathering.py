@@ -33,6 +33,43 @@ def test_doctor_of_an_empty_machine_says_what_is_missing(
     assert "no daemon answers here" in out.getvalue()
 
 
+def doctor_of(folder: Path, monkeypatch: pytest.MonkeyPatch, rm: str = "") -> list[str]:
+    """The warnings of the doctor on a machine whose cluster.conf has two nodes, and no more than this."""
+    nodes = '<clusternode name="127.0.0.1" nodeid="1"/><clusternode name="127.0.0.2" nodeid="2"/>'
+    (folder / "etc/cluster").mkdir(parents=True, exist_ok=True)
+    (folder / "etc/cluster/cluster.conf").write_text(
+        f'<cluster name="c" config_version="1"><clusternodes>{nodes}</clusternodes><rm>{rm}</rm></cluster>'
+    )
+    monkeypatch.setenv("STANDFAST_PREFIX", str(folder))
+    out = io.StringIO()
+    standfast.main(["doctor"], out, io.StringIO())
+    return [line for line in out.getvalue().splitlines() if line.startswith("warning")]
+
+
+def test_doctor_names_two_nodes_that_need_each_other_and_a_script_without_status(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    script = tmp_path / "crane"
+    script.write_text('#!/bin/sh\ncase "$1" in start|stop) ;; *) exit 3 ;; esac\n')
+    said = doctor_of(tmp_path, monkeypatch, f'<service name="s"><script name="c" file="{script}"/></service>')
+    assert any("two nodes without two_node" in line for line in said)
+    assert any(f"{script} knows no status" in line for line in said)
+
+
+@pytest.mark.skipif(not Path("/usr/sbin/fence_ack_manual").exists(), reason="fence-agents is not installed")
+@pytest.mark.parametrize(
+    ("path", "warnings"),
+    [(f"/usr/sbin:{sys.prefix}/bin", 1), (f"{sys.prefix}/bin:/usr/sbin", 0)],
+    ids=["theirs", "ours"],
+)
+def test_doctor_warns_where_a_shell_finds_the_fence_ack_manual_of_fence_agents_first(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, path: str, warnings: int
+) -> None:
+    monkeypatch.setenv("PATH", path)
+    said = doctor_of(tmp_path, monkeypatch)
+    assert sum("/usr/sbin/fence_ack_manual, which is not Standfast's" in line for line in said) == warnings
+
+
 def test_key_is_looked_at_and_not_into(tmp_path: Path) -> None:
     key = tmp_path / "authkey"
     key.write_bytes(b"k" * 128)

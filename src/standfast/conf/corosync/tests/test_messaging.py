@@ -15,7 +15,8 @@ from standfast.conf.messaging import (
 
 
 def test_file_that_asks_for_nothing_gets_the_defaults() -> None:
-    assert messaging(cluster()) == Messaging(totem=Totem(token_coefficient_ms=650))
+    totem = Totem(token_coefficient_ms=650, settings=(("seqno_unchanged_const", 10),))
+    assert messaging(cluster()) == Messaging(totem=totem)
 
 
 def test_settings_of_the_messaging_layer_are_read() -> None:

@@ -7,6 +7,8 @@ export function loadParts(main) {
       const page = new DOMParser().parseFromString(await answer.text(), "text/html");
       const found = page.querySelector(".loaded");
       if (found) place.replaceChildren(document.importNode(found, true));
+    } catch {
+      shown.delete(place.closest("section")); // the console is away, and the page says so: it is asked for with the next change
     } finally {
       place.removeAttribute("aria-busy");
       main.dispatchEvent(new CustomEvent("standfast:beat"));

@@ -11,7 +11,7 @@ from tests.awaited import end_of, written
 
 from standfast.ids import ServiceName
 from standfast.node.agents.agency import Order
-from standfast.node.agents.process import group_is_gone
+from standfast.node.agents.process import KILL_S_MAX, TERM_S, group_is_gone
 from standfast.node.agents.running_agents import end_leftovers, noted_pid
 from standfast.node.process_table import stat_fields
 from standfast.node.tests.small_node import Node, on_node
@@ -116,6 +116,30 @@ def test_service_that_waits_for_a_shared_resource_can_be_given_up(tmp_path: Path
         await start
 
     on_node(tmp_path, work)
+
+
+def test_agents_do_not_hang_in_the_kernel_because_the_fork_server_is_behind(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """One of them has begun, and the other one waits for that."""
+
+    async def work(node: Node) -> None:
+        node.script("echo $$ >pid; sleep 60")
+        loop, root = asyncio.get_running_loop(), node.tree("web")
+        give_up = loop.create_future()
+        checks = [node.walk(status_walk(root, all_checks(root), 0), give_up=give_up) for _ in range(2)]
+        first = node.tasks.create_task(checks[0])
+        server = parent_of(parent_of(int(await written(tmp_path / "pid"))))
+        os.kill(server, signal.SIGSTOP)
+        loop.call_later(0.1, give_up.set_result, None)
+        loop.call_later(TERM_S + KILL_S_MAX + 2, os.kill, server, signal.SIGCONT)
+        try:
+            await asyncio.gather(first, checks[1])
+        finally:
+            os.kill(server, signal.SIGCONT)
+
+    on_node(tmp_path, work)
+    assert "agent.hangs" not in caplog.messages
 
 
 @pytest.mark.parametrize("operation", ["status", "stop"])

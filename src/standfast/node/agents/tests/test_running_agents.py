@@ -7,7 +7,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -115,8 +115,17 @@ def test_nothing_is_killed_where_nothing_runs(start: Start, tmp_path: Path) -> N
 def test_process_that_hangs_in_the_kernel_is_given_up_and_named(start: Start, tmp_path: Path) -> None:
     mine = [start({**MARK, "STANDFAST_PREFIX": str(tmp_path)}) for _ in range(2)]
     with undying(mine[0].pid), pytest.raises(StandfastError, match=rf"there: \w+ \(process {mine[0].pid}\);"):
-        kill_services(str(tmp_path), limit_s=1.0)
+        kill_services(str(tmp_path), limit_s=3.0)
     assert mine[1].wait(WAIT_S_MAX) == -9
+
+
+def test_processes_are_killed_though_the_search_for_them_took_all_the_time(
+    start: Start, tmp_path: Path
+) -> None:
+    mine = start({**MARK, "STANDFAST_PREFIX": str(tmp_path)})
+    with suppress(StandfastError):  # it may not have ended by the second look
+        kill_services(str(tmp_path), limit_s=0.0)
+    assert mine.wait(WAIT_S_MAX) == -9
 
 
 def test_node_is_not_down_while_a_process_of_its_services_hangs(start: Start, tmp_path: Path) -> None:

@@ -88,7 +88,7 @@ def test_everybody_gets_a_turn_or_gives_up_and_never_too_many_at_once(
                 most = max(most, at_work)
                 await asyncio.sleep(0)
                 at_work -= 1
-                turns.end()
+                turns.end(operation)
             done += 1
 
         async with asyncio.TaskGroup() as running:
@@ -120,14 +120,64 @@ def test_stop_comes_before_a_start_and_a_start_before_a_check() -> None:
         async def agent(operation: AgentOperation) -> None:
             assert await turns.take(operation, never)
             order.append(operation)
-            turns.end()
+            turns.end(operation)
 
         assert await turns.take(STOP, never)
         async with asyncio.TaskGroup() as running:
             for operation in (STATUS, START, STOP):
                 running.create_task(agent(operation))
             await asyncio.sleep(0)
-            turns.end()
+            turns.end(STOP)
         assert order == [STOP, START, STATUS]
+
+    run(work)
+
+
+@pytest.mark.parametrize("crowd", [START, STOP])
+def test_check_does_not_wait_until_hundreds_of_services_have_started_or_stopped(
+    crowd: AgentOperation,
+) -> None:
+    async def work(tasks: asyncio.TaskGroup) -> None:
+        turns, never = Turns(8), asyncio.get_running_loop().create_future()
+        others = [tasks.create_task(turns.take(crowd, never)) for _ in range(200)]
+        check = tasks.create_task(turns.take(STATUS, never))
+        await asyncio.sleep(0)
+        turns.end(crowd)
+        assert await check
+        for other in others:
+            other.cancel()
+
+    run(work)
+
+
+def test_stop_does_not_wait_for_starts_and_checks_that_hang() -> None:
+    async def work(tasks: asyncio.TaskGroup) -> None:
+        turns, never = Turns(8), asyncio.get_running_loop().create_future()
+        others = [
+            tasks.create_task(turns.take(operation, never)) for operation in (*[START] * 9, *[STATUS] * 9)
+        ]
+        await asyncio.sleep(0)
+        assert await turns.take(STOP, never)
+        for other in others:
+            other.cancel()
+
+    run(work)
+
+
+def test_answers_of_many_agents_are_taken_in_one_turn_of_a_busy_loop() -> None:
+    async def work(tasks: asyncio.TaskGroup) -> None:
+        server = ForkServer(tuple(os.environ.items()), tasks)
+        readable, writable = os.pipe()
+        agents = [
+            server.run("script", "status", environment=(), given=readable, output=writable, pid_file="")
+            for _ in range(20)
+        ]
+        os.close(writable)
+        with os.fdopen(readable, "rb") as output:
+            output.read()  # the loop stands still until all have ended
+        for _ in range(2):  # in the first, the loop only hears that there is something
+            await asyncio.sleep(0)
+        assert all(agent.pid is not None for agent in agents[:-1])
+        await server.close()
 
     run(work)

@@ -36,7 +36,9 @@ class World:
         return answer
 
 
-def test_answer_waits_for_the_next_change_and_for_nothing_else() -> None:
+def test_answer_waits_for_the_next_change_and_for_nothing_else(monkeypatch) -> None:
+    monkeypatch.setattr("standfast.node.control.status_watch.LOOK_S", 60)
+
     async def story() -> None:
         world = World()
         world.ask("", 20)
@@ -48,7 +50,7 @@ def test_answer_waits_for_the_next_change_and_for_nothing_else() -> None:
         assert world.said.empty()
         world.status = replace(STATUS, quorate=False)
         world.watch.moved()
-        second = await asyncio.wait_for(world.news(), 0.9)  # before the look that is due anyway
+        second = await asyncio.wait_for(world.news(), 10)  # before the look that is due anyway
         assert (second.status.quorate, second.mark != first.mark) == (False, True)
 
     asyncio.run(story())

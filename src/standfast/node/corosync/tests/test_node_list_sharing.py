@@ -144,7 +144,7 @@ def test_nodes_without_a_way_to_them_are_told_apart_from_those_that_refuse(key: 
             caller = callers.enter_context(socket.socket())
             caller.setblocking(False)
             caller.connect_ex((ADDRESS, port))
-        found = ask_nodes([("apart", ADDRESS), ("off", "127.9.9.9")], port, "c", key, limit_s=0.5)
+        found = ask_nodes([("apart", ADDRESS), ("off", "127.9.9.9")], port, "c", key, limit_s=3.0)
     assert found.unreached == {"apart"}
 
 

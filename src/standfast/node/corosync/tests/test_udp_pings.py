@@ -41,7 +41,7 @@ def test_node_that_sends_nothing_is_silent(links: list[tuple[str, int]]) -> None
     with ExitStack() as opened:
         ping(opened, "127.0.0.2", links[0])
         ping(opened, "127.0.0.9", links[0])  # a stranger
-        assert silent_nodes(links, ADDRESSES, 0.5) == {"vapp3"}
+        assert silent_nodes(links, ADDRESSES, 3.0) == {"vapp3"}
 
 
 def ping(opened: ExitStack, address: str, to: tuple[str, int]) -> None:

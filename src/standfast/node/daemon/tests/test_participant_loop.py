@@ -36,7 +36,7 @@ async def recorded(*events: Event) -> list[tuple[Told, tuple | None]]:
     for event in events[:-1]:
         owner.take(event)
         await asyncio.sleep(0)  # the next one has the loop's time anew, however slow this machine is
-    with pytest.raises(AssertionError):
+    with pytest.raises(AttributeError):
         owner.take(events[-1])
     owner.close()
     return found

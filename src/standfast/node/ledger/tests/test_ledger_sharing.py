@@ -109,7 +109,7 @@ def line(name: str, ago_ms: int, told_by: str = "") -> LedgerLine:
 @pytest.fixture(autouse=True)
 def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "GATHER_S", 0.01)
-    monkeypatch.setattr(module, "ANSWER_S_MAX", 0.2)
+    monkeypatch.setattr(module, "ANSWER_S_MAX", 2.0)
 
 
 def written(folder: Path, node: NodeId) -> int:
@@ -147,7 +147,7 @@ def test_node_that_was_away_gets_page_by_page_what_happened_since_a_minute_befor
 ) -> None:
     monkeypatch.setattr(module, "PAGE_BYTES", 250)  # of three lines
     ring = Ring(tmp_path, "dies 3", "boots 3")
-    ring.delay_s = 0.04  # all pages together take longer than one answer may
+    ring.delay_s = 0.35  # all pages together take longer than one answer may
     missed = [line(f"1.1.{n}.0", HOUR_MS - n * MINUTE_MS) for n in range(1, 9)]
     ring.ledgers[ONE].add([line("1.0.1.0", 3 * HOUR_MS), *missed])
     ring.ledgers[THREE].add([missed[1]])

@@ -1,0 +1,121 @@
+"""Two nodes on corosync, one of which is cut off, again and again: the one that clients can reach has to serve.
+
+Eight kinds take turns: the node with the service, or the other; it loses its link, or keeps that and reaches nobody, not
+even the router; it can still use the power switch, or cannot. Takes root. `STANDFAST_BENCH_CUTS=200 ./run bench cuts`
+for another number than 16. Fails where the wrong node was switched off, or the address was on both.
+"""
+
+import os
+import sys
+from collections.abc import Callable
+from itertools import cycle, islice, product
+from statistics import median
+
+from msgspec import Struct
+from tests.corosync.storm_lab import storm_town
+from tests.corosync.storm_town import Town, now_ms
+from tests.corosync.waiting import eventually
+
+from standfast.lab.client_protocol import DaemonAction
+from standfast.lab.layout import CORE
+
+CUTS = int(os.environ.get("STANDFAST_BENCH_CUTS", "16"))
+TOTEM = '<totem token="1000"/>'
+ROUTER = "10.1.4.1"  # the client's machine
+
+
+class Kind(Struct, frozen=True):
+    """Who is cut off, and how."""
+
+    is_owner: bool
+    loses_link: bool
+    reaches_switch: bool
+
+    @property
+    def text(self) -> str:
+        """As it is printed."""
+        who = "the owner" if self.is_owner else "the other"
+        how = "loses its link" if self.loses_link else "reaches nobody"
+        return f"{who} {how}, {'with' if self.reaches_switch else 'without'} the power switch"
+
+
+class PowerSwitch:
+    """The lab's, which does not hear what is asked about the node `spared`: who asks that is cut off from it."""
+
+    def __init__(self) -> None:
+        self.spared = ""
+
+    def answer(self, action: str, name: str, lab: Callable[[str, str], str]) -> str:
+        """Answer a request about a node."""
+        return "error no route to the power switch" if name == self.spared else lab(action, name)
+
+
+def bring_up(town: Town) -> None:
+    """Mend the network, start what is off, and wait until both nodes take part and know their router."""
+    town.lab.heal()
+    for machine in town.lab.status().machines:
+        if machine.name in town.names and machine.daemon_pid is None:
+            if machine.name not in town.powered():
+                town.lab.power_on(machine.name)
+            town.shell(machine.name, f"ip route add default via {ROUTER}")
+            town.lab.operate_daemon(machine.name, DaemonAction.START)
+    memories = [town.lab.place.root(name) / "var/lib/standfast/race.json" for name in town.names]
+    eventually(lambda: all(map(town.takes_part, town.names)), what="both to take part")
+    eventually(
+        lambda: all(file.exists() and ROUTER in file.read_text() for file in memories), what="the router"
+    )
+
+
+def has_victim(town: Town, on: str) -> bool:
+    """Whether a node that is on still wants to fence."""
+    status = town.status(on)
+    return on in town.powered() and (status is None or any(node.victim for node in status.nodes))
+
+
+def cut(town: Town, switch: PowerSwitch, kind: Kind) -> float | None:
+    """Cut a node off, and return after how many seconds the other serves alone; None where that one was switched off."""
+    owner = town.owner()
+    victim = owner if kind.is_owner else town.others(owner)[0]
+    (reachable,) = town.others(victim)
+    switch.spared = "" if kind.reaches_switch else reachable
+    began_ms = now_ms()
+    if kind.loses_link:
+        town.shell(victim, "ip link set eth0 down")
+    else:
+        town.lab.cut(victim, CORE)
+        town.lab.cut(victim, reachable)
+    eventually(lambda: town.powered() != town.names, what="a fencing")
+    if reachable not in town.powered():
+        return None
+    served_ms = town.answers(reachable)
+    eventually(lambda: not has_victim(town, reachable), what="the end of the fencing")
+    switch.spared = ""
+    return (served_ms - began_ms) / 1000 if town.powered() == (reachable,) else None
+
+
+def main() -> int:
+    """Cut, and print what came of each kind; ends at the first cut that goes wrong, with the nodes' logs."""
+    if os.geteuid() != 0:
+        print("cuts of two nodes: not measured, which takes root")
+        return 0
+    kinds = [Kind(*choice) for choice in product((True, False), repeat=3)]
+    times_s: dict[Kind, list[float]] = {}
+    switch = PowerSwitch()
+    with storm_town(2, fence='action="off"', switch=switch.answer, totem=TOTEM, start=False) as town:
+        for number, kind in enumerate(islice(cycle(kinds), CUTS), 1):
+            bring_up(town)
+            took_s = cut(town.begin(), switch, kind)
+            if took_s is None:
+                print(f"{town.log()}cut {number}: {kind.text}; only these are on: {town.powered()}")
+                return 1
+            times_s.setdefault(kind, []).append(took_s)
+            print(f"cut {number}: {kind.text}: {took_s:.1f} s", flush=True)
+        town.check_address()
+    print(f"in {CUTS} of {CUTS} cuts the node that clients reach served, alone, after (median, longest):")
+    for kind, found in times_s.items():
+        print(f"  {kind.text:52}{median(found):5.1f} s{max(found):5.1f} s")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,158 @@
+"""What a comparison asks of a cluster manager, and the lab in which either of them runs.
+
+Both get the same: machines with disks of their own, one corosync.conf, `fence_lab`, the web server's script, and an agent
+that does nothing but leave a mark. What is installed on such a machine goes away with it, and the host stays as it is.
+"""
+
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Protocol
+
+from msgspec.structs import replace
+from tests.corosync.storm_lab import configuration
+from tests.corosync.waiting import eventually
+
+from standfast.lab import starting
+from standfast.lab.client_protocol import DaemonAction
+from standfast.lab.cluster import Lab, Node, Wanted, lay_out_lab
+
+INTERVAL_S = 10  # of all checks
+WEB_SCRIPT = "/etc/init.d/web"
+COMMAND_S_MAX = 120.0
+
+_WEB = """#!/bin/sh
+pid=
+[ ! -e /run/web.pid ] || read -r pid </run/web.pid
+runs() { [ -n "$pid" ] && kill -0 "$pid" 2>/dev/null; }
+case "$1" in
+start) runs || { setsid busybox httpd -f -h /srv/web >/dev/null 2>&1 & echo $! >/run/web.pid; } ;;
+stop) ! runs || kill "$pid"; rm -f /run/web.pid ;;
+status) runs || exit 3 ;;
+esac
+"""
+_IDLE = """#!/bin/sh
+read -r node </etc/hostname
+mark=%(marks)s/$OCF_RESKEY_mark@$node
+case "$1" in
+start) : >"$mark" ;;
+stop) [ ! -e "$mark" ] || rm "$mark" ;;
+monitor) [ -e "$mark" ] || exit 7 ;;
+meta-data) echo '<resource-agent name="Idle"><version>1.0</version>
+<parameters><parameter name="mark" unique="1" required="1"><content type="string"/></parameter></parameters>
+<actions><action name="start" timeout="60s"/><action name="stop" timeout="60s"/>
+<action name="monitor" timeout="60s" interval="%(interval)ds"/><action name="meta-data" timeout="5s"/></actions>
+</resource-agent>' ;;
+esac
+"""
+_FURNISH = """
+mkdir -p /etc/cluster /etc/corosync /var/lib/corosync /var/log/cluster /srv/web /usr/lib/ocf/resource.d/bench
+install -m 0400 {folder}/lab/authkey /etc/cluster/
+install -m 0640 {folder}/cluster.conf /etc/cluster/
+install {folder}/web {web}
+install {folder}/Idle /usr/lib/ocf/resource.d/bench/
+ln -sf {programs}/fence_lab /usr/sbin/
+hostname >/srv/web/index.html
+"""
+
+Command = Sequence[str]
+
+
+class Site:
+    """The machines of one manager; `folder` is the same on all of them and on the host."""
+
+    def __init__(self, lab: Lab, folder: Path, names: tuple[str, ...]) -> None:
+        self.lab = lab
+        self.folder = folder
+        self.names = names
+        self.first = lab.node(names[0])
+        self.marks = folder / "marks"  # a file NAME@NODE for each idle service that runs
+
+
+class Manager(Protocol):
+    """A cluster manager. Its commands are made ready here, and are timed on the first node."""
+
+    name: str
+    daemon: tuple[str, ...]  # what a node runs once corosync does
+    status: Command
+
+    def install(self, site: Site, node: Node) -> None:
+        """Put it on a machine, configured with fencing and the web service: an address, and the server's script."""
+
+    def is_own(self, command_line: str) -> bool:
+        """Whether a process is one of its daemons."""
+
+    def is_whole(self, site: Site) -> bool:
+        """Whether all nodes take part, and nothing is under way."""
+
+    def load(self, site: Site, idle: Sequence[str]) -> Command:
+        """Return the command that replaces the configuration by one with these idle services beside the web service."""
+
+    def add(self, site: Site, name: str) -> Command:
+        """Return the command that adds one idle service."""
+
+    def change(self, site: Site) -> Command:
+        """Return the command of a small change that starts and stops nothing."""
+
+    def changed_at_s(self, site: Site, node: Node) -> float | None:
+        """Return the Unix time at which a node has logged the last of these changes as in force; None before."""
+
+    def plan(self, site: Site, nodes: int, services: int, *, is_new: bool) -> Command:
+        """Return the command that says where idle services go: at first, or when the last node is lost."""
+
+
+def must(node: Node, command: Command) -> str:
+    """Run a command that has to succeed, and return what it prints."""
+    done = node.run(command, timeout_s=COMMAND_S_MAX)
+    assert done.returncode == 0, f"{node.name}: {' '.join(command)}: {done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def cluster_conf(site_folder: Path, names: Sequence[str], more: str = "") -> str:
+    """Return Standfast's configuration, with all times as they are by default; corosync.conf is made of it for both."""
+    checked = f'<action name="status" interval="{INTERVAL_S}s"/>'
+    web = f'<ip address="10.1.4.150"/><script name="web" file="{WEB_SCRIPT}">{checked}</script>'
+    power = str(site_folder / "lab/power.sock")
+    return configuration(names, power, fence='action="off"', totem="", service=web, more=more)
+
+
+@contextmanager
+def site_of(manager: Manager, nodes: int, shared: Path) -> Iterator[Site]:
+    """Make machines on which the manager is installed, and does not run yet; they see the host's folder `shared`."""
+    names = tuple(f"vapp{number}" for number in range(1, nodes + 1))
+    with tempfile.TemporaryDirectory(dir=shared) as name:
+        folder = Path(name)
+        folder.chmod(0o755)
+        (folder / "marks").mkdir()
+        (folder / "cluster.conf").write_text(cluster_conf(folder, names))
+        (folder / "web").write_text(_WEB)
+        (folder / "Idle").write_text(_IDLE % {"marks": folder / "marks", "interval": INTERVAL_S})
+        wanted = Wanted(
+            directory=folder / "lab",
+            config=folder / "cluster.conf",
+            corosync=True,
+            daemon=manager.daemon,
+            start_daemons=False,
+        )
+        layout = replace(lay_out_lab(wanted), own_disks=True, shared=(str(shared),))
+        with Lab(wanted.directory, starting.start(layout, lambda _text: None)) as lab:
+            site = Site(lab, folder, names)
+            furnish = _FURNISH.format(folder=folder, web=WEB_SCRIPT, programs=Path(sys.executable).parent)
+            for node in map(lab.node, names):
+                must(node, ["sh", "-ec", furnish])
+                manager.install(site, node)
+            yield site
+
+
+def start(manager: Manager, site: Site, *names: str) -> None:
+    """Start corosync and the manager on these nodes, and wait until the cluster is whole."""
+    for name in names:
+        site.lab.operate_daemon(name, DaemonAction.START)
+    settle(manager, site)
+
+
+def settle(manager: Manager, site: Site) -> None:
+    """Wait until the cluster is whole."""
+    eventually(lambda: manager.is_whole(site), what=f"a whole cluster of {manager.name}")

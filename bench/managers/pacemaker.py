@@ -1,0 +1,214 @@
+"""Pacemaker in a comparison: Debian's packages, installed on the lab's machines only, and its own quickest commands.
+
+Everything is as it is by default, but for `dc-deadtime`, which only shortens the first start, and `load-threshold`: all
+machines of a lab see the load of the one host, and Pacemaker would hold back for it. Source: Pacemaker Explained 2.1.
+"""
+
+import re
+import subprocess
+import time
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from hashlib import md5
+from pathlib import Path
+
+from bench.managers.manager import INTERVAL_S, WEB_SCRIPT, Command, Site, must
+
+from standfast.lab.cluster import Node
+
+PACKAGES = ("pacemaker", "pacemaker-cli-utils", "resource-agents")
+LOG = "/var/log/pacemaker/pacemaker.log"
+
+# Pacemaker answers some failures by a write to this file, which would restart the host: it does not run where that is open.
+_START = """
+[ ! -e /proc/sysrq-trigger ] || mount --bind /dev/null /proc/sysrq-trigger
+mkdir -p /run/resource-agents
+exec pacemakerd
+"""
+_CIB = """<cib validate-with="pacemaker-3.9" crm_feature_set="3.16.1" admin_epoch="1" epoch="0" num_updates="0"{more}>
+<configuration>
+<crm_config><cluster_property_set id="cib-bootstrap-options">
+<nvpair id="action" name="stonith-action" value="off"/>
+<nvpair id="deadtime" name="dc-deadtime" value="5s"/>
+<nvpair id="load" name="load-threshold" value="1000%"/>
+</cluster_property_set></crm_config>
+<nodes>{nodes}</nodes>
+<resources>{resources}</resources>
+<constraints/>
+<rsc_defaults><meta_attributes id="defaults">
+<nvpair id="stay" name="resource-stickiness" value="1"/>
+</meta_attributes></rsc_defaults>
+</configuration>
+<status>{status}</status>
+</cib>
+"""
+_POWER = '<primitive id="power" class="stonith" type="fence_lab">{}</primitive>'
+_PLANNED = ' have-quorum="1" dc-uuid="1"'
+
+
+def download(folder: Path) -> None:
+    """Put into a folder the packages that the host lacks for Pacemaker; nothing is installed there."""
+    (folder / "partial").mkdir(parents=True)
+    command = ("apt-get", "install", "--download-only", "--yes", "--no-install-recommends")
+    options = ("-o", f"Dir::Cache::archives={folder}", "-o", "Debug::NoLocking=1")
+    done = subprocess.run((*command, *options, *PACKAGES), capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise SystemExit(f"{done.stderr}Pacemaker's packages could not be fetched; try: apt-get update")
+
+
+class Pacemaker:
+    """See `Manager`. `packages` is the folder of `download`."""
+
+    name = "Pacemaker"
+    daemon: tuple[str, ...] = ("/bin/sh", "-ec", _START)
+    status: Command = ("crm_mon", "-1")
+
+    def __init__(self, packages: Path) -> None:
+        self._packages = [str(path) for path in packages.glob("*.deb")]
+        self._mark = ""
+
+    def install(self, site: Site, node: Node) -> None:
+        """By dpkg, with a first configuration on the disk."""
+        if self._packages:
+            must(node, ["dpkg", "--force-unsafe-io", "--no-triggers", "--install", *self._packages])
+        first = self._write(site, ())
+        must(
+            node,
+            [
+                "install",
+                "-o",
+                "hacluster",
+                "-g",
+                "haclient",
+                "-m",
+                "0600",
+                first,
+                "/var/lib/pacemaker/cib/cib.xml",
+            ],
+        )
+
+    def is_own(self, command_line: str) -> bool:
+        """pacemakerd, and the six that it starts."""
+        return Path(command_line.split(maxsplit=1)[0]).name.startswith("pacemaker")
+
+    def is_whole(self, site: Site) -> bool:
+        """By what `crm_mon` shows on each node, and by its own wait for the end of all actions."""
+        online = f"Online: [ {' '.join(site.names)} ]"
+        if not all(online in site.lab.node(name).run(self.status).stdout for name in site.names):
+            return False
+        return site.first.run(["crm_resource", "--wait", "--timeout=60"]).returncode == 0
+
+    def load(self, site: Site, idle: Sequence[str]) -> Command:
+        """The section of the resources is replaced."""
+        path = site.folder / "resources.xml"
+        path.write_text(f"<resources>{_resources(site, idle)}</resources>")
+        return ("cibadmin", "--replace", "--scope=resources", f"--xml-file={path}")
+
+    def add(self, site: Site, name: str) -> Command:  # noqa: ARG002 - as all managers
+        """One element is sent."""
+        return ("cibadmin", "--create", "--scope=resources", f"--xml-text={_idle(name)}")
+
+    def change(self, site: Site) -> Command:  # noqa: ARG002 - as all managers
+        """One property is set."""
+        self._mark = f"mark{time.monotonic_ns()}"
+        return ("crm_attribute", "--name=bench", f"--update={self._mark}")
+
+    def changed_at_s(self, site: Site, node: Node) -> float | None:  # noqa: ARG002 - as all managers
+        """By the log of the daemon that keeps the configuration; its lines have no year."""
+        line = node.run(["grep", "-m1", f"pacemaker-based.*{self._mark}", LOG]).stdout
+        found = re.match(r"\w+ \d+ [\d:.]+", line)
+        if found is None:
+            return None
+        year = datetime.now().astimezone().year
+        return datetime.strptime(f"{year} {found[0]}", "%Y %b %d %H:%M:%S.%f").astimezone().timestamp()
+
+    def plan(self, site: Site, nodes: int, services: int, *, is_new: bool) -> Command:
+        """`crm_simulate`, which computes the next transition and does not play it."""
+        trial = must(site.first, (*self._scene(site, nodes, nodes, is_new=is_new), "--run"))
+        assert "Restart" not in trial, (
+            f"this Pacemaker does not take the made-up history for its own:\n{trial}"
+        )
+        return (
+            *self._scene(site, nodes, services, is_new=is_new),
+            "--quiet",
+            f"--save-graph={site.folder}/graph.xml",
+        )
+
+    def _scene(self, site: Site, nodes: int, services: int, *, is_new: bool) -> Command:
+        names = [f"vapp{number}" for number in range(1, nodes + 1)]
+        idle = [f"idle{number}" for number in range(services)]
+        path = site.folder / "plan.xml"
+        resources = _POWER.format("") + "".join(map(_idle, idle))
+        status = "".join(_node_states(names, () if is_new else idle))
+        path.write_text(_CIB.format(more=_PLANNED, nodes=_nodes(names), resources=resources, status=status))
+        return ("crm_simulate", f"--xml-file={path}")
+
+    def _write(self, site: Site, idle: Sequence[str]) -> str:
+        path = site.folder / "cib.xml"
+        path.write_text(
+            _CIB.format(more="", nodes=_nodes(site.names), resources=_resources(site, idle), status="")
+        )
+        return str(path)
+
+
+def _nodes(names: Sequence[str]) -> str:
+    return "".join(f'<node id="{number}" uname="{name}"/>' for number, name in enumerate(names, 1))
+
+
+def _resources(site: Site, idle: Sequence[str]) -> str:
+    power = _attributes("power", ip=str(site.lab.place.power), pcmk_host_list=" ".join(site.names))
+    address = _attributes("address", ip="10.1.4.150", cidr_netmask="24", nic="eth0")
+    return (
+        f'{_POWER.format(power)}<group id="service">'
+        f'<primitive id="address" class="ocf" provider="heartbeat" type="IPaddr2">{address}{_checked("address")}</primitive>'
+        f'<primitive id="web" class="lsb" type="{Path(WEB_SCRIPT).name}">{_checked("web")}</primitive>'
+        f"</group>{''.join(map(_idle, idle))}"
+    )
+
+
+def _idle(name: str) -> str:
+    inside = _attributes(name, mark=name) + _checked(name)
+    return f'<primitive id="{name}" class="ocf" provider="bench" type="Idle">{inside}</primitive>\n'
+
+
+def _attributes(owner: str, **values: str) -> str:
+    pairs = "".join(
+        f'<nvpair id="{owner}-{name}" name="{name}" value="{value}"/>' for name, value in values.items()
+    )
+    return f'<instance_attributes id="{owner}-attributes">{pairs}</instance_attributes>'
+
+
+def _checked(owner: str) -> str:
+    return f'<operations><op id="{owner}-check" name="monitor" interval="{INTERVAL_S}s"/></operations>'
+
+
+def _node_states(names: Sequence[str], running: Sequence[str]) -> Iterator[str]:
+    """Yield what each node has done; where anything runs, it was looked for on all nodes, and the last node is lost."""
+    for number, name in enumerate(names, 1):
+        is_lost = bool(running) and name == names[-1]
+        there = (
+            'in_ccm="false" crmd="offline" join="down"'
+            if is_lost
+            else 'in_ccm="true" crmd="online" join="member"'
+        )
+        yield f'<node_state id="{number}" uname="{name}" {there} expected="member"><lrm id="{number}"><lrm_resources>'
+        for index, service in enumerate(running):
+            yield f'<lrm_resource id="{service}" class="ocf" provider="bench" type="Idle">'
+            if names[index % len(names)] == name:
+                yield _done(service, "start", 0, 0) + _done(service, "monitor", INTERVAL_S * 1000, 0)
+            else:
+                yield _done(service, "monitor", 0, 7)
+            yield "</lrm_resource>\n"
+        yield "</lrm_resources></lrm></node_state>"
+
+
+def _done(service: str, operation: str, interval_ms: int, code: int) -> str:
+    """One operation in a node's history. With another digest Pacemaker would take its parameters for changed."""
+    timeout = 'CRM_meta_timeout="20000" ' if interval_ms else ""
+    digest = md5(f' <parameters {timeout}mark="{service}"/>\n'.encode(), usedforsecurity=False).hexdigest()
+    key = f"1:0:{code}:00000000-0000-0000-0000-000000000000"
+    return (
+        f'<lrm_rsc_op id="{service}_{operation}_{interval_ms}" operation="{operation}" interval="{interval_ms}"'
+        f' call-id="{2 if interval_ms else 1}" rc-code="{code}" op-status="0" crm_feature_set="3.16.1"'
+        f' transition-key="{key}" transition-magic="0:{code};{key}" op-digest="{digest}"/>'
+    )

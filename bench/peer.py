@@ -1,0 +1,194 @@
+"""Pacemaker beside Standfast, one after the other on the same machines, with the same corosync.conf and the same agents.
+
+Takes root and Debian's packages, which it fetches; they are installed on the lab's machines, not on the host. Of its
+parts, `STANDFAST_BENCH_PARTS=two,three,rest,planning` chooses some. The first two are meant for an idle machine.
+"""
+
+import math
+import os
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from statistics import median
+
+from bench.machines.usage import processes, usage
+from bench.managers.manager import INTERVAL_S, Command, Manager, Site, must, settle, site_of, start
+from bench.managers.ours import Standfast
+from bench.managers.pacemaker import Pacemaker, download
+from tests.corosync.waiting import WAIT_S_MAX, eventually
+
+from standfast.lab.prober_control import Probing
+
+RUNS = 5  # of what is quick
+KILLS = 3  # of a node, and of the web server
+IDLE = 50  # services while nothing happens
+IDLE_S = 30
+LOADED = 100  # services in one change
+PLAN_S_MAX = 30
+PLANS = ((3, 1000), (16, 5000))  # nodes and services
+
+Figures = Iterator[tuple[str, float]]
+"""What was measured, with its unit in its name; infinite where nobody has waited for the end."""
+
+
+def timed_s(site: Site, command: Command) -> float:
+    """Return how long a command takes on the first node."""
+    began_s = time.monotonic()
+    must(site.first, command)
+    return time.monotonic() - began_s
+
+
+def owner(probing: Probing) -> str:
+    """Wait for an answer of the web server, and return its node."""
+    node = probing.wait_for_answer(since_ms=time.monotonic() * 1000, within_s=WAIT_S_MAX).node
+    assert node is not None
+    return node
+
+
+def away_s(probing: Probing, harm: Callable[[], object]) -> float:
+    """Return how long it takes from some harm until the web server answers again."""
+    began_ms = time.monotonic() * 1000
+    harm()
+    answer = probing.wait_for_answer(since_ms=time.monotonic() * 1000, within_s=WAIT_S_MAX)
+    return (answer.done_ms - began_ms) / 1000
+
+
+def all_run_s(site: Site, command: Command, names: list[str]) -> tuple[float, float]:
+    """Return after how long a command has returned, and the last of the idle services that it brings has started."""
+    began_s = time.time()
+    returned_s = timed_s(site, command)
+
+    def marks() -> list[Path] | None:
+        found = {mark.name.partition("@")[0]: mark for mark in site.marks.iterdir()}
+        return [found[name] for name in names] if found.keys() >= set(names) else None
+
+    return returned_s, max(mark.stat().st_mtime for mark in eventually(marks)) - began_s
+
+
+def two_nodes(manager: Manager, site: Site) -> Figures:
+    """The node with the service loses its power, again and again."""
+    start(manager, site, *site.names)
+    times_s = []
+    for _ in range(KILLS):
+        with Probing(site.lab, every_ms=10) as probing:
+            victim = owner(probing)
+            times_s.append(away_s(probing, lambda victim=victim: site.lab.kill(victim)))  # type: ignore[misc]
+        site.lab.power_on(victim)
+        start(manager, site, victim)
+    yield "two nodes: from a crash to the first answer, s", median(times_s)
+
+
+def three_nodes(manager: Manager, site: Site) -> Figures:
+    """What people do and wait for in a cluster that runs."""
+    start(manager, site, *site.names)
+    yield "the status command, ms", 1000 * median(timed_s(site, manager.status) for _ in range(RUNS))
+    yield (
+        "a killed web server answers again, s",
+        median(_killed_server_s(manager, site, n) for n in range(KILLS)),
+    )
+    yield (
+        "a small change is in force on three nodes, ms",
+        1000 * median(_change_s(manager, site) for _ in range(RUNS)),
+    )
+    yield (
+        "a service that was added runs, ms",
+        1000 * median(_added_s(manager, site, f"one{n}") for n in range(RUNS)),
+    )
+    names = [f"idle{number}" for number in range(LOADED)]
+    must(site.first, manager.load(site, ()))
+    settle(manager, site)
+    returned_s, run_s = all_run_s(site, manager.load(site, names), names)
+    yield f"{LOADED} services are loaded: the command returns, s", returned_s
+    yield f"{LOADED} services are loaded: all run, s", run_s
+
+
+def _killed_server_s(manager: Manager, site: Site, number: int) -> float:
+    """The kills are spread evenly over the time between two checks, which begin with the server's start."""
+    with Probing(site.lab, every_ms=10) as probing:
+        node = site.lab.node(owner(probing))
+        started_s = float(must(node, ["stat", "-c", "%.3Y", "/run/web.pid"]))
+        time.sleep((started_s + INTERVAL_S * (number + 0.5) / KILLS - time.time()) % INTERVAL_S)
+        took_s = away_s(probing, lambda: must(node, ["sh", "-c", "kill -KILL $(cat /run/web.pid)"]))
+    settle(manager, site)
+    return took_s
+
+
+def _change_s(manager: Manager, site: Site) -> float:
+    command, began_s = manager.change(site), time.time()
+    must(site.first, command)
+    nodes = map(site.lab.node, site.names)
+    return max(eventually(lambda node=node: manager.changed_at_s(site, node)) for node in nodes) - began_s  # type: ignore[misc]
+
+
+def _added_s(manager: Manager, site: Site, name: str) -> float:
+    settle(manager, site)
+    return all_run_s(site, manager.add(site, name), [name])[1]
+
+
+def at_rest(manager: Manager, site: Site) -> Figures:
+    """What the second of three nodes takes while nothing happens but checks."""
+    start(manager, site, *site.names)
+    names = [f"idle{number}" for number in range(IDLE)]
+    all_run_s(site, manager.load(site, names), names)
+    settle(manager, site)
+    node = site.lab.node(site.names[1])
+    corosync = processes(node, lambda words: Path(words.split(maxsplit=1)[0]).name == "corosync")
+    daemons = processes(node, manager.is_own)
+    before = usage(node, corosync), usage(node, daemons)
+    time.sleep(IDLE_S)
+    after = usage(node, corosync), usage(node, daemons)
+    for name, earlier, later in zip(("corosync", "the daemons"), before, after, strict=True):
+        yield (
+            f"{IDLE} services: processor time of {name} in {IDLE_S} s, s",
+            later.processor_s - earlier.processor_s,
+        )
+
+
+def planning(manager: Manager, site: Site) -> Figures:
+    """The processor time of the commands that say where services would go; no cluster runs."""
+    for is_new, scene in ((False, "a node is lost"), (True, "first placement")):
+        for nodes, services in PLANS:
+            command = manager.plan(site, nodes, services, is_new=is_new)
+            counted = f'ulimit -St {PLAN_S_MAX}; ulimit -c 0; TIMEFORMAT="%U %S"; time "$@" >/dev/null'
+            done = site.first.run(("bash", "-c", counted, "-", *command))
+            is_over = done.returncode == 128 + signal.SIGXCPU
+            assert is_over or done.returncode == 0, done.stderr
+            took_s = math.inf if is_over else sum(map(float, done.stderr.split()[-2:]))
+            yield f"planning, {scene}: {nodes} nodes, {services} services, s", took_s
+
+
+PARTS = {"two": (two_nodes, 2), "three": (three_nodes, 3), "rest": (at_rest, 3), "planning": (planning, 1)}
+
+
+def main() -> int:
+    """Measure both, and print one table."""
+    parts = os.environ.get("STANDFAST_BENCH_PARTS", ",".join(PARTS)).split(",")
+    if not PARTS.keys() >= set(parts):
+        raise SystemExit(f"STANDFAST_BENCH_PARTS: {','.join(parts)}; choose among {', '.join(PARTS)}")
+    if os.geteuid() != 0:
+        print("beside Pacemaker: not measured, which takes root")
+        return 0
+    with tempfile.TemporaryDirectory(prefix="standfast-bench-") as name:
+        folder = Path(name)
+        folder.chmod(0o755)
+        download(folder / "packages")
+        print(f"{'':64}{Pacemaker.name:>10}{Standfast.name:>10}", flush=True)
+        for measure, nodes in map(PARTS.__getitem__, parts):
+            columns = []
+            for manager in (Pacemaker(folder / "packages"), Standfast()):
+                with site_of(manager, nodes, folder) as site:
+                    columns.append(dict(measure(manager, site)))
+            for what in columns[0]:
+                print(f"{what:64}{''.join(_cell(column[what]) for column in columns)}", flush=True)
+    return 0
+
+
+def _cell(figure: float) -> str:
+    return f"{f'over {PLAN_S_MAX:g}' if figure == math.inf else f'{figure:.3g}':>10}"
+
+
+if __name__ == "__main__":
+    sys.exit(main())

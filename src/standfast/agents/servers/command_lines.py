@@ -1,0 +1,104 @@
+"""What a process runs, however it was called: by its path, from its own folder, or through its interpreter.
+
+Source: proc_pid_cmdline(5), proc_pid_exe(5); execve(2), "Interpreter scripts".
+"""
+
+import os
+import re
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec import Struct
+
+from standfast.agents.process_table import name_of
+
+_INTERPRETER = re.compile(r"(perl|python|pypy|ruby|php|lua|tclsh|node|nodejs|(ba|da|k|z)?sh)[\d.]*")
+
+
+class Runs(Struct, frozen=True, kw_only=True):
+    """`name` is that of the script where `program` interprets one, whose whole path is then the first of the `words`.
+
+    `paths` are the same words, with the whole path for each that names a file.
+    """
+
+    program: str
+    name: str
+    words: str
+    paths: str
+    user: int
+
+
+def program_of(pid: int) -> str:
+    """Return the name of a process's program, "" where it has ended, or belongs to the kernel."""
+    try:
+        return _text(Path(f"/proc/{pid}/exe").readlink().name.removesuffix(" (deleted)"))
+    except OSError:
+        return ""
+
+
+def has_name(pid: int, names: Collection[str]) -> bool:
+    """Tell whether a process or one of its words is called so. No file is looked at: that of a stranger may hang."""
+    return name_of(pid) in names or any(_text(Path(word).name) in names for word in _words(pid))
+
+
+def runs_of(pid: int) -> Runs | None:
+    """Return None where the process has ended, or belongs to the kernel."""
+    try:
+        status = Path(f"/proc/{pid}/status").read_text(errors="replace")
+    except OSError:
+        return None
+    first, *rest = _words(pid)
+    if not (program := program_of(pid)):
+        return None
+    name, folders = name_of(pid), _folders(pid)
+    called = first if " " in first else first.rpartition("/")[2]  # with blanks it is a title
+    operands = (place for place, word in enumerate(rest) if not word.startswith("-"))
+    if _INTERPRETER.fullmatch(program) and (place := next(operands, None)) is not None:
+        script = _whole(rest[place], folders)
+        if script.startswith("/") and os.path.isfile(script):  # noqa: PTH113 - it may be no path at all
+            name, called, rest = Path(rest[place]).name, script, rest[place + 1 :]
+    return Runs(
+        program=program,
+        name=_text(name),
+        words=_text("\0".join((called, *rest))),
+        paths=_text("\0".join((called, *(_whole(word, folders) for word in rest)))),
+        user=int(status.partition("\nUid:")[2].split()[0]),
+    )
+
+
+def is_same_call(one: Runs, other: Runs) -> bool:
+    """Tell whether two processes have the same program, command line and user."""
+    is_alike = (one.program, one.name, one.user) == (other.program, other.name, other.user)
+    return is_alike and (one.words == other.words or one.paths == other.paths)
+
+
+def _words(pid: int) -> list[str]:
+    try:
+        return os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0 ")).split("\0")
+    except OSError:
+        return [""]
+
+
+def _folders(pid: int) -> list[str]:
+    """Return where a process was called, as its shell has told it, and where it works now: a server goes to /."""
+    found: list[str] = []
+    with suppress(OSError):
+        variables = os.fsdecode(Path(f"/proc/{pid}/environ").read_bytes()).split("\0")
+        found += (one.removeprefix("PWD=") for one in variables if one.startswith("PWD=/"))
+    with suppress(OSError):
+        found.append(str(Path(f"/proc/{pid}/cwd").readlink()))
+    return found
+
+
+def _whole(word: str, folders: Sequence[str]) -> str:
+    """Return a word with the whole path of the file that it names, also as --option=FILE."""
+    option, sign, value = word.partition("=") if word.startswith("-") else ("", "", word)
+    for folder in folders if value else ():
+        with suppress(OSError):
+            return f"{option}{sign}{os.path.realpath(Path(folder, value), strict=True)}"
+    return word
+
+
+def _text(name: str) -> str:
+    return os.fsencode(name).decode(errors="replace")

@@ -1,0 +1,201 @@
+"""Who works on the data of a `script` or a `process` beside it: somebody has started its program by hand.
+
+No parameter says where the data are. So it is noted, while the resource runs, which files its processes write and in which
+folder they work. The note outlasts a stop: the next start may fail because of the copy, and then the service moves.
+Source: proc_pid_fd(5), proc_pid_fdinfo(5), proc_pid_cwd(5).
+"""
+
+import os
+import signal
+import stat
+import time
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from typing import TextIO
+
+from msgspec import Struct, json
+from msgspec.structs import replace
+
+from standfast.agents.contract import Exit, OperationError, instance, parameter
+from standfast.agents.process_table import Process, names_of, other_pids
+from standfast.agents.program_stop import HELD_S, Ending
+from standfast.agents.servers.command_lines import Runs, has_name, is_same_call, program_of, runs_of
+from standfast.agents.servers.control_group import members
+from standfast.agents.servers.duplicate_processes import is_of_cluster, is_unit, lineage, mains_of_others
+from standfast.agents.servers.resource_processes import roots
+from standfast.decoding import UnreadableError, from_json
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
+
+PROCESSES_MAX = 16  # of one resource that are noted
+DESCRIPTORS_MAX = 256  # of one process that are looked at; data are opened before clients come
+_NOTE_BYTES_MAX = 4 * 1024 * 1024
+
+
+class Work(Struct, frozen=True, kw_only=True):
+    """What a process works on. `folder` "": none of its own. `logs` are the files that it only appends to."""
+
+    runs: Runs
+    folder: str
+    files: tuple[str, ...]
+    logs: tuple[str, ...]
+
+
+class Note(Struct, frozen=True, kw_only=True):
+    """`source` is the script or the command: with another one, the resource has other data."""
+
+    source: str
+    works: tuple[Work, ...]
+
+
+def note_data(env: Mapping[str, str], mains: Collection[int]) -> None:
+    """Note what the resource works on now; `mains` are those of its processes that stand alone."""
+    before = _noted(env)
+    known = {work.runs: work for work in before}
+    found: dict[Runs, Work] = {}
+    for pid in islice(dict.fromkeys((*mains, *members(env))), PROCESSES_MAX):
+        if (runs := runs_of(pid)) is not None and runs not in found:
+            work = _work(pid, runs)
+            if not work.files and not work.logs and runs in known:  # it has just begun, or is about to end
+                work = replace(work, files=known[runs].files, logs=known[runs].logs)
+            work = work if pid in mains else replace(work, folder="")  # a helper such as sleep is anybody's
+            if work.folder or work.files or work.logs:
+                found[runs] = work
+    earlier = [work for work in before if work.runs not in found]
+    works = (*found.values(), *earlier)[:PROCESSES_MAX]
+    if works != before:
+        note = _note(env)
+        with suppress(OSError):  # then a copy is not found
+            note.parent.mkdir(parents=True, exist_ok=True)
+            beside = note.with_name(f"{note.name}.new")
+            beside.write_bytes(json.encode(Note(source=_source(env), works=works)))
+            beside.replace(note)
+
+
+def has_data_users(env: Mapping[str, str]) -> bool:
+    """Tell whether somebody works on the resource's data whom the cluster has not started."""
+    return bool(_users(env, signal.SIGTERM))
+
+
+def end_data_users(
+    env: Mapping[str, str], out: TextIO, *, wait_s: float, number: int = signal.SIGTERM, grace_s: float = 0
+) -> None:
+    """End the copies of the resource's program, by the rule of all stops. Raises OperationError where its data stay in use.
+
+    A copy has the same program, command line and user, and the same folder or file, but no other data. It may end by itself
+    for `grace_s`. One that a unit has started, and who else writes these files with this program, may be somebody else's: it
+    is waited for, and never told to end.
+    """
+
+    def copies() -> tuple[Process, ...]:
+        found = {process.pid: process for process, is_copy in _users(env, number) if is_copy}
+        return tuple(found[pid] for pid in roots(found))
+
+    ending = Ending(env, out, wait_s=wait_s, because="it still works on the data of a service that stops")
+    ask_at = time.monotonic() + min(grace_s, ending.wait_s / 2)
+    while found := copies():
+        if time.monotonic() >= ask_at or not ending.goes_on(found):
+            ending.press(copies)
+    ending = Ending(env, out, wait_s=min(wait_s, HELD_S))
+    while users := _users(env, number):
+        others = tuple(process for process, _ in users)
+        if not ending.goes_on(others):
+            raise OperationError(
+                Exit.STILL_HERE,
+                f"{names_of(others)} still writes the files of {instance(env)}, and the cluster has not started it; "
+                "end it, then disable and enable the service",
+            )
+
+
+def _users(env: Mapping[str, str], number: int) -> list[tuple[Process, bool]]:
+    """Return who works on the data, and for each whether it is a copy."""
+    works = _noted(env)
+    programs = {work.runs.program for work in works}
+    names = {work.runs.name for work in works}
+    found = []
+    for pid in other_pids() if works else ():
+        runs = runs_of(pid) if program_of(pid) in programs and has_name(pid, names) else None
+        if runs is None:
+            continue
+        alike = [work for work in works if (work.runs.program, work.runs.name) == (runs.program, runs.name)]
+        if not alike or is_of_cluster(pid):
+            continue
+        its = _work(pid, runs)
+        is_copy = any(_is_copy(its, work) for work in alike)
+        is_user = any(_may_be_copy(its, work) for work in alike)
+        if is_unit(pid):  # with another command line it is meant to run beside the resource
+            is_copy, is_user = False, is_copy or is_user
+        else:
+            is_user = is_user or any(_share(work.files, its.files) for work in alike)
+        if (is_copy or is_user) and mains_of_others(env).isdisjoint(lineage(pid)):
+            found.append((Process(pid, runs.name, number), is_copy))
+    return found
+
+
+def _is_copy(its: Work, work: Work) -> bool:
+    if its.files and work.files and not _share(its.files, work.files):
+        return False  # its environment has told it of other data
+    return is_same_call(its.runs, work.runs) and _share(_places(its), _places(work))
+
+
+def _may_be_copy(its: Work, work: Work) -> bool:
+    """Other files in the same folder may be the same data: the next segment, or one that is named for its process."""
+    own, noted = ([file.rpartition("/")[0] for file in one.files] for one in (its, work))
+    return is_same_call(its.runs, work.runs) and _share(own, noted) and _share(_places(its), _places(work))
+
+
+def _places(work: Work) -> list[str]:
+    return [path for path in (work.folder, *work.files, *work.logs) if path]
+
+
+def _share(some: Collection[str], others: Collection[str]) -> bool:
+    return not set(some).isdisjoint(others)
+
+
+def _work(pid: int, runs: Runs) -> Work:
+    written = sorted(set(_written(pid)))
+    folder = _path(Path(f"/proc/{pid}/cwd"), stat.S_IFDIR)
+    return Work(
+        runs=runs,
+        folder="" if folder in {"/", _path(Path("/proc/self/cwd"), stat.S_IFDIR)} else folder,
+        files=tuple(path for path, appends in written if not appends),
+        logs=tuple(path for path, appends in written if appends),
+    )
+
+
+def _written(pid: int) -> Iterator[tuple[str, bool]]:
+    """Yield the files that a process has open to write, but for its standard output, and whether it appends."""
+    links: list[Path] = []
+    with suppress(OSError), os.scandir(f"/proc/{pid}/fd") as entries:
+        links = [Path(entry.path) for entry in islice(entries, DESCRIPTORS_MAX) if int(entry.name) > 2]
+    for link in links:
+        with suppress(OSError, IndexError):
+            if link.lstat().st_mode & stat.S_IWUSR and (path := _path(link, stat.S_IFREG)):
+                flags = Path(f"/proc/{pid}/fdinfo/{link.name}").read_text().partition("flags:")[2].split()[0]
+                yield path, bool(int(flags, 8) & os.O_APPEND)
+
+
+def _path(link: Path, kind: int) -> str:
+    """Return where a link of /proc leads; "" where that is of another kind, or not what this path means here."""
+    with suppress(OSError, UnicodeError):
+        path = link.readlink()
+        if path.is_absolute() and stat.S_IFMT((found := link.stat()).st_mode) == kind:
+            return str(path).encode().decode() if os.path.samestat(found, path.stat()) else ""
+    return ""
+
+
+def _noted(env: Mapping[str, str]) -> tuple[Work, ...]:
+    try:
+        note = from_json(_note(env).read_bytes(), Note, bytes_max=_NOTE_BYTES_MAX)
+    except (OSError, UnreadableError):
+        return ()
+    return note.works if note.source == _source(env) else ()
+
+
+def _source(env: Mapping[str, str]) -> str:
+    return ascii([parameter(env, name) for name in ("file", "command", "directory")])
+
+
+def _note(env: Mapping[str, str]) -> Path:
+    return Path(paths_under(env.get(PREFIX_VARIABLE, "")).run_dir, "data", quoted(instance(env)))

@@ -1,0 +1,43 @@
+"""A program that a signal has suspended is there, keeps its port, and serves nobody: its check fails, and its stop wakes it.
+
+One that a debugger holds has another state, and is left alone. Source: proc_pid_stat(5), signal(7).
+"""
+
+import os
+import signal
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+
+from standfast.agents.contract import Exit, OperationError, time_left_s
+from standfast.agents.process_table import other_pids, stat_fields
+from standfast.agents.servers.resource_processes import resource_processes
+
+SUSPENDED_S_MAX = 5.0  # for less, somebody may be slowing it down, or taking a snapshot
+
+_LOOK_S = 0.02
+
+
+def is_suspended(pid: int) -> bool:
+    """Tell whether a signal has stopped a process."""
+    fields = stat_fields(pid)
+    return fields is not None and fields[0] == "T"
+
+
+def check_awake(env: Mapping[str, str], pid: int, what: str) -> None:
+    """Raise OperationError where a process is suspended, and stays so."""
+    give_up = time.monotonic() + min(SUSPENDED_S_MAX, time_left_s(env))
+    while is_suspended(pid):
+        if time.monotonic() > give_up:
+            raise OperationError(
+                Exit.GENERIC, f"{what} (process {pid}) is suspended by a signal, and serves nobody"
+            )
+        time.sleep(_LOOK_S)
+
+
+def wake(env: Mapping[str, str]) -> None:
+    """Let all processes of the resource go on: a master that is told to end waits for its workers."""
+    suspended = set(filter(is_suspended, other_pids()))
+    for pid in suspended.intersection(resource_processes(env)) if suspended else ():
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGCONT)

@@ -1,0 +1,45 @@
+"""What must not be in a root that all machines share, and that everybody in their network can read.
+
+Source: machine-id(5), sshd(8); Debian's package corosync, which starts it at boot with a cluster of its own.
+"""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from standfast.boot.image.system_units import ETC
+
+_KEYS = ("etc/cluster/authkey", "etc/corosync/authkey", "etc/cluster/cluster.conf", "root/.ssh/id_*[!b]")
+_HOST_KEYS = "etc/ssh/ssh_host_*"
+_MACHINE_ID = "etc/machine-id"
+_PREPARED = "{}/system/corosync.service.d/standfast.conf"
+
+
+def remove_identity(root: Path) -> None:
+    """Take away what packages make for one machine as they are installed. Raises OSError."""
+    for file in root.glob(_HOST_KEYS):
+        file.unlink()
+    (root / _MACHINE_ID).unlink(missing_ok=True)
+    (root / _MACHINE_ID).touch(0o444)
+
+
+def flaws(root: Path) -> Iterator[str]:
+    """Yield a sentence for each, with what to do."""
+    if keys := _there(root, f"{_HOST_KEYS}_key"):
+        yield f"every machine would have the SSH keys {keys}; remove them, each node gets its own"
+    if keys := _there(root, *_KEYS):
+        yield f"everybody in the network can read {keys}; remove that, nodes get it sealed, or from their overlay"
+    is_prepared = _there(root, *map(_PREPARED.format, (ETC, "lib/systemd", "usr/local/lib/systemd")))
+    if _there(root, f"{ETC}/system/*.wants/corosync.service") and not is_prepared:
+        yield "corosync starts by itself there, with a cluster of its own; disable it, or install Standfast there"
+
+
+def _there(root: Path, *patterns: str) -> str:
+    """Links count, wherever they lead: in the root they mean another place than here."""
+    found = (
+        file
+        for pattern in patterns
+        for folder in root.glob(str(Path(pattern).parent))
+        for file in folder.iterdir()
+        if file.match(pattern)
+    )
+    return ", ".join(sorted(f"/{file.relative_to(root)}" for file in found))

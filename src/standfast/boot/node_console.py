@@ -1,0 +1,103 @@
+"""The way to a machine's serial console, by the fence device that cluster.conf has for it.
+
+Source: ipmitool(1), virsh(1), ssh(1); the parameters of fence_ipmilan and fence_virsh (fence-agents 4.12.1).
+"""
+
+import os
+import shlex
+from collections.abc import Mapping
+from typing import NoReturn
+
+from msgspec import Struct
+
+from standfast.boot.program_call import call
+from standfast.boot.site.settings import refuse
+from standfast.conf.fencing.fence_agent_quirks import PREFIX, agent_name
+from standfast.conf.model import ClusterNode, FenceStep
+
+SCRIPT_S_MAX = 30.0
+_IPMI = frozenset(
+    f"{PREFIX}{name}" for name in ["ipmilan", "ipmilanplus", "idrac", "ilo3", "ilo4", "ilo5", "imm"]
+)
+_VIRSH = f"{PREFIX}virsh"
+_TODAY = {
+    "ipaddr": "ip",
+    "login": "username",
+    "passwd": "password",
+    "passwd_script": "password_script",
+    "port": "plug",
+}
+
+
+class Console(Struct, frozen=True, kw_only=True):
+    """A program that is a machine's console until these `keys` end it; a password is in `environment` only."""
+
+    words: tuple[str, ...]
+    package: str
+    keys: str
+    environment: Mapping[str, str] = {}
+
+
+def console_of(node: ClusterNode) -> Console:
+    """Return the console of the first of a node's devices that has one. Raises StandfastError."""
+    steps = [step for method in node.methods for step in method.steps]
+    for step in steps:
+        if agent_name(step.agent) in _IPMI:
+            return _serial_over_lan(_told(step))
+        if agent_name(step.agent) == _VIRSH:
+            return _of_guest(_told(step))
+    has = ", ".join(dict.fromkeys(agent_name(step.agent) for step in steps)) or "no fence device"
+    raise refuse(
+        f"{node.name} has {has} in cluster.conf, and a console is reached by IPMI boards and fence_virsh only; "
+        f"use its screen, or the console of its host"
+    )
+
+
+def enter(console: Console) -> NoReturn:
+    """Become the console's program. Raises StandfastError where that is missing."""
+    try:
+        os.execvpe(console.words[0], console.words, {**os.environ, **console.environment})
+    except FileNotFoundError:
+        raise refuse(f"{console.words[0]} is missing: apt-get install {console.package}") from None
+
+
+def _told(step: FenceStep) -> dict[str, str]:
+    """As for an agent, the last word counts."""
+    return {_TODAY.get(name, name): value for name, value in step.arguments}
+
+
+def _options(told: Mapping[str, str], **letters: str) -> tuple[str, ...]:
+    return tuple(word for name, letter in letters.items() if told.get(name) for word in (letter, told[name]))
+
+
+def _serial_over_lan(told: Mapping[str, str]) -> Console:
+    """Only IPMI 2.0 has it, whatever the device is switched by."""
+    given = _options(told, ipport="-p", username="-U", cipher="-C", privlvl="-L")
+    address = told.get("ip") or told.get("plug", "")
+    return Console(
+        words=("ipmitool", "-I", "lanplus", "-H", address, *given, "-E", "sol", "activate"),
+        package="ipmitool",
+        keys="Enter ~ .",
+        environment={"IPMITOOL_PASSWORD": _password(told)},
+    )
+
+
+def _password(told: Mapping[str, str]) -> str:
+    if not (script := told.get("password_script")):
+        return told.get("password", "")
+    ended = call(("/bin/sh", "-c", script), "dash", limit_s=SCRIPT_S_MAX)
+    if ended.exit_code != 0:
+        raise refuse(f"{script} gives no password on this machine: {ended.error.strip() or ended.exit_code}")
+    return ended.output.decode(errors="replace").rstrip()
+
+
+def _of_guest(told: Mapping[str, str]) -> Console:
+    """Where the device has no key, ssh asks for the password."""
+    sudo = (
+        ("sudo",) if told.get("use_sudo", told.get("sudo", "")).lower() in {"1", "yes", "on", "true"} else ()
+    )
+    there = shlex.join((*sudo, "virsh", "console", "--domain", told.get("plug", "")))
+    given = _options(told, ipport="-p", username="-l", identity_file="-i")
+    return Console(
+        words=("ssh", "-t", *given, "--", told.get("ip", ""), there), package="openssh-client", keys="^]"
+    )

@@ -1,0 +1,67 @@
+"""What nodes say of themselves when asked: what they told at their boots may be lost, or have gone elsewhere."""
+
+import re
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.boot.node_ssh import ANSWER_S_MAX, ASKED_AT_ONCE, find_member, run_on
+from standfast.boot.site.paths import BootPaths
+from standfast.boot.site.settings import BootNode, Site
+from standfast.decoding import UnreadableError, from_json
+from standfast.wire.control import LINE_BYTES_MAX, Status
+
+_QUESTION = "cat /proc/sys/kernel/random/boot_id /proc/cmdline && clustat -Q"
+_IMAGE = re.compile(r"\bstandfast\.image=([0-9]{1,9})\b")
+
+
+class Running(Struct, frozen=True, kw_only=True):
+    """A machine that is up."""
+
+    boot_id: str
+    image: int  # 0: it has not booted from a boot server
+    is_member: bool  # of a cluster that has quorum
+
+
+def ask_node(paths: BootPaths, node: BootNode) -> Running | None:
+    """Return what a node runs; None where it does not answer, or has never booted."""
+    if not Path(paths.machines, node.name).exists():
+        return None
+    said = run_on(paths, node, (_QUESTION,), limit_s=ANSWER_S_MAX)
+    if not said.is_reached or not said.output:
+        return None
+    image = _IMAGE.search(said.output)
+    return Running(
+        boot_id=said.output.split()[0], image=int(image[1]) if image else 0, is_member=said.exit_code == 0
+    )
+
+
+def ask_cluster(paths: BootPaths, site: Site) -> Status | None:
+    """Return the status of the cluster; None where it has no quorum, or no node answers."""
+    member = find_member(paths, site)
+    if member is None:
+        return None
+    said = run_on(paths, member, ("clustat", "--json"), limit_s=ANSWER_S_MAX)
+    try:
+        status = from_json(said.output, Status, bytes_max=LINE_BYTES_MAX)
+    except UnreadableError:
+        return None
+    return status if status.quorate and status.services is not None else None
+
+
+def members_among(paths: BootPaths, site: Site, nodes: Sequence[BootNode]) -> list[str]:
+    """Return those that take part, as they say or as the others do: one whose daemon hangs still runs its services."""
+    with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
+        others = replace(site, nodes=tuple(node for node in site.nodes if node not in nodes))
+        asked = pool.submit(ask_cluster, paths, others)
+        answers = list(pool.map(lambda node: ask_node(paths, node), nodes))
+    status = asked.result()
+    online = set() if status is None else {one.name.lower() for one in status.nodes if one.online}
+    return [
+        node.name
+        for node, said in zip(nodes, answers, strict=True)
+        if node.name.lower() in online or (said is not None and said.is_member)
+    ]

@@ -1,0 +1,180 @@
+"""Commands that ask the nodes before they act; nodes are reached by a stand-in for `ssh`."""
+
+import io
+import os
+import time
+from pathlib import Path
+
+import pytest
+from msgspec import json
+from msgspec.structs import replace
+
+from standfast.boot.cluster_conf_sync import bring_in_force, compare, keep
+from standfast.boot.commands import node
+from standfast.boot.rollout import Expected, await_return, outdated, roll_out
+from standfast.boot.running_nodes import members_among
+from standfast.boot.settings_store import create_site
+from standfast.boot.site.paths import boot_paths_under
+from standfast.boot.site.settings import BootNode, Site
+from standfast.errors import ConfError, StandfastError
+from standfast.wire.control import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
+
+NODES = tuple(
+    BootNode(name=name, macs=(f"00:0c:29:10:52:d{number}",), address=f"10.1.4.20{number}")
+    for number, name in enumerate("abc", 1)
+)
+SITE = Site(network="10.1.4.0/24", address="10.1.4.1", interface="eth0", domain="x", image=4, nodes=NODES)
+CONF = """<cluster name="c" config_version="{}"><clusternodes>
+<clusternode name="a" nodeid="1"/><clusternode name="b" nodeid="2"/><clusternode name="c" nodeid="3"/>
+</clusternodes></cluster>"""
+# All nodes answer alike, from files; a reboot puts those in place that are meant for afterwards, and tells the stages.
+SSH = """\
+#!/bin/sh
+cd {home}
+for last; do :; done
+case "$*" in
+  *"clustat --json") cat status ;;
+  *boot_id*) cat running ;;
+  *"ccs_tool update"*) cat >in-force ;;
+  */versions*) cat in-force ;;
+  *"systemctl reboot")
+    echo "$*" | grep -o 'root@[0-9.]*' >>rebooted
+    echo "boot$$ standfast.image=4" >running
+    test ! -e afterwards || cp afterwards status
+    echo '[{{"image":4,"stages":[{{"word":"joined","at":1e12,"uptime_s":9}}]}}]' | tee {stages}/a {stages}/b >/dev/null ;;
+esac
+"""
+
+
+def status(online: str, state: str = "started") -> bytes:
+    member = Membership(state=NodeState.MEMBER, votes=1)
+    nodes = tuple(
+        NodeStatus(
+            name=name,
+            nodeid=number,
+            online=name in online,
+            manager=name in online,
+            local=False,
+            estranged=False,
+            membership=member,
+        )
+        for number, name in enumerate("abc", 1)
+    )
+    flags = dict.fromkeys(("joining", "leaving", "two_node", "dirty", "managing"), False)
+    web = ServiceStatus(
+        name="service:web", state=state, owner="a", last_owner=None, restarts=0, transition_s=0
+    )
+    return json.encode(
+        Status(
+            cluster="c",
+            cluster_id=1,
+            config_version=4,
+            view_id=1,
+            quorate=True,
+            synced=True,
+            local=1,
+            nodes=nodes,
+            services=(web,),
+            election=Election(generation=1, expected_votes=3, total_votes=len(online), quorum=2, **flags),
+        )
+    )
+
+
+@pytest.fixture
+def paths(tmp_path, monkeypatch):
+    paths = boot_paths_under(str(tmp_path))
+    create_site(paths, SITE)
+    Path(paths.cluster_conf).write_text(CONF.format(4))
+    for folder in (paths.machines, paths.stages, tmp_path / "bin"):
+        Path(folder).mkdir(parents=True)
+    for one in NODES:
+        Path(paths.machines, one.name).write_text("secret")
+    (tmp_path / "bin/ssh").write_text(SSH.format(home=tmp_path, stages=paths.stages))
+    (tmp_path / "bin/ssh").chmod(0o755)
+    (tmp_path / "running").write_text("first\nquiet standfast.image=3\n")
+    (tmp_path / "status").write_bytes(status("abc"))
+    (tmp_path / "in-force").write_text(CONF.format(4))
+    monkeypatch.setenv("PATH", f"{tmp_path / 'bin'}:{os.environ['PATH']}")
+    monkeypatch.setenv("STANDFAST_PREFIX", str(tmp_path))
+    return paths
+
+
+def test_nodes_that_told_nothing_of_their_boots_are_asked_for_their_image(paths) -> None:
+    assert outdated(paths, SITE, NODES) == NODES
+    assert outdated(paths, replace(SITE, image=3), NODES) == ()
+
+
+def test_a_node_is_back_only_with_a_new_boot(paths) -> None:
+    late = await_return(paths, NODES[0], Expected(3, time.time(), 0.2, "first"), print)
+    assert "is not in the cluster again" in late
+    assert await_return(paths, NODES[0], Expected(3, time.time(), 30, "earlier"), print) == ""
+
+
+def test_one_node_after_the_other_is_booted(paths, tmp_path) -> None:
+    roll_out(paths, SITE, NODES[:2], print, 60)
+    assert (tmp_path / "rebooted").read_text().split() == ["root@10.1.4.201", "root@10.1.4.202"]
+
+
+def test_no_node_is_booted_that_the_quorum_needs(paths, tmp_path) -> None:
+    (tmp_path / "status").write_bytes(status("ab"))
+    with pytest.raises(StandfastError, match="without a the cluster would have no quorum"):
+        roll_out(paths, SITE, NODES[:2], print, 60)
+    assert not (tmp_path / "rebooted").exists()
+
+
+def test_a_service_that_has_failed_ends_the_rollout(paths, tmp_path) -> None:
+    (tmp_path / "afterwards").write_bytes(status("abc", "failed"))
+    with pytest.raises(StandfastError, match=r"service:web is failed.* b goes on with the old image"):
+        roll_out(paths, SITE, NODES[:2], print, 60)
+    assert (tmp_path / "rebooted").read_text().split() == ["root@10.1.4.201"]
+
+
+@pytest.mark.usefixtures("paths")
+@pytest.mark.parametrize("word", ["off", "reboot"])
+def test_a_member_is_switched_only_by_force(word: str) -> None:
+    with pytest.raises(ConfError, match="perhaps at work: b; nothing was switched"):
+        node.main((word, "b"), io.StringIO(), io.StringIO())
+    node.main((word, "--force", "b"), out := io.StringIO(), io.StringIO())
+    assert "cluster.conf has no fence device for b" in out.getvalue()
+
+
+def test_a_member_that_does_not_answer_is_spared_for_what_the_others_say(paths, tmp_path) -> None:
+    (tmp_path / "running").write_text("")
+    (tmp_path / "status").write_bytes(status("ab"))
+    assert members_among(paths, SITE, NODES[1:]) == ["b"]
+
+
+def test_a_newer_file_is_brought_in_force_once(paths, tmp_path) -> None:
+    Path(paths.cluster_conf).write_text(CONF.format(5))
+    said = []
+    assert bring_in_force(paths, compare(paths, SITE, said.append), said.append) == 0
+    assert compare(paths, SITE, said.append) is None
+    assert said == ["version 5 of cluster.conf is in force"]
+    assert (tmp_path / "in-force").read_text() == CONF.format(5)
+
+
+def test_an_edit_of_an_earlier_file_does_not_undo_what_came_in_force_since(paths, tmp_path) -> None:
+    keep(paths, CONF.format(4))
+    Path(paths.cluster_conf).write_text(CONF.format(6))
+    (tmp_path / "in-force").write_text(CONF.format(5))
+    said = []
+    assert compare(paths, SITE, said.append) is None
+    assert "what was edited here is in" in said[0]
+    assert Path(paths.cluster_conf).read_text() == CONF.format(5)
+    assert Path(f"{paths.cluster_conf}.never-in-force").read_text() == CONF.format(6)
+
+
+def test_an_edit_with_the_same_version_is_refused_and_stays(paths) -> None:
+    keep(paths, CONF.format(4))
+    Path(paths.cluster_conf).write_text(edited := CONF.format(4) + "<!-- -->")
+    with pytest.raises(ConfError, match="has the same number; nothing was changed"):
+        compare(paths, SITE, print)
+    assert Path(paths.cluster_conf).read_text() == edited
+
+
+def test_an_edit_with_a_typing_error_is_told_and_stays(paths) -> None:
+    keep(paths, CONF.format(4))
+    Path(paths.cluster_conf).write_text(edited := CONF.format(5).replace("</cluster>", "</clutser>"))
+    with pytest.raises(ConfError, match="not well-formed"):
+        compare(paths, SITE, print)
+    assert (keep(paths, CONF.format(4)), Path(paths.cluster_conf).read_text()) == (False, edited)

@@ -1,0 +1,22 @@
+"""The order in which a node is taken out of its cluster."""
+
+import pytest
+
+from standfast.console.nodes.pairing import PairedNode, read_address
+from standfast.console.work.job import Deed, leaving_stages
+
+STAYS, GOES = (
+    PairedNode(name=name, address=read_address(name), fingerprint=name) for name in ("stays", "goes")
+)
+
+
+@pytest.mark.parametrize("stopped", [(), (STAYS,)], ids=["while the cluster runs", "by a full stop"])
+def test_node_is_down_before_its_files_are_taken(stopped: tuple[PairedNode, ...]) -> None:
+    stages = leaving_stages(STAYS, GOES, stopped, is_heard=True)
+    deeds = [step.deed for stage in stages for step in stage if step.node == GOES]
+    assert deeds == [Deed.STOP, Deed.CLEAR, Deed.HIDE]
+
+
+def test_node_that_is_not_heard_is_asked_nothing() -> None:
+    stages = leaving_stages(STAYS, GOES, (STAYS,), is_heard=False)
+    assert [step.deed for (step,) in stages] == [Deed.REPLACE, Deed.HIDE, Deed.START]

@@ -1,0 +1,78 @@
+"""Hundreds of services end at once: the event loop, which also answers the other nodes, takes its turns between them."""
+
+import asyncio
+from collections.abc import Coroutine
+from pathlib import Path
+
+from standfast.cluster.participant_events import Event
+from standfast.ids import BootId, ServiceName
+from standfast.node.agents.agency import Agency
+from standfast.node.agents.forkserver import ForkServer
+from standfast.node.files.place import make_folders, place_under
+from standfast.node.services.all_services import Workshop
+from standfast.node.services.gate import Gate
+from standfast.node.services.trees import Definitions, TreeStore
+from standfast.node.services.unitwatch import UnitWatch
+from standfast.node.services.walker import Walker
+from standfast.node.tests.test_event_loop_yielding import run
+
+SERVICES = [ServiceName(f"service:{number}") for number in range(600)]
+TURNS_MIN = len(SERVICES) // 20  # the slow loop has time for ten of them in a turn, at most
+
+
+def workshop_in(folder: Path, tasks: asyncio.TaskGroup, told: list[Event]) -> Workshop:
+    """That of a node whose configuration has none of the services any more; no agent holds their work up."""
+    place = place_under(str(folder))
+    make_folders(place)
+    agency = Agency(place.agents, ForkServer((), tasks))
+    return Workshop(
+        tasks=tasks,
+        walker=Walker(agency, Gate(lambda: None), {}, output_folder=place.output, prefix=place.prefix),
+        store=TreeStore(place.running, BootId("one")),
+        definitions=Definitions({}),
+        units=UnitWatch("", tasks, lambda _: None),
+        left_over=agency.left_over,
+        booted=place.booted,
+        boot_id=BootId("one"),
+        prefix=place.prefix,
+        tell=told.append,
+        note=lambda *_: None,
+        is_frozen=lambda _: False,
+    )
+
+
+async def turns_during(work: Coroutine[None, None, object]) -> int:
+    """How often the loop comes to something else until this is done."""
+    async with asyncio.TaskGroup() as tasks:
+        task, turns = tasks.create_task(work), 0
+        while not task.done():
+            await asyncio.sleep(0)
+            turns += 1
+    return turns
+
+
+def test_other_work_is_done_between_the_stops_of_services_that_one_update_removes(tmp_path: Path) -> None:
+    told: list[Event] = []
+
+    async def stop_each() -> None:
+        async with asyncio.TaskGroup() as tasks:
+            workshop = workshop_in(tmp_path, tasks, told)
+            for service in SERVICES:
+                workshop.runner(service).stop()
+
+    async def work() -> None:
+        assert await turns_during(stop_each()) > TURNS_MIN
+
+    run(work)
+    assert len(told) == len(SERVICES)
+
+
+def test_other_work_is_done_between_the_services_of_a_daemon_that_ends(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with asyncio.TaskGroup() as tasks:
+            workshop = workshop_in(tmp_path, tasks, [])
+            for service in SERVICES:
+                workshop.runner(service)
+            assert await turns_during(workshop.stop_all()) > TURNS_MIN
+
+    run(work)

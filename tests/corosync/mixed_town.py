@@ -1,0 +1,115 @@
+"""A cluster on corosync whose nodes each have release 0.1.0, from the checkout's history, or this one."""
+
+import re
+import sys
+import sysconfig
+import tempfile
+import venv
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.corosync.booted import ROOT
+from tests.corosync.packaged import released_source
+from tests.corosync.storm_lab import need_corosync, storm_town
+from tests.corosync.storm_town import Town
+from tests.corosync.waiting import WAIT_S_MAX, eventually
+
+from standfast.lab.client_protocol import DaemonAction
+
+INSTALLED = "/etc/cluster/installed"  # on each node, a link to the source of its release
+COMMANDS = ("standfast", "clustat", "clusvcadm", "ccs_tool", "cman_tool", "fence_node")
+
+
+class Releases:
+    """A Python that finds on each node the release which is installed there, for daemon, agents and commands alike."""
+
+    def __init__(self, folder: Path) -> None:
+        source = released_source(folder / "first")
+        self.are_two = not (source / "version.py").exists()  # else the history is cut off
+        self.first, self.this = source / "src", ROOT / "src"
+        venv.create(folder / "venv", symlinks=True)
+        self.python = folder / "venv/bin/python"
+        packages = folder / f"venv/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages"
+        (packages / "installed.pth").write_text(f"{INSTALLED}\n{sysconfig.get_path('purelib')}\n")
+        for name in COMMANDS:
+            program = self.python.with_name(name)
+            program.write_text(
+                f"#!{self.python}\nfrom standfast.cli.start import {name}\nraise SystemExit({name}())\n"
+            )
+            program.chmod(0o755)
+
+
+class MixedTown:
+    """The town, and what is done to its nodes' releases."""
+
+    def __init__(self, town: Town, releases: Releases) -> None:
+        self.town = town
+        self.releases = releases
+
+    def typed(self, on: str, line: str) -> str:
+        """Run a command of the release that a node has; it has to succeed."""
+        path = f"PATH={self.releases.python.parent}:$PATH"
+        done = self.town.node(on).run(["sh", "-ec", f"{path}\n{line}"], timeout_s=WAIT_S_MAX)
+        assert done.returncode == 0, f"{on}: {line}\n{done.stdout}{done.stderr}"
+        return done.stdout
+
+    def put(self, on: str, source: Path) -> None:
+        """Replace the files, as a package does; the daemon does not know yet."""
+        self.town.shell(on, f"ln -sfn {source} {INSTALLED}")
+
+    def install(self, on: str, source: Path) -> None:
+        """Replace the files and the daemon. The one before may have begun a moment ago, and still read its files."""
+        eventually(lambda: self._has_loaded_its_agents(on), what=f"the agents' server of {on}")
+        self.put(on, source)
+        self.typed(on, "standfast daemon restart")
+        self.all_take_part()
+
+    def _has_loaded_its_agents(self, on: str) -> bool:
+        """Whether the fork server, under the name that it has in either release, waits for work."""
+        states = self.town.node(on).run(["ps", "-e", "-ww", "-o", "stat,args"], timeout_s=WAIT_S_MAX).stdout
+        return bool(re.search(r"^S.* -m standfast\.agents\.(fork_)?server$", states, re.MULTILINE))
+
+    def start(self, source: Path) -> None:
+        """Start all daemons, of this release."""
+        for name in self.town.names:
+            self.put(name, source)
+        for name in self.town.names:
+            self.town.lab.operate_daemon(name, DaemonAction.START)
+        self.all_take_part()
+
+    def comes_back(self, name: str) -> None:
+        """Start the daemon of a node that was fenced, when it has booted."""
+        eventually(lambda: ("fence.done", name) == self._last_of_fencing(name), what=f"the fencing of {name}")
+        eventually(lambda: name in self.town.powered(), what=f"the boot of {name}")
+        self.town.lab.operate_daemon(name, DaemonAction.START)
+        self.all_take_part()
+
+    def _last_of_fencing(self, name: str) -> tuple[str, str] | None:
+        events = reversed(self.town.events(self.town.others(name)[0]))
+        return next(
+            (one for one in events if one[1] == name and one[0].startswith(("fence.", "member."))), None
+        )
+
+    def all_take_part(self) -> None:
+        def are_all_seen(on: str) -> bool:
+            status = self.town.status(on)
+            return (
+                status is not None and status.synced and all(n.manager and not n.victim for n in status.nodes)
+            )
+
+        eventually(lambda: all(are_all_seen(name) for name in self.town.names), what="a whole cluster")
+
+
+@contextmanager
+def mixed_town(*, agent: str = "", more: str = "") -> Iterator[MixedTown]:
+    """Three nodes of the first release, whose service runs."""
+    need_corosync()
+    with tempfile.TemporaryDirectory(prefix="sf-releases-", dir="/tmp") as folder:
+        Path(folder).chmod(0o755)
+        releases = Releases(Path(folder))
+        with storm_town(3, start=False, python=str(releases.python), agent=agent, more=more) as town:
+            mixed = MixedTown(town, releases)
+            mixed.start(releases.first)
+            town.owner()
+            yield mixed

@@ -1,0 +1,51 @@
+"""An image that was changed in its shell, with a watchdog, and a root for NFS that others have made."""
+
+import time
+from collections.abc import Iterator
+
+import pytest
+from tests.machines.conftest import site_of
+from tests.machines.test_ways_to_boot import ROOTS, serve_roots
+
+from standfast.lab.emulated.boot_site import WAIT_S, BootSite, rack_of
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
+
+BY_OTHERS = f"""\
+cd /data/bootserv/img/1
+for layer in root standfast; do unsquashfs -quiet -no-progress -f -d {ROOTS}/old $layer.squashfs; done
+cp vmlinuz "{ROOTS}/old/boot/vmlinuz-$(ls {ROOTS}/old/lib/modules)"
+"""
+SETTINGS = "CMAN_NODENAME=vapp1\nSTANDFAST_WATCHDOG=/dev/watchdog\n"
+
+
+@pytest.fixture(scope="module")
+def site() -> Iterator[BootSite]:
+    with site_of(rack_of(2)) as site:
+        shell = ("standfast", "boot", "image", "shell", "1")
+        site.core.run(
+            shell, text="echo softdog >/etc/modules-load.d/dog.conf\n", timeout_s=WAIT_S, check=True
+        )
+        site.write("/etc/cluster/overlay/node/vapp1/etc/default/standfast", SETTINGS)
+        site.show("standfast", "boot", "image", "pin", "vapp1", "2")
+        serve_roots(site)
+        site.do("sh", "-ec", BY_OTHERS)
+        site.show("standfast", "boot", "image", "adopt", f"{ROOTS}/old")
+        site.show("standfast", "boot", "node", "set", "vapp2", "--root", "nfs", "--image", "3")
+        yield site
+
+
+def test_machine_whose_daemon_stands_still_is_reset_by_its_watchdog(site: BootSite) -> None:
+    """Nobody else is on, who could fence it."""
+    site.switch_on("vapp1")
+    since = time.time()
+    site.nodes["vapp1"].run(("systemctl", "kill", "--kill-whom=main", "--signal=STOP", "standfastd"))
+    site.await_boots("vapp1", since=since)
+    assert [boot.image for boot in site.boots("vapp1")] == [2, 2]
+
+
+def test_node_with_its_root_over_nfs_joins(site: BootSite) -> None:
+    site.switch_on("vapp2")
+    site.await_members("vapp2", "vapp1")
+    mounts = site.nodes["vapp2"].run(("findmnt", "--types", "nfs4", "--output", "SOURCE"), timeout_s=WAIT_S)
+    assert f"10.1.4.1:{ROOTS}/" in mounts.stdout

@@ -1,0 +1,56 @@
+"""The files that the packages bring for logrotate and firewalld, in the hands of those programs."""
+
+import gzip
+import shutil
+import subprocess
+from io import StringIO
+from pathlib import Path
+
+import pytest
+from tests.corosync.booted import CONF
+
+from standfast.cli.config import ports
+from standfast.cli.rollout.operator_command import LOG
+from standfast.node.startstop.launcher import COROSYNC_LOG, DAEMON_LOG
+
+ROOT = Path(__file__).resolve().parents[1]
+FILES = ROOT / "packages/files"
+READER = """
+import sys
+from firewall.core.io.service import service_reader
+for port, protocol in service_reader("firewalld.xml", sys.argv[1]).ports:
+    print(f"{port}/{protocol}")
+"""
+
+
+@pytest.mark.skipif(not shutil.which("logrotate"), reason="the package logrotate is not installed")
+@pytest.mark.parametrize("name", [DAEMON_LOG, COROSYNC_LOG, Path(LOG).name])
+def test_log_is_rotated_under_a_writer_that_keeps_it_open(tmp_path: Path, name: str) -> None:
+    rules = tmp_path / "rules"
+    rules.write_text((FILES / "logrotate").read_text().replace("/var/log/cluster", str(tmp_path)))
+    rules.chmod(0o644)
+    rotate = ("logrotate", "--force", "--state", tmp_path / "state", rules)
+    with (tmp_path / name).open("ab", buffering=0) as log:
+        log.write(b"first\n")
+        subprocess.run(rotate, check=True)
+        log.write(b"second\n")
+        subprocess.run(rotate, check=True)
+        log.write(b"third\n")
+    assert gzip.decompress((tmp_path / f"{name}.2.gz").read_bytes()) == b"first\n"
+    assert ((tmp_path / f"{name}.1").read_text(), (tmp_path / name).read_text()) == ("second\n", "third\n")
+
+
+@pytest.mark.skipif(
+    not Path("/usr/lib/python3/dist-packages/firewall").exists(),
+    reason="the package python3-firewall is not installed",
+)
+def test_firewalld_reads_the_ports_that_an_ordinary_cluster_needs(tmp_path: Path) -> None:
+    conf = tmp_path / "cluster.conf"
+    conf.write_text(CONF.format(services=""))
+    out = StringIO()
+    assert ports.main((str(conf),), out, out) == 0
+    needed = {line.split()[0] for line in out.getvalue().splitlines()[1:] if "RHEL 6" not in line}
+    read = subprocess.run(
+        ("/usr/bin/python3", "-c", READER, FILES), capture_output=True, check=True, text=True
+    )
+    assert (set(read.stdout.split()), read.stderr) == (needed, "")
