@@ -14,16 +14,23 @@ from standfast.lab.prober_control import Probing
 pytestmark = pytest.mark.lab
 
 CONNECT = """
-import socket, sys
-try: socket.create_connection((sys.argv[1], 9), timeout=float(sys.argv[2]))
-except ConnectionRefusedError: print("reached")
-except OSError: print("cut off")
+import socket, sys, time
+give_up = time.monotonic() + float(sys.argv[2])
+while (left_s := give_up - time.monotonic()) > 0:
+    try: socket.create_connection((sys.argv[1], 9), timeout=left_s)
+    except ConnectionRefusedError: sys.exit(print("reached"))
+    except OSError: pass
+print("cut off")
 """
 
 
 def reaches(lab: Lab, one: str, address: str, within_s: float = 5) -> bool:
-    """Whether a machine's packets come to an address: nobody listens at this port, so a refusal comes back."""
+    """Whether a machine's packets come to an address: nobody listens at this port, so a refusal comes back.
+
+    It tries again: the kernel's search for a neighbour that began during a cut fails all who wait for it, 3 s later.
+    """
     done = lab.node(one).run(["python3", "-c", CONNECT, address, str(within_s)])
+    assert done.stdout in {"reached\n", "cut off\n"}, done.stderr
     return done.stdout == "reached\n"
 
 
