@@ -30,7 +30,7 @@ OTHERS = {
 SHARED_FOLDERS = ("etc/cluster", "usr/share/cluster")
 _FOR_COMPILERS = {".c", ".h", ".pxd", ".pxi"}
 _COMMAND = "#!/{home}/bin/python3\nimport sys\nfrom {module} import {function}\nsys.exit({function}())\n"
-_QUICK = ("clustat", "standfast.cli.start:clustat")  # no entry point: bin/clustat
+_QUICK = [(name, f"standfast.cli.start:{name}") for name in ("ccs_tool", "clustat")]  # no entry points: bin/
 
 
 def lay_out(root: Path, target: Target, share: Path, wheel: Path, folder: Path) -> None:
@@ -43,7 +43,7 @@ def lay_out(root: Path, target: Target, share: Path, wheel: Path, folder: Path) 
     shutil.rmtree(packages / "bin", ignore_errors=True)
     for source in [path for path in packages.rglob("*") if path.suffix in _FOR_COMPILERS]:
         source.unlink()
-    commands = dict((*_unpack(wheel, packages, home), _QUICK))
+    commands = dict((*_unpack(wheel, packages, home), *_QUICK))
     (home / "pyvenv.cfg").write_text(
         f"home = /usr/bin\ninclude-system-site-packages = {'true' if target.provided else 'false'}\n"
     )

@@ -20,7 +20,7 @@ NOT_LISTED = {
     "boot/own_address.py": "a report of iproute2, by from_json alone",
     "boot/running_nodes.py": "a command's output, by from_json alone",
     "cli/events.py": "an event script's input, which the daemon writes",
-    "cli/config/machine.py": "a report of iproute2, by from_json alone",
+    "this_machine/facts.py": "a report of iproute2, by from_json alone",
     "cli/subcommand_process.py": "a program of ours",
     "conf/parse.py": "against_schema, whose file was read already",
     "conf/redact_prose.py": "what others in the list have read",

@@ -116,15 +116,17 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
             return rollout.main(rest, os.environ, out, err)
         case "plan":
             from standfast.cli import client
-            from standfast.cli.config import machine, plan
+            from standfast.cli.config import plan
+            from standfast.this_machine import facts
 
-            see = partial(machine.see_machine, os.environ)
+            see = partial(facts.see_machine, os.environ)
             return plan.plan(rest, client.daemon_of(os.environ), see, out, err)
         case "apply":
             from standfast.cli import client
-            from standfast.cli.config import machine, plan
+            from standfast.cli.config import plan
+            from standfast.this_machine import facts
 
-            see = partial(machine.see_machine, os.environ)
+            see = partial(facts.see_machine, os.environ)
             ask = client.daemon_of(os.environ)
             return plan.apply(rest, ask, see, lambda: plan.confirm_here(out), out, err)
         case "config":

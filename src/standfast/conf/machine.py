@@ -10,7 +10,9 @@ class Machine(Struct, frozen=True, kw_only=True):
 
     hostname: str = ""
     agents: frozenset[str] | None = None  # resource types, in lower case, for which it has an agent
-    fence_agents: frozenset[str] | None = None  # names of the installed programs fence_*
+    fence_agents: frozenset[str] | None = (
+        None  # installed programs fence_*; all, where one of the file is not
+    )
     fence_keys: Mapping[
         str, frozenset[str]
     ] = {}  # what fence agents take (canonical keys), for those that were asked

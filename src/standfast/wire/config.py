@@ -7,6 +7,8 @@ from msgspec import Struct
 
 from standfast.wire.config_plan import Plan
 
+CHECKED_CHARS_MAX = 256 * 1024  # of a CheckConfig: the checks share a processor with the daemon's work
+
 
 class UpdateConfig(Struct, frozen=True, tag="update"):
     """Propose a whole new cluster.conf; `document` is its text.
@@ -16,6 +18,16 @@ class UpdateConfig(Struct, frozen=True, tag="update"):
 
     document: str
     plan: str = ""
+
+
+class CheckConfig(Struct, frozen=True, tag="check-config"):
+    """Ask what `standfast check` would find in a cluster.conf on this node; `name` is the file's, for the sentences.
+
+    Answered by ConfigChecked; by a Failure where the daemon cannot tell at once, and the caller has to check it.
+    """
+
+    document: str
+    name: str
 
 
 class GetPlan(Struct, frozen=True, tag="plan"):
@@ -46,6 +58,14 @@ class Updated(Struct, frozen=True, tag="updated", kw_only=True):
     new: int
 
 
+class ConfigChecked(Struct, frozen=True, tag="config-checked", kw_only=True):
+    """The answer to CheckConfig: `findings` are lines for a person; a file with secrets is not for everybody to read."""
+
+    valid: bool
+    secrets: bool
+    findings: tuple[str, ...]
+
+
 class Changes(Struct, frozen=True, tag="changes", kw_only=True):
     """The answer to GetChanges: what needs a stop of the whole cluster (with the procedure), and what is taken live."""
 
@@ -68,5 +88,5 @@ class UpdateRejected(Struct, frozen=True, tag="update-rejected", kw_only=True):
     findings: tuple[str, ...] = ()
 
 
-ConfigCall = UpdateConfig | GetPlan | GetChanges | Reconfigure
-ConfigAnswer = Updated | Changes | UpdateRejected | Plan
+ConfigCall = UpdateConfig | CheckConfig | GetPlan | GetChanges | Reconfigure
+ConfigAnswer = Updated | ConfigChecked | Changes | UpdateRejected | Plan

@@ -123,7 +123,7 @@ def run() -> int:
     from standfast.cli.client import daemon_of
 
     def see(data: bytes) -> Machine:
-        from standfast.cli.config.machine import see_machine
+        from standfast.this_machine.facts import see_machine
 
         return see_machine(os.environ, data)
 

@@ -8,8 +8,6 @@ from pathlib import Path
 
 from msgspec import json
 
-from standfast.cli.config.agent_descriptions import resource_agent_of_others
-from standfast.cli.config.machine import describe_fence_agent, search_path, see_machine
 from standfast.conf.fencing.fence_agent_quirks import PREFIX
 from standfast.conf.spelling import did_you_mean, nearest
 from standfast.errors import AgentError, ConfError
@@ -18,6 +16,8 @@ from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.ocf_agents import PREFIX as OCF_PREFIX
 from standfast.resources.ocf_agents import ROOT as OCF_ROOT
+from standfast.this_machine.agent_descriptions import resource_agent_of_others
+from standfast.this_machine.facts import describe_fence_agent, search_path, see_machine
 
 
 def list_fence_agents(agent: str | None, environ: Mapping[str, str]) -> Iterator[str]:

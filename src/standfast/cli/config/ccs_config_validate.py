@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TextIO
 
 from standfast.cli.config.conf_file import read_file
-from standfast.cli.config.machine import load_here, see_machine
 from standfast.cli.config.running_config import NotRunningError, running_conf
 from standfast.cli.options import Option, OptionError, read_options
 from standfast.command_wrapper import run_command
@@ -17,6 +16,7 @@ from standfast.conf.findings import Level, render_finding
 from standfast.conf.load import Loaded
 from standfast.conf.parse import BYTES_MAX, against_schema
 from standfast.conf.schema import render_schema
+from standfast.this_machine.facts import load_here, see_machine
 from standfast.wire.control import Answer, Call
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 

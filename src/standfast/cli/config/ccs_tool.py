@@ -8,6 +8,7 @@ from typing import TextIO
 from msgspec import Struct
 
 from standfast.cli.config.ccs_tool_arguments import Session, UsageError, Words, read_number, with_secrets
+from standfast.cli.config.ccs_tool_entry_point import COMPLETE, PROGRAM
 from standfast.cli.config.ccs_tool_usage import USAGE, usage_of
 from standfast.cli.config.conf_file import FileError, Lock, create_file, mend_mode, read_file, replace_file
 from standfast.cli.config.send_while_loading import STATUS_S_MAX, UPDATE_S_MAX, EarlyProposal
@@ -22,7 +23,6 @@ from standfast.errors import ConfError, StandfastError
 from standfast.wire.control import Answer, Call, GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
 
-PROGRAM = "ccs_tool"
 HELP = ("-h", "--help")
 
 
@@ -86,7 +86,7 @@ def run(early: EarlyProposal | None = None) -> int:
 
 
 def _see_machine(data: bytes) -> Machine:
-    from standfast.cli.config.machine import see_machine
+    from standfast.this_machine.facts import see_machine
 
     return see_machine(os.environ, data)
 
@@ -219,7 +219,7 @@ def _update(session: Session, words: Words) -> int:
     if not update(words.rest[0], session.ask, session.see, session.out, session.err, verbose=session.verbose):
         session.err.write("\nFailed to update config file.\n")
         return 1
-    session.out.write("\nUpdate complete.\n")
+    session.out.write(COMPLETE)
     return 0
 
 

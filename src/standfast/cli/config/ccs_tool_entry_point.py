@@ -1,4 +1,4 @@
-"""ccs_tool as a program: `ccs_tool update FILE` sends the file off first, and the rest is loaded while the nodes take it."""
+"""ccs_tool as a program: `ccs_tool update FILE` sends the file off first, and the rest is loaded only where it is needed."""
 
 from __future__ import annotations
 
@@ -7,7 +7,16 @@ import sys
 
 TYPE_CHECKING = False  # type checkers know this name; the module typing takes 2 ms to load
 if TYPE_CHECKING:
+    from typing import TextIO
+
     from standfast.cli.config.send_while_loading import EarlyProposal
+
+PROGRAM = "ccs_tool"
+COMPLETE = "\nUpdate complete.\n"
+INTERRUPTED = (
+    f"{PROGRAM}: interrupted; where it had begun, the update goes on; "
+    "see which version is active with: cman_tool version\n"
+)
 
 
 def run() -> int:
@@ -16,7 +25,14 @@ def run() -> int:
     if len(sys.argv) == 3 and sys.argv[1] == "update" and not sys.argv[2].startswith("-"):
         from standfast.cli.config.send_while_loading import propose_early
 
-        early = propose_early(sys.argv[2], os.environ)
+        try:
+            early = propose_early(sys.argv[2], os.environ)
+            versions = None if early is None or early.findings is None else early.versions()
+        except KeyboardInterrupt:
+            sys.stderr.write(INTERRUPTED)
+            raise
+        if early is not None and versions is not None:
+            return _tell(early.findings or [], *versions)
     from standfast.cli.config.ccs_tool import run as run_ccs_tool
 
     status = run_ccs_tool(early)
@@ -26,6 +42,22 @@ def run() -> int:
             "refuse it; mend the file, raise its config_version and update again\n"
         )
     return status
+
+
+def updated_line(old: object, new: object) -> str:
+    """Return what is said when a file has become the active one."""
+    return f"Config file updated from version {old} to {new}\n"
+
+
+def _tell(findings: list[str], old: object, new: object) -> int:
+    from standfast.command_wrapper import run_command
+
+    def write(out: TextIO, err: TextIO) -> int:
+        err.writelines(f"{line}\n" for line in findings)
+        out.write(updated_line(old, new) + COMPLETE)
+        return 0
+
+    return run_command(PROGRAM, write)
 
 
 def _is_taken(early: EarlyProposal) -> bool:

@@ -8,6 +8,7 @@ from typing import TextIO
 from msgspec import Struct
 
 from standfast.cli.client import answer_in
+from standfast.cli.config.ccs_tool_entry_point import INTERRUPTED, PROGRAM, updated_line
 from standfast.cli.config.conf_file import mend_mode, read_file
 from standfast.cli.config.send_while_loading import EarlyProposal
 from standfast.cli.daemon_call import system_reason
@@ -25,7 +26,6 @@ from standfast.wire.control import Answer, Call, Failure, GetStatus, Status
 Ask = Callable[[Call], Answer]
 See = Callable[[bytes], Machine]  # at this machine, for a cluster.conf with these bytes
 
-PROGRAM = "ccs_tool"
 VIEW_S_MAX = 3.0  # how long a node may take to agree with the others when one has come or gone; tenths of a second as a rule
 _LOOK_S = 0.1
 
@@ -58,10 +58,9 @@ def update(path: str, ask: Ask, see: See, out: TextIO, err: TextIO, *, verbose: 
         err.writelines(f"{line}\n" for line in stop.args)
         return False
     except KeyboardInterrupt:
-        text = "interrupted; where it had begun, the update goes on; see which version is active with: cman_tool version"
-        err.write(f"{PROGRAM}: {text}\n")
+        err.write(INTERRUPTED)
         raise
-    out.write(f"Config file updated from version {status.config_version} to {version}\n")
+    out.write(updated_line(status.config_version, version))
     return True
 
 

@@ -10,11 +10,11 @@ from typing import TextIO
 from msgspec import Struct, json
 
 from standfast.cli.config.conf_file import read_file
-from standfast.cli.config.machine import load_here
 from standfast.cli.options import read_arguments
 from standfast.conf.cures import CURES
 from standfast.conf.load import Loaded
 from standfast.conf.parse import BYTES_MAX
+from standfast.this_machine.facts import load_here
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "standfast check"

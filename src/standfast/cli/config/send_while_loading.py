@@ -1,9 +1,10 @@
 """A cluster.conf is on its way to the daemon before the command that proposes it is loaded, which takes longer than the
 cluster needs for it.
 
-The command then does all that it would do without: it checks the file, says what it finds, and takes the answer that is
-there by then. The daemon checks the same, so what the command refuses the cluster does not take either. The exception are
-disks, which two resources may know by different names: only this machine can tell, and a file that names any waits.
+The daemon, which has all checks loaded, is asked for what they find on this machine. Where it cannot tell, or anything is
+amiss, the command does all that it would do without: it checks the file, says what it finds, and takes the answer that is
+there by then. What the command refuses the cluster does not take either. The exception are disks, which two resources may
+know by different names: only a look at this machine tells, and a file that names any waits for that.
 Loads little, as clustat does.
 """
 
@@ -19,7 +20,7 @@ from standfast.cli.daemon_call import (
     control_socket,
     send_call,
 )
-from standfast.cli.json_reader import read_answer
+from standfast.cli.json_reader import flag_of, list_of, read_answer
 from standfast.errors import StandfastError
 
 TYPE_CHECKING = False  # type checkers know this name; the module typing takes 2 ms to load
@@ -28,16 +29,48 @@ if TYPE_CHECKING:
 
 STATUS_S_MAX = 5.0  # longest wait for the daemon's status
 UPDATE_S_MAX = 120.0  # longest wait for all members to have a new configuration
+CHECK_S_MAX = 5.0  # longest wait for what the daemon's checks find
+CHECKED_CHARS_MAX = (
+    256 * 1024
+)  # as wire.config has it; a longer file takes longer to check than the command to load
+OTHERS_MAY = 0o137  # what a file with secrets must not allow
 
 
 class EarlyProposal:
     """What was sent, and what the daemon says to it; each answer is taken once."""
 
-    def __init__(self, document: str, status: bytes, answers: Iterator[bytes]) -> None:
-        """`status` is the daemon's answer to GetStatus before it got the document."""
+    def __init__(
+        self, document: str, status: bytes, answers: Iterator[bytes], findings: list[str] | None
+    ) -> None:
+        """`status` is the daemon's answer to GetStatus before it got the document.
+
+        `findings` are the warnings about the file; None where the command has to look at it.
+        """
         self.document = document
+        self.findings = findings
         self._status: bytes | None = status
         self._answers: Iterator[bytes] | None = answers
+
+    def versions(self) -> tuple[object, object] | None:
+        """Wait for the daemon's first word, and return the old and the new version where it says that the file is active.
+
+        Whatever else it says, or what has happened to it, is left to `take_answers`.
+        """
+        assert self._status is not None
+        assert self._answers is not None
+        try:
+            first = next(self._answers)
+        except StandfastError as error:
+            self._answers = _raising(error)
+            return None
+        self._answers = _beginning_with(first, self._answers)
+        try:
+            answer = read_answer(first)
+        except StandfastError:
+            return None
+        if answer.get("type") != "updated":
+            return None
+        return read_answer(self._status).get("config_version"), answer.get("new")
 
     def take_status(self) -> Iterator[bytes] | None:
         """Return the lines that the daemon sent before the proposal, None once they were taken."""
@@ -60,21 +93,59 @@ def propose_early(path: str, environ: Mapping[str, str]) -> EarlyProposal | None
     try:
         with open(path, "rb") as file:  # noqa: PTH123 - pathlib takes long to load
             document = file.read(LINE_BYTES_MAX).decode()
-        if "device" in document.partition("<rm")[2]:
-            return None
+            is_open = bool(os.fstat(file.fileno()).st_mode & OTHERS_MAY)
         status = next(answer_lines(STATUS_LINE, socket_path=socket_path, timeout_s=STATUS_S_MAX))
         known = read_answer(status)
         if not (known.get("quorate") and known.get("synced")):
             return None
-        call = update_line(document)
-        answers = send_call(call, socket_path=socket_path, timeout_s=UPDATE_S_MAX)
+        has_disks = "device" in document.partition("<rm")[2]
+        findings = _findings(path, document, socket_path, is_open=is_open) if has_disks else None
+        if has_disks and findings is None:
+            return None
+        answers = send_call(update_line(document), socket_path=socket_path, timeout_s=UPDATE_S_MAX)
     except (OSError, ValueError, StandfastError):
         return None
-    return EarlyProposal(document, status, answers)
+    if not has_disks:
+        findings = _findings(path, document, socket_path, is_open=is_open)
+    return EarlyProposal(document, status, answers, findings)
 
 
 def update_line(document: str) -> bytes:
     """Return the line that proposes a document; wire.config.UpdateConfig says the same."""
+    return f'{{"v":1,"call":{{"type":"update","document":{_quoted(document)}}}}}\n'.encode()
+
+
+def check_line(document: str, name: str) -> bytes:
+    """Return the line that asks what is wrong with a document; wire.config.CheckConfig says the same."""
+    fields = f'"document":{_quoted(document)},"name":{_quoted(name)}'
+    return f'{{"v":1,"call":{{"type":"check-config",{fields}}}}}\n'.encode()
+
+
+def _findings(path: str, document: str, socket_path: str, *, is_open: bool) -> list[str] | None:
+    """Return the daemon's warnings about a file in which there is nothing to mend, nor in its mode; else None."""
+    if len(document) > CHECKED_CHARS_MAX:
+        return None
+    try:
+        lines = answer_lines(check_line(document, path), socket_path=socket_path, timeout_s=CHECK_S_MAX)
+        checked = read_answer(next(lines))
+        if not flag_of(checked, "valid") or (is_open and flag_of(checked, "secrets")):
+            return None
+        return [str(line) for line in list_of(checked, "findings")]
+    except StandfastError:  # also of a daemon of an earlier release, which knows no such call
+        return None
+
+
+def _quoted(text: str) -> str:
     from _json import encode_basestring_ascii
 
-    return f'{{"v":1,"call":{{"type":"update","document":{encode_basestring_ascii(document)}}}}}\n'.encode()
+    return encode_basestring_ascii(text)
+
+
+def _beginning_with(first: bytes, rest: Iterator[bytes]) -> Iterator[bytes]:
+    yield first
+    yield from rest
+
+
+def _raising(error: StandfastError) -> Iterator[bytes]:
+    yield from ()
+    raise error

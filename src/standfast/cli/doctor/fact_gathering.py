@@ -13,7 +13,6 @@ from pathlib import Path
 
 from standfast.cli.client import Ask
 from standfast.cli.config.conf_file import read_file
-from standfast.cli.config.machine import load_here
 from standfast.cli.doctor.boot_server import ask_boot_server
 from standfast.cli.doctor.machine_checks import Surroundings
 from standfast.cli.doctor.node_checks import ENGINE_PROGRAM, GROUP, SERVICE_GROUP, Facts, Key, Listener
@@ -29,6 +28,7 @@ from standfast.disk_room import see_disks
 from standfast.errors import UnreachableError
 from standfast.release import release
 from standfast.resources.agent_call import AGENT_DIRECTORY
+from standfast.this_machine.facts import load_here
 from standfast.wire.control import DaemonReport, Failure, GetDaemon, GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, paths_under, versions_in
 

@@ -9,13 +9,13 @@ import subprocess
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
-from standfast.cli.config.machine import describe_fence_agent, search_path
 from standfast.cli.doctor.machine_checks import Device
 from standfast.conf.document import Element
 from standfast.conf.fencing.fence_option_names import canonical
 from standfast.conf.values import read_flag
 from standfast.errors import AgentError
 from standfast.resources.agent import AgentMetadata
+from standfast.this_machine.facts import describe_fence_agent, search_path
 
 DEVICE_S_MAX = 3.0  # longest wait for a fence device
 _AT_ONCE = 16

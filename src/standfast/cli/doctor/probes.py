@@ -16,7 +16,6 @@ from shlex import quote
 
 from msgspec import DecodeError, json
 
-from standfast.cli.config.machine import own_networks, search_path
 from standfast.cli.doctor.fence_probe import look_at_devices
 from standfast.cli.doctor.machine_checks import Named, Narrow, SecretFile, Starter, Surroundings
 from standfast.cli.doctor.samba_users import samba_faults
@@ -25,6 +24,7 @@ from standfast.conf.messaging_build import fence_devices
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import own_node
 from standfast.conf.redact import secrets_of
+from standfast.this_machine.facts import own_networks, search_path
 
 NAME_S_MAX = 5.0  # longest look-up of a name
 WAYS_S_MAX = 20.0  # longest time for the other nodes to answer

@@ -116,7 +116,8 @@ def test_clustat_loads_no_more_than_python_itself(
 
 
 ENTRIES = tomllib.loads((Path(__file__).parents[4] / "pyproject.toml").read_text())["project"]["scripts"]
-ENTRIES["clustat"] = "standfast.cli.start:clustat"  # a program of its own: bin/clustat
+# Programs of their own, in bin/:
+ENTRIES |= {name: f"standfast.cli.start:{name}" for name in ("ccs_tool", "clustat")}
 
 
 @pytest.mark.parametrize("name", [name for name, entry in ENTRIES.items() if "standfast.cli" in entry])

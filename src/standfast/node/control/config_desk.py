@@ -16,6 +16,7 @@ from standfast.conf.load import Loaded
 from standfast.conf.model import Cluster
 from standfast.conf.update import check_update, not_newer_lines
 from standfast.ids import NodeId
+from standfast.node.control.config_check import ConfigCheck
 from standfast.node.control.config_plan import make_plan
 from standfast.node.control.control_socket import Reply
 from standfast.node.control.operator_requests import Ask
@@ -23,6 +24,7 @@ from standfast.node.corosync.live_reload import Follower, as_all_read_it
 from standfast.resources.resource import Forest
 from standfast.wire.config import (
     Changes,
+    CheckConfig,
     ConfigCall,
     GetChanges,
     GetPlan,
@@ -49,11 +51,13 @@ class ConfigDesk:
         read: Callable[[str], Awaitable[Loaded]],
         tasks: asyncio.TaskGroup,
         follower: Follower | None,
+        path: str,
         is_alone: bool = False,
     ) -> None:
         """`read` reads and checks a cluster.conf by the agents of this node; then `forest_of` knows those that it names.
 
         `follower`: on corosync. `is_alone`: on the engine of one node alone, which hears no other.
+        `path` is where programs are looked for.
         """
         self._me = me
         self._participant = participant
@@ -62,12 +66,16 @@ class ConfigDesk:
         self._tasks = tasks
         self._follower = follower
         self._is_alone = is_alone
+        self._check = ConfigCheck(path)
 
     def take_call(self, call: ConfigCall, reply: Reply, ask: Ask, when_left: Callable[[Reply], None]) -> None:
         """Act on one call; the answer may come later. `when_left` is given who waits until this node has left."""
         match call:
             case UpdateConfig(document=document, plan=plan):
                 work = self._update(document, reply, ask, plan=plan)
+            case CheckConfig():
+                self._check.take_call(call, reply)
+                return
             case GetPlan(document=document):
                 work = self._plan(document, reply)
             case GetChanges(document=document):

@@ -43,7 +43,7 @@ from standfast.node.control.support_desk import SupportDesk
 from standfast.node.files.event_history import NodeHistory
 from standfast.services.proposal import ServiceRequest
 from standfast.services.work import Phase, needs_care
-from standfast.wire.config import GetChanges, GetPlan, Reconfigure, UpdateConfig
+from standfast.wire.config import CheckConfig, GetChanges, GetPlan, Reconfigure, UpdateConfig
 from standfast.wire.control import (
     Acknowledged,
     AcknowledgeFencing,
@@ -145,7 +145,7 @@ class Desk:
                 reply(denied(needed))
             case OperateService() | PlanOperation():
                 self._operate(call, reply)
-            case UpdateConfig() | GetPlan() | GetChanges() | Reconfigure():
+            case UpdateConfig() | CheckConfig() | GetPlan() | GetChanges() | Reconfigure():
                 self._config.take_call(call, reply, self._ask_with, self._leaving.append)
             case AcknowledgeFencing(nodename=nodename):
                 self._override(nodename, reply)

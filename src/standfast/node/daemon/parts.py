@@ -169,6 +169,7 @@ class Daemon:
                 read=self._newcomers.read_proposal,
                 tasks=tasks,
                 follower=follower,
+                path=setup.path,
                 is_alone=setup.engine == "solo",
             ),
             fencing=self._fencing.desk,

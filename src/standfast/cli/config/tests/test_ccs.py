@@ -8,11 +8,11 @@ import pytest
 from msgspec import json
 
 from standfast.cli.config import ccs
-from standfast.cli.config.machine import see_machine
 from standfast.cli.tests.config_daemon import ConfigDaemon
 from standfast.conf.load import load
 from standfast.conf.parse import against_schema
 from standfast.resources.agent import AgentMetadata, Parameter
+from standfast.this_machine.facts import see_machine
 from standfast.wire.paths import VERSION_SUFFIX, paths_under
 
 FOUNDING = Path(__file__).resolve().parents[5] / "tests/golden/conf/E2.xml"

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from standfast.cli.config import ccs_config_validate
-from standfast.cli.config.machine import see_machine
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.conf.parse import against_schema
 from standfast.conf.schema import render_schema
 from standfast.errors import UnreachableError
+from standfast.this_machine.facts import see_machine
 from standfast.wire.control import Answer, Call
 
 EXAMPLES = sorted((Path(__file__).resolve().parents[5] / "tests/golden/conf").glob("*.xml"))

@@ -1,18 +1,28 @@
 """`ccs_tool update` sends the file ahead of itself, and says and does what it would do without."""
 
 import os
+import signal
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from standfast.cli.config.send_while_loading import propose_early, update_line
+from standfast.cli.config import send_while_loading
+from standfast.cli.config.send_while_loading import check_line, propose_early, update_line
 from standfast.cli.tests.daemon_double import STATUS, Reply, serving
-from standfast.wire.config import UpdateConfig, Updated, UpdateRejected
-from standfast.wire.control import Call, GetStatus, Progress, decode_call
+from standfast.wire.config import (
+    CHECKED_CHARS_MAX,
+    CheckConfig,
+    ConfigChecked,
+    UpdateConfig,
+    Updated,
+    UpdateRejected,
+)
+from standfast.wire.control import Call, Failure, GetStatus, Progress, decode_call
 
 RUN_S_MAX = 60.0
 CONF = """<cluster name="VMCluster" config_version="{version}"><clusternodes>
@@ -20,6 +30,10 @@ CONF = """<cluster name="VMCluster" config_version="{version}"><clusternodes>
 <rm>{services}</rm></cluster>
 """
 DISK = '<service name="db"><fs name="db" device="/dev/sdb1" mountpoint="/srv"/></service>'
+FINE = ConfigChecked(valid=True, secrets=False, findings=("new.conf:1:1: warning: as the daemon says",))
+UNKNOWN = Failure(code="bad-call", text="a daemon of an earlier release knows no such call")
+COMMAND = (sys.executable, "-c", "import sys; from standfast.cli.start import ccs_tool; sys.exit(ccs_tool())")
+DONE = "Config file updated from version 5 to 6\n\nUpdate complete.\n"
 
 
 @pytest.fixture(name="prefix")
@@ -31,12 +45,17 @@ def _prefix() -> Iterator[Path]:
 class Daemon:
     """Notes what it is asked, and says this to each proposal."""
 
-    def __init__(self, *answers: Progress | Updated | UpdateRejected) -> None:
+    def __init__(
+        self, *answers: Progress | Updated | UpdateRejected, checked: ConfigChecked | Failure = UNKNOWN
+    ) -> None:
         self.answers = answers
+        self.checked = checked
         self.calls: list[Call] = []
 
     def __call__(self, call: Call) -> Reply:
         self.calls.append(call)
+        if isinstance(call, CheckConfig):
+            return [self.checked]
         return [STATUS] if call == GetStatus() else [*self.answers]
 
 
@@ -48,10 +67,9 @@ def written(prefix: Path, version: int = 6, services: str = "", text: str = CONF
 
 
 def update(prefix: Path, path: str, daemon: Daemon) -> subprocess.CompletedProcess[str]:
-    code = "import sys; from standfast.cli.start import ccs_tool; sys.exit(ccs_tool())"
     with serving(prefix / "run/standfast/control.sock", daemon):
         return subprocess.run(
-            [sys.executable, "-c", code, "update", path],
+            [*COMMAND, "update", path],
             env={**os.environ, "STANDFAST_PREFIX": str(prefix)},
             capture_output=True,
             text=True,
@@ -63,23 +81,79 @@ def update(prefix: Path, path: str, daemon: Daemon) -> subprocess.CompletedProce
 def test_proposal_is_written_as_the_wire_has_it() -> None:
     document = '<a b="\u00e4 \\ \U0001f600">\n\t\x7f</a>'
     assert decode_call(update_line(document).rstrip(b"\n")) == UpdateConfig(document)
+    assert decode_call(check_line(document, 'a "b"').rstrip(b"\n")) == CheckConfig(document, 'a "b"')
+    assert send_while_loading.CHECKED_CHARS_MAX == CHECKED_CHARS_MAX
 
 
-def test_file_is_proposed_once_and_its_answer_is_told(prefix: Path) -> None:
-    daemon = Daemon(Progress("votes change"), Updated(old=5, new=6))
+def test_file_that_the_daemon_has_checked_is_not_checked_again(prefix: Path) -> None:
+    done = update(prefix, written(prefix), Daemon(Updated(old=5, new=6), checked=FINE))
+    assert (done.returncode, done.stdout, done.stderr) == (0, DONE, f"{FINE.findings[0]}\n")
+
+
+def test_long_file_is_checked_by_the_command(prefix: Path) -> None:
+    daemon = Daemon(Updated(old=5, new=6), checked=FINE)
+    done = update(prefix, written(prefix, services=" " * CHECKED_CHARS_MAX), daemon)
+    assert (done.stdout, "vapp1 cannot be fenced" in done.stderr) == (DONE, True)
+    assert [type(call) for call in daemon.calls] == [GetStatus, UpdateConfig]
+
+
+def test_file_with_secrets_is_closed_to_others_although_the_daemon_has_checked_it(prefix: Path) -> None:
+    devices = '<fencedevices><fencedevice name="p" agent="fence_manual" passwd="x"/></fencedevices><rm>'
+    path = Path(written(prefix, text=CONF.replace("<rm>", devices)))
+    path.chmod(0o644)
+    checked = ConfigChecked(valid=True, secrets=True, findings=())
+    done = update(prefix, str(path), Daemon(Updated(old=5, new=6), checked=checked))
+    assert (done.stdout, "had mode 0644" in done.stderr, path.stat().st_mode & 0o777) == (DONE, True, 0o640)
+
+
+def test_daemon_that_goes_away_after_its_checks_leaves_the_outcome_unknown(prefix: Path) -> None:
+    done = update(prefix, written(prefix), Daemon(checked=FINE))
+    assert done.returncode == 1
+    assert "went away before it had answered" in done.stderr
+    assert "it is not known whether version 6 is active" in done.stderr
+
+
+def test_interrupted_command_says_that_the_update_goes_on(prefix: Path) -> None:
+    proposed, ended = threading.Event(), threading.Event()
+
+    def slow(call: Call) -> Reply:
+        if call == GetStatus():
+            return [STATUS]
+        proposed.set()
+        ended.wait(RUN_S_MAX)
+        return []
+
+    environ = {**os.environ, "STANDFAST_PREFIX": str(prefix)}
+    with (
+        serving(prefix / "run/standfast/control.sock", slow),
+        subprocess.Popen(
+            [*COMMAND, "update", written(prefix)], env=environ, stderr=subprocess.PIPE, text=True
+        ) as command,
+    ):
+        assert proposed.wait(RUN_S_MAX)
+        command.send_signal(signal.SIGINT)
+        _, said = command.communicate(timeout=RUN_S_MAX)
+        ended.set()
+    assert (command.returncode, said.count("interrupted; where it had begun, the update goes on")) == (130, 1)
+
+
+@pytest.mark.parametrize("checked", [FINE, UNKNOWN])
+def test_file_is_proposed_once_and_its_answer_is_told(prefix: Path, checked: ConfigChecked | Failure) -> None:
+    daemon = Daemon(Progress("votes change"), Updated(old=5, new=6), checked=checked)
     path = written(prefix)
     done = update(prefix, path, daemon)
     assert (done.returncode, "vapp1 cannot be fenced" in done.stderr) == (0, True)
     assert done.stdout == "votes change\nConfig file updated from version 5 to 6\n\nUpdate complete.\n"
-    assert daemon.calls == [GetStatus(), UpdateConfig(Path(path).read_text())]
+    text = Path(path).read_text()
+    assert daemon.calls == [GetStatus(), UpdateConfig(text), CheckConfig(text, path)]
 
 
 def test_what_the_daemon_refuses_is_told_as_ever(prefix: Path) -> None:
-    daemon = Daemon(UpdateRejected(reason="lost-race", current=5, proposed=6, winning=6))
+    daemon = Daemon(UpdateRejected(reason="lost-race", current=5, proposed=6, winning=6), checked=FINE)
     done = update(prefix, written(prefix), daemon)
     assert done.returncode == 1
     assert "\nWarning:: Simultaneous update requests detected.\n" in done.stderr
-    assert len(daemon.calls) == 2
+    assert len(daemon.calls) == 3
 
 
 def test_file_that_the_command_refuses_and_an_older_daemon_took_is_said_to_be_in_force(prefix: Path) -> None:
@@ -90,11 +164,20 @@ def test_file_that_the_command_refuses_and_an_older_daemon_took_is_said_to_be_in
     assert "the cluster runs with this file all the same" in done.stderr
 
 
-def test_file_with_disks_waits_for_all_checks(prefix: Path) -> None:
-    daemon = Daemon(Updated(old=5, new=6))
+def test_file_with_disks_is_proposed_after_the_daemon_s_checks(prefix: Path) -> None:
+    daemon = Daemon(Updated(old=5, new=6), checked=FINE)
+    assert update(prefix, written(prefix, services=DISK), daemon).stdout == DONE
+    assert [type(call) for call in daemon.calls] == [GetStatus, CheckConfig, UpdateConfig]
+
+
+@pytest.mark.parametrize("checked", [ConfigChecked(valid=False, secrets=False, findings=()), UNKNOWN])
+def test_file_with_disks_that_has_not_passed_them_waits_for_the_command(
+    prefix: Path, checked: ConfigChecked | Failure
+) -> None:
+    daemon = Daemon(Updated(old=5, new=6), checked=checked)
     with serving(prefix / "run/standfast/control.sock", daemon):
         assert propose_early(written(prefix, services=DISK), {"STANDFAST_PREFIX": str(prefix)}) is None
-    assert daemon.calls == []
+    assert [type(call) for call in daemon.calls] == [GetStatus, CheckConfig]
 
 
 def test_pipe_is_left_to_the_command(prefix: Path) -> None:

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.config.agent_descriptions import resource_agents_of_others
 from standfast.conf.document import all_of_rm
 from standfast.conf.parse import parse
 from standfast.resources.agent_call import AGENT_DIRECTORY
+from standfast.this_machine.agent_descriptions import resource_agents_of_others
 
 METADATA = """<resource-agent name="{}"><version>1.0</version><parameters>
 <parameter name="{}" required="1"/><parameter name="size"/></parameters><actions/></resource-agent>"""

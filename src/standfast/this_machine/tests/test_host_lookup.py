@@ -2,7 +2,7 @@
 
 import threading
 
-from standfast.cli.config.host_lookup import addresses_of
+from standfast.this_machine.host_lookup import addresses_of
 
 
 def test_name_that_this_machine_knows_has_its_addresses() -> None:

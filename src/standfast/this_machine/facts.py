@@ -11,15 +11,6 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.cli.config.agent_descriptions import (
-    ASKED_MAX,
-    AT_ONCE,
-    beginning,
-    resource_agents_of_others,
-    types_in,
-    what_it_prints,
-)
-from standfast.cli.config.host_lookup import addresses_of
 from standfast.conf.corosync.node_addresses import names_in, service_addresses
 from standfast.conf.document import Document, Element, all_of_rm, walk
 from standfast.conf.fencing.fence_agent_quirks import PREFIX, cuts_access, is_fence_agent
@@ -41,6 +32,16 @@ from standfast.resources.ocf_agents import PREFIX as OCF_PREFIX
 from standfast.resources.ocf_agents import ROOT as OCF_ROOT
 from standfast.resources.ocf_agents import named_agents
 from standfast.resources.pacemaker_only import why_refused
+from standfast.this_machine.agent_descriptions import (
+    ASKED_MAX,
+    AT_ONCE,
+    Prints,
+    beginning,
+    resource_agents_of_others,
+    types_in,
+    what_it_prints,
+)
+from standfast.this_machine.host_lookup import addresses_of
 
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 IP_BYTES_MAX = 64 * 1024 * 1024  # longest answer of it
@@ -59,14 +60,17 @@ class _Interface(Struct):
     addr_info: list[_Address] = []
 
 
-def load_here(name: str, data: bytes, environ: Mapping[str, str]) -> Loaded:
+def load_here(name: str, data: bytes, environ: Mapping[str, str], prints: Prints = what_it_prints) -> Loaded:
     """Read and check a file, also against this machine."""
     document = read(data)
-    return load_document(name, document, machine=see_machine(environ, data, document))
+    return load_document(name, document, machine=see_machine(environ, data, document, prints))
 
 
 def see_machine(
-    environ: Mapping[str, str], data: bytes = b"", document: Document | Finding | None = None
+    environ: Mapping[str, str],
+    data: bytes = b"",
+    document: Document | Finding | None = None,
+    prints: Prints = what_it_prints,
 ) -> Machine:
     """Look at this machine; nothing is changed.
 
@@ -78,8 +82,12 @@ def see_machine(
     root = document.root if isinstance(document, Document) else None
     of_rm = () if root is None else all_of_rm(root)
     named = () if root is None else _named_agents(root)
-    described, endless = _described(named, environ)
-    others = {} if root is None else resource_agents_of_others(of_rm, Path(AGENT_DIRECTORY), Path(OCF_ROOT))
+    described, endless = _described(named, environ, prints)
+    others = (
+        {}
+        if root is None
+        else resource_agents_of_others(of_rm, Path(AGENT_DIRECTORY), Path(OCF_ROOT), prints)
+    )
     installed = types_in(Path(AGENT_DIRECTORY))
     known_agents = {**BUILTIN_AGENTS, **others, **CERTAIN_AGENTS}
     return Machine(
@@ -87,7 +95,12 @@ def see_machine(
         agents=frozenset((*BUILTIN_AGENTS, *installed, *_ocf_agents(Path(OCF_ROOT)))),
         fence_agents=frozenset(
             (
-                *_fence_agents(search_path(environ)),
+                # The others are offered in place of one that is missing; listing all programs takes longest of all.
+                *(
+                    named
+                    if 0 < len(described) == len(named) < ASKED_MAX
+                    else _fence_agents(search_path(environ))
+                ),
                 *(name for name in named if "/" in name and shutil.which(name)),
             )
         ),
@@ -147,10 +160,10 @@ def see_machine(
 
 def describe_fence_agent(program: str, environ: Mapping[str, str]) -> AgentMetadata:
     """Return what a fence agent says of itself. Raises OSError, TimeoutExpired, AgentError."""
-    return parse_metadata(_metadata_text(program, environ))
+    return parse_metadata(_metadata_text(program, environ, what_it_prints))
 
 
-def _metadata_text(program: str, environ: Mapping[str, str]) -> bytes:
+def _metadata_text(program: str, environ: Mapping[str, str], prints: Prints) -> bytes:
     """Return what a fence agent prints about itself, of what never ends the beginning. Raises as above.
 
     Any other program would take `-o metadata` in its own way, and `sort` would empty a file.
@@ -160,7 +173,7 @@ def _metadata_text(program: str, environ: Mapping[str, str]) -> bytes:
             f"{program} is no fence agent: its name does not begin with {PREFIX}", code="agent-metadata"
         )
     environ = {"PATH": search_path(environ), "LC_ALL": "C.UTF-8", "HOME": environ.get("HOME", "/")}
-    return what_it_prints((program, "-o", "metadata"), environ)
+    return prints((program, "-o", "metadata"), environ)
 
 
 def search_path(environ: Mapping[str, str]) -> str:
@@ -194,7 +207,7 @@ def own_networks(path: str) -> tuple[str, ...] | None:
 def _ocf_agents(root: Path) -> Iterator[str]:
     """The types of the OCF agents, as cluster.conf has them."""
     for provider in root.glob("resource.d/*"):
-        yield from (f"{OCF_PREFIX}{provider.name}.{file.name}".lower() for file in _programs(provider))
+        yield from (f"{OCF_PREFIX}{provider.name}.{name}".lower() for name in _programs(provider))
 
 
 def _refused(root: Path, data: bytes) -> Mapping[str, str]:
@@ -241,9 +254,10 @@ def _shadowed(installed: Mapping[str, Path]) -> Mapping[str, str]:
     }
 
 
-def _programs(folder: Path) -> Sequence[Path]:
+def _programs(folder: Path) -> Sequence[str]:
     try:
-        return [file for file in folder.iterdir() if file.is_file() and os.access(file, os.X_OK)]
+        with os.scandir(folder) as entries:
+            return [entry.name for entry in entries if entry.is_file() and os.access(entry, os.X_OK)]
     except OSError:
         return ()  # most machines have no such folder
 
@@ -299,7 +313,7 @@ def _is_unfit(agent: str, environ: Mapping[str, str]) -> bool:
 
 
 def _described(
-    agents: Collection[str], environ: Mapping[str, str]
+    agents: Collection[str], environ: Mapping[str, str], prints: Prints
 ) -> tuple[Mapping[str, AgentMetadata], frozenset[str]]:
     """What each agent says of itself, without those that are not here or say nothing; and those that never end."""
 
@@ -308,7 +322,7 @@ def _described(
         if program is None:
             return None
         try:
-            text = _metadata_text(program, environ)
+            text = _metadata_text(program, environ, prints)
             if len(text) > METADATA_BYTES_MAX:
                 endless.add(agent)
             return parse_metadata(text)

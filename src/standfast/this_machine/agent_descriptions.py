@@ -4,7 +4,7 @@ import os
 import re
 import signal
 import subprocess
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -26,7 +26,13 @@ AGENT_BYTES_MAX = 1024 * 1024  # how much of a resource agent is read; the longe
 _TYPE = re.compile(r"""<resource-agent\b[^<>]*?\sname=\\?["']([\w.-]+)\\?["']""")
 
 
-def what_it_prints(words: Sequence[str], environ: Mapping[str, str]) -> bytes:
+Prints = Callable[[Sequence[str], Mapping[str, str]], bytes]
+"""`what_it_prints`, or what remembers that."""
+
+
+def what_it_prints(
+    words: Sequence[str], environ: Mapping[str, str], limit_s: float = METADATA_S_MAX
+) -> bytes:
     """Return what a program prints, of what never ends the beginning. Raises OSError, TimeoutExpired."""
     with subprocess.Popen(
         words,
@@ -37,19 +43,19 @@ def what_it_prints(words: Sequence[str], environ: Mapping[str, str]) -> bytes:
         start_new_session=True,
     ) as child:
         assert child.stdout is not None
-        limit = Timer(METADATA_S_MAX, _end, (child,))
+        limit = Timer(limit_s, _end, (child,))
         limit.start()
         text = child.stdout.read(METADATA_BYTES_MAX + 1)
         is_late = not limit.is_alive()
         limit.cancel()
         _end(child)
     if is_late:
-        raise subprocess.TimeoutExpired(child.args, METADATA_S_MAX)
+        raise subprocess.TimeoutExpired(child.args, limit_s)
     return text
 
 
 def resource_agents_of_others(
-    of_rm: Iterable[Element], folder: Path, ocf_root: Path
+    of_rm: Iterable[Element], folder: Path, ocf_root: Path, prints: Prints = what_it_prints
 ) -> Mapping[str, AgentMetadata]:
     """Return what the agents say that a cluster.conf names and that are not ours, by type in lower case.
 
@@ -58,13 +64,13 @@ def resource_agents_of_others(
     kinds = {element.name for element in of_rm}
     files = sorted(_files(kinds, folder, ocf_root))[:ASKED_MAX]
     with ThreadPoolExecutor(AT_ONCE) as pool:
-        found = list(pool.map(lambda one: _ask(one[0], one[1], ocf_root), files)) if files else []
+        found = list(pool.map(lambda one: _ask(one[0], one[1], ocf_root, prints), files)) if files else []
     return {agent.type.lower(): agent for agent in found if agent is not None}
 
 
 def resource_agent_of_others(kind: str, folder: Path, ocf_root: Path) -> AgentMetadata | None:
     """Return what an agent says that is not ours; None where it is not here, or says nothing."""
-    said = (_ask(name, file, ocf_root) for name, file in _files({kind}, folder, ocf_root))
+    said = (_ask(name, file, ocf_root, what_it_prints) for name, file in _files({kind}, folder, ocf_root))
     return next((agent for agent in said if agent is not None), None)
 
 
@@ -116,13 +122,13 @@ def _files(kinds: set[str], folder: Path, ocf_root: Path) -> Iterator[tuple[str,
             yield kind, installed[kind.lower()]
 
 
-def _ask(kind: str, file: Path, ocf_root: Path) -> AgentMetadata | None:
+def _ask(kind: str, file: Path, ocf_root: Path, prints: Prints) -> AgentMetadata | None:
     if not file.is_file() or not os.access(file, os.X_OK):
         return None
     is_ocf = kind.startswith(PREFIX)
     environ = {"PATH": AGENT_PATH, "OCF_ROOT": str(ocf_root if is_ocf else file.parent)}
     try:
-        agent = parse_metadata(what_it_prints((str(file), "meta-data"), environ))
+        agent = parse_metadata(prints((str(file), "meta-data"), environ))
     except (OSError, subprocess.TimeoutExpired, AgentError):
         return None
     return as_resource(agent, *kind.split(".", 2)[1:]) if is_ocf else agent

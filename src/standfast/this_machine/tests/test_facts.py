@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from standfast.cli.config.ccs_agents import list_fence_agents
-from standfast.cli.config.machine import load_here
 from standfast.errors import ConfError
+from standfast.this_machine.facts import load_here
 
 DUMMY = Path("/usr/lib/ocf/resource.d/heartbeat/Dummy")
 DISK = next((path for path in sorted(Path("/dev").iterdir()) if path.is_block_device()), None)
