@@ -23,7 +23,7 @@ SCRIPT = """#!/bin/sh
 # A service: a process that sleeps. Its stop takes a moment, so that it can be watched.
 case "$1" in
 start) setsid sleep 4321 </dev/null >/dev/null 2>&1 & echo $! >/run/web.pid ;;
-stop) [ -f /run/web.pid ] || exit 0; sleep 2.5; kill -9 "$(cat /run/web.pid)"; rm -f /run/web.pid ;;
+stop) [ -f /run/web.pid ] || exit 0; sleep 4; kill -9 "$(cat /run/web.pid)"; rm -f /run/web.pid ;;
 status) grep -q "^State:.[^Z]" "/proc/$(cat /run/web.pid)/status" 2>/dev/null ;;
 esac
 """

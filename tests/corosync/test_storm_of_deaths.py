@@ -4,6 +4,7 @@ from functools import partial
 
 import pytest
 from tests.corosync.storm_audit import lost
+from tests.corosync.storm_lab import need_corosync, storm_town
 from tests.corosync.storm_report import check_report
 from tests.corosync.storm_town import Town, now_ms
 from tests.corosync.waiting import eventually
@@ -40,16 +41,18 @@ def test_frozen_node_is_fenced_and_comes_back_without_the_service(trio: Town) ->
     check_report(trio, since_ms)
 
 
-def test_node_that_freezes_for_less_than_the_token_keeps_the_service(pair: Town) -> None:
-    owner = pair.owner()
-    server, view = pair.web_server(owner), pair.view(owner)
-    since_ms = now_ms()
-    pair.lab.freeze(owner)
-    pair.probing.wait_for_failure(since_ms=since_ms, within_s=10)
-    pair.lab.thaw(owner)
-    pair.answers(owner)
-    assert pair.audit() == owner
-    assert (pair.web_server(owner), pair.view(owner)) == (server, view)
+def test_node_that_freezes_for_less_than_the_token_keeps_the_service() -> None:
+    need_corosync()
+    with storm_town(2, totem='<totem token="10000"/>') as pair:
+        owner = pair.audit()
+        server, view = pair.web_server(owner), pair.view(owner)
+        since_ms = now_ms()
+        pair.begin().lab.freeze(owner)
+        pair.probing.wait_for_failure(since_ms=since_ms, within_s=10)
+        pair.lab.thaw(owner)
+        pair.answers(owner)
+        assert pair.audit() == owner
+        assert (pair.web_server(owner), pair.view(owner)) == (server, view)
 
 
 def test_node_that_thaws_before_it_could_be_fenced_goes_on_with_its_service(pair: Town) -> None:

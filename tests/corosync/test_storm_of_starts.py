@@ -1,6 +1,7 @@
 """Clusters that start with something missing, and fencing that fails first or takes its time."""
 
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
 import pytest
@@ -48,8 +49,10 @@ def test_of_two_nodes_that_start_without_a_link_the_lower_one_wins_and_serves() 
     winner, loser = "vapp1", "vapp2"
     with storm_town(2, fence=OFF, start=False) as town:
         town.lab.cut(winner, loser)
-        town.lab.operate_daemon(loser, DaemonAction.START)
-        town.lab.operate_daemon(winner, DaemonAction.START)
+        with ThreadPoolExecutor() as together:
+            list(
+                together.map(lambda name: town.lab.operate_daemon(name, DaemonAction.START), (loser, winner))
+            )
         eventually(lambda: len(town.powered()) == 1, what="the fencing of one node")
         assert town.powered() == (winner,)
         town.audit(members=(winner,))

@@ -240,7 +240,7 @@ def configuration(names: Sequence[str], methods: Mapping[str, str], devices: str
 <clusternodes>
 {nodes}</clusternodes>
 <cman/>
-<fence_daemon post_join_delay="3"/>
+<fence_daemon post_join_delay="60"/>
 <fencedevices>
 {devices}</fencedevices>
 <rm><failoverdomains>

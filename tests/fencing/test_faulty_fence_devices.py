@@ -42,7 +42,7 @@ def test_device_that_refuses_hangs_or_is_not_reached_leaves_it_to_the_next_metho
             town.mains.connect(feed)
         town.add(board(ClientSite(lab, "10.1.4.12"), folder / "bmc", machine.path, "vapp2", "right"))
         town.add(snmp_pdu(ClientSite(lab, "10.1.4.21"), folder / "new", new.path, "private"))
-        pdu = town.add(telnet_pdu(ClientSite(lab, "10.1.4.22"), folder / "old", old.path, CANARY))
+        pdu = town.add(telnet_pdu(ClientSite(lab, "10.1.4.22"), folder / "old", old.path, f"{CANARY}-pdu"))
         town.start(
             {
                 "vapp1": '<method name="old"><device name="old" port="1"/></method>'
@@ -54,7 +54,7 @@ def test_device_that_refuses_hangs_or_is_not_reached_leaves_it_to_the_next_metho
             f"""<fencedevice name="bmc2" agent="fence_ipmilan" ipaddr="10.1.4.12" login="admin" passwd="wrong" lanplus="1"
  cipher="3"/>
 <fencedevice name="new" agent="fence_apc_snmp" ipaddr="10.1.4.21" community="private"/>
-<fencedevice name="old" agent="fence_apc" ipaddr="10.1.4.22" login="apc" passwd="{CANARY}"/>
+<fencedevice name="old" agent="fence_apc" ipaddr="10.1.4.22" login="apc" passwd="{CANARY}-pdu"/>
 """,
         )
 
@@ -71,7 +71,7 @@ def test_device_that_refuses_hangs_or_is_not_reached_leaves_it_to_the_next_metho
         pdu.hang()
         town.lose(vapp1=lab.freeze)
         eventually(lambda: town.run("vapp2", "pgrep", "-x", "telnet").returncode == 0, within_s=100)
-        seen = seen_in_proc(CANARY)
+        seen = seen_in_proc(f"{CANARY}-pdu")
         (silent,) = town.fenced("vapp2", "vapp1")
         pdu.go_on()
         town.wait_until_whole()
@@ -101,7 +101,7 @@ def test_swapped_plugs_are_found_and_not_switched_and_a_person_switches_the_node
                 + by_hand.format("vapp2"),
                 "vapp3": f'<method name="guest"><device name="vmware" port="{vmx("vapp3")}"/></method>',
             },
-            f"""<fencedevice name="pdu" agent="fence_apc" ipaddr="10.1.4.22" login="apc" passwd="secret"/>
+            f"""<fencedevice name="pdu" agent="fence_apc" ipaddr="10.1.4.22" login="apc" passwd="secret" shell_timeout="30"/>
 <fencedevice name="vmware" agent="fence_vmrun" ipaddr="10.1.4.30:8333" login="root" passwd="secret" exec="{vmrun}"/>
 <fencedevice name="person" agent="fence_manual"/>
 """,

@@ -35,10 +35,11 @@ DEVICES = """
 <fencedevice name="bmc2" agent="fence_ipmilan" ipaddr="10.1.4.12" login="admin" passwd="{secret}" lanplus="1" cipher="3"/>
 <fencedevice name="left" agent="fence_apc_snmp" ipaddr="10.1.4.21" community="{secret}"/>
 <fencedevice name="right" agent="fence_apc_snmp" ipaddr="10.1.4.22" community="{secret}"/>
-<fencedevice name="old" agent="fence_apc" ipaddr="10.1.4.23" login="apc" passwd="{secret}"/>
+<fencedevice name="old" agent="fence_apc" ipaddr="10.1.4.23" login="apc" passwd="{secret}" shell_timeout="30"/>
 <fencedevice name="esxi" agent="fence_esxi" server="10.1.4.30" ssl_fingerprint="{known}"
  username="root" password="{secret}"/>
-<fencedevice name="vcenter" agent="fence_vmware_rest" ipaddr="10.1.4.30" login="root" passwd="{secret}" ssl_insecure="1"/>
+<fencedevice name="vcenter" agent="fence_vmware_rest" ipaddr="10.1.4.30" login="root" passwd="{secret}"
+ ssl_insecure="1" shell_timeout="30"/>
 """
 
 

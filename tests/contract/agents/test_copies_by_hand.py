@@ -51,11 +51,11 @@ class Crane:
             Path(file).write_text(text % values)
             Path(file).chmod(0o755)
 
-    def agent(self, operation: str) -> tuple[int | None, str]:
+    def agent(self, operation: str, *, wait_s: int = 10) -> tuple[int | None, str]:
         """Run its agent."""
         command = f"{self.program} {self.arguments}"
         given = {"file": self.script} if self._kind == "script" else {"command": command}
-        return self._bench.agent(self._kind, operation, shutdown_wait="3", **given)
+        return self._bench.agent(self._kind, operation, shutdown_wait=str(wait_s), **given)
 
     def start(self) -> int:
         """Let the cluster start it and check it; return its process."""
@@ -153,7 +153,7 @@ def test_copy_is_ended_where_the_stop_fails_and_the_status_says_that_nothing_run
 def test_program_on_the_same_data_with_another_command_line_goes_on_and_fails_the_stop(crane: Crane) -> None:
     crane.start()
     other = crane.by_hand(f"{crane.program} --repair")
-    status, text = crane.agent("stop")
+    status, text = crane.agent("stop", wait_s=3)
     assert (status, is_alive(other)) == (150, True)
     assert f"crane (process {other}) still writes the files of " in text
 
@@ -173,7 +173,7 @@ def test_program_with_the_same_command_line_on_other_data_is_left_alone(crane: C
 def test_program_that_may_have_begun_the_next_file_of_the_same_data_fails_the_stop(crane: Crane) -> None:
     kill(crane.start())
     other = crane.by_hand(f"DATA={crane.folder}/data.2 {crane.program}")
-    assert (crane.agent("stop")[0], is_alive(other)) == (150, True)
+    assert (crane.agent("stop", wait_s=3)[0], is_alive(other)) == (150, True)
 
 
 @pytest.mark.parametrize("crane", ["script"], indirect=True)
@@ -216,7 +216,7 @@ def test_copy_that_a_unit_has_started_goes_on_and_fails_the_stop(crane: Crane, u
     crane.install(mode=">>")
     kill(crane.start())
     copy = crane.by_hand(f"echo 0 >{unit}/cgroup.procs; {crane.program}")
-    assert (crane.agent("stop")[0], is_alive(copy)) == (150, True)
+    assert (crane.agent("stop", wait_s=3)[0], is_alive(copy)) == (150, True)
 
 
 @pytest.mark.parametrize("crane", ["script"], indirect=True)

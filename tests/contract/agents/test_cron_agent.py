@@ -4,7 +4,7 @@ import json
 import os
 import signal
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -20,7 +20,9 @@ while [ -e {0}/hold ]; do sleep 0.05; done
 echo "done $STANDFAST_DUE" >>{0}/runs
 [ ! -e {0}/fail ]
 """
-NEW_YEAR = f"{datetime.now(UTC).year}-01-01T00:00:00+00:00"
+_THEN = datetime.now(UTC) - timedelta(days=180)  # far from its next time, whenever the tests run
+YEARLY = f"0 0 1 {_THEN.month} *"
+LAST_DUE = f"{_THEN:%Y-%m}-01T00:00:00+00:00"
 
 
 class Cron:
@@ -32,13 +34,13 @@ class Cron:
         program.write_text(JOB.format(self.folder))
         program.chmod(0o755)
         self.given = {
-            "schedule": "@yearly",
+            "schedule": YEARLY,
             "timezone": "UTC",
             "command": str(program),
             "path": str(self.folder),
         }
         self.memory = self.folder / ".standfast-cron.one"
-        self.memory.write_text(json.dumps({"schedule": "0 0 1 1 *", "last_s": 1_000_000_000}))
+        self.memory.write_text(json.dumps({"schedule": YEARLY, "last_s": 1_000_000_000}))
         (self.folder / "runs").touch()
 
     def agent(self, operation: str, **more: str) -> tuple[int | None, str]:
@@ -50,7 +52,7 @@ class Cron:
     def begin_long_run(self) -> None:
         (self.folder / "hold").touch()
         assert self.agent("start")[0] == 0
-        assert eventually(lambda: self.runs() == [f"begun {NEW_YEAR} 0"])
+        assert eventually(lambda: self.runs() == [f"begun {LAST_DUE} 0"])
 
     def lose_node(self) -> None:
         os.kill(main_process(self.bench, "cron"), signal.SIGKILL)
@@ -83,7 +85,7 @@ def test_of_the_times_that_were_missed_the_last_is_made_up_once(cron: Cron) -> N
     cron.agent("stop")
     cron.agent("start")
     cron.agent("stop")
-    assert cron.runs() == [f"begun {NEW_YEAR} 0", f"done {NEW_YEAR}"]
+    assert cron.runs() == [f"begun {LAST_DUE} 0", f"done {LAST_DUE}"]
 
 
 def test_new_job_and_new_schedule_have_nothing_to_make_up(cron: Cron) -> None:
@@ -101,11 +103,11 @@ def test_run_whose_node_died_begins_again_and_knows_it(cron: Cron) -> None:
     cron.begin_long_run()
     cron.lose_node()
     status, text = cron.agent("start")
-    assert (status, f"cron:one: the run of {NEW_YEAR} was interrupted; it begins again" in text) == (
+    assert (status, f"cron:one: the run of {LAST_DUE} was interrupted; it begins again" in text) == (
         0,
         True,
     )
-    assert eventually(lambda: cron.runs()[1:] == [f"begun {NEW_YEAR} 1", f"done {NEW_YEAR}"])
+    assert eventually(lambda: cron.runs()[1:] == [f"begun {LAST_DUE} 1", f"done {LAST_DUE}"])
 
 
 def test_run_that_must_not_be_repeated_is_told_and_left(cron: Cron) -> None:
@@ -125,7 +127,7 @@ def test_stop_lets_a_run_end(cron: Cron) -> None:
     assert cron.agent("status") == (0, "")
     (cron.folder / "hold").unlink()
     assert cron.agent("stop") == (0, "")
-    assert (cron.runs()[1:], json.loads(cron.memory.read_text())["is_open"]) == ([f"done {NEW_YEAR}"], False)
+    assert (cron.runs()[1:], json.loads(cron.memory.read_text())["is_open"]) == ([f"done {LAST_DUE}"], False)
 
 
 def test_run_that_outlasts_the_stop_is_ended_and_counts_as_interrupted(cron: Cron) -> None:

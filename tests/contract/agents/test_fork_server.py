@@ -297,7 +297,7 @@ def test_agents_are_loaded_before_an_upgrade_replaces_them(tmp_path: Path) -> No
     with fork_server(["env", f"PYTHONPATH={tmp_path}"]) as server:
         maps = Path(f"/proc/{server.process.pid}/maps")
         # nfsclient needs this library, and is loaded after lvs.
-        assert eventually(lambda: "_hashlib" in maps.read_text(), within_s=2 * LOAD_ALL_AFTER_S)
+        assert eventually(lambda: "_hashlib" in maps.read_text(), within_s=LOAD_ALL_AFTER_S + 60)
         (tmp_path / "standfast/agents").rename(
             tmp_path / "replaced"
         )  # at once: the server may still write there

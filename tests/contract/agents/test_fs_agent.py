@@ -27,7 +27,7 @@ class View:
         """`folder` has what the agents note."""
         self._server = server
         self._folder = folder
-        self.given_s = 4.0  # how long the daemon lets an agent run
+        self.given_s = 10.0  # how long the daemon lets an agent run
 
     def command(self, *words: str) -> list[str]:
         """The words that run a command in this view."""

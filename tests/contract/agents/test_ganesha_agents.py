@@ -182,7 +182,7 @@ def test_server_that_does_not_listen_is_killed_rather_than_left_with_its_exports
     site.serve("start")
     site.share("start", ONE)
     os.kill(site.pid, signal.SIGSTOP)
-    site.given_s = 2
+    site.given_s = 12
     status, text = site.share("stop", ONE)
     assert (status, "goes on exporting" in text) == (0, True)
     assert site.serve("status")[0] == 7

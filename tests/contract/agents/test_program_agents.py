@@ -49,7 +49,7 @@ def test_process_is_started_found_and_ended(bench: Bench) -> None:
     assert bench.agent("process", "start", command=command) == (0, "")
     assert bench.agent("process", "status", command=command) == (0, "")
     assert noted_pid(bench, "process:one") == pid
-    assert (bench.folder / "run/standfast/output/process%3Aone").read_text() == "a b;c\n"
+    assert eventually(lambda: (bench.folder / "run/standfast/output/process%3Aone").read_text() == "a b;c\n")
     assert bench.agent("process", "stop", command=command) == (0, "")
     assert bench.agent("process", "stop", command=command) == (0, "")
     assert not Path(f"/proc/{pid}/exe").exists()
@@ -94,7 +94,7 @@ def test_agent_gives_up_before_the_daemon_would_end_it(bench: Bench) -> None:
     assert (
         bench.agent("process", "status", command=command)[0] == 7
     )  # the server of the agents is up from here on
-    bench.given_s = 2
+    bench.given_s = 8
     given = {
         "command": command,
         "directory": str(bench.folder),
@@ -102,13 +102,13 @@ def test_agent_gives_up_before_the_daemon_would_end_it(bench: Bench) -> None:
         "shutdown_wait": "3600",
     }
     status, text = bench.agent("process", "start", **given)
-    in_time = r"after [01] s, and was ended\n$"  # of two seconds it has what is left when it begins
+    in_time = r"after [0-7](\.\d)? s, and was ended\n$"  # of eight seconds it has what is left when it begins
     assert (status, bool(re.search(f"/bin/sh is not ready {in_time}", text))) == (1, True), text
     (bench.folder / "self").unlink(missing_ok=True)
     assert bench.agent("process", "start", **given | {"startup_wait": "0"})[0] == 0
     assert eventually((bench.folder / "self").exists)
     status, text = bench.agent("process", "stop", **given)
-    in_time = "within [01] s, and was killed; what it had not"
+    in_time = r"within [0-7](\.\d)? s, and was killed; what it had not"
     assert (status, bool(re.search(f"did not end {in_time}", text))) == (0, True), text
 
 

@@ -125,7 +125,8 @@ def test_suspended_program_fails_its_check_and_ends_in_order_with_its_worker(ben
 def test_program_that_is_suspended_for_a_moment_is_well(bench: Bench) -> None:
     given = perl(
         bench,
-        f"fork or do {{ sleep 1; kill CONT, getppid; exit }}; fork or do {{ kill STOP, getppid; {TITLED} }}; sleep;",
+        f"fork or do {{ {AWAIT_GO.replace('go', 'left')} sleep 1; kill CONT, getppid; exit }}; "
+        f"fork or do {{ kill STOP, getppid; {TITLED} }}; sleep;",
     )
     bench.agent("process", "start", **given)
     left(bench)

@@ -17,7 +17,7 @@ ENGINES = (
     *EMBEDDED,
     pytest.param("corosync", marks=(pytest.mark.lab, pytest.mark.timeout(300))),
 )
-COROSYNC_TOKENS_MS = (1_000, 2_000)  # shortest and longest: it sets how soon its links are up, too
+COROSYNC_TOKENS_MS = (1_000, 4_000)  # shortest and longest: it sets how soon its links are up, too
 
 
 @pytest.fixture(name="corosync_lab", scope="session")

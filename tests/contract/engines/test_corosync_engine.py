@@ -172,6 +172,7 @@ def notices(witness: Witness) -> list[str]:
 
 def test_quorum_is_steady_while_an_update_changes_the_votes(corosync: CorosyncArena) -> None:
     """As the daemons do: each tells its engine, each writes its file, and one lets all corosyncs read theirs."""
+    corosync.token_ms = 4000  # a busy machine is not to change the membership meanwhile
     witnesses = gather(corosync, (1, 2, 3), THREE)
     corosync.wait(lambda: all(flag(witness) is True for witness in witnesses))
     known = [len(witness.events) for witness in witnesses]

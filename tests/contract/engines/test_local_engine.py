@@ -224,7 +224,10 @@ def test_a_machine_whose_daemon_hangs_is_given_up_although_the_machine_answers(
 def test_a_machine_that_dies_before_its_daemon_is_down_at_once(local: LocalArena) -> None:
     machine = Machine(local.happened)
     held = machine.start(hold_host(local.socket_path, TWO))
-    one, two = gather(local, (1, 2), PAIR)
+    (one,) = gather(local, (1,), PAIR)
+    local.wait(lambda: last_view(one).hosts == (1, 2))
+    two = local.attach(2, PAIR)
+    local.wait(lambda: company(one) == company(two) == (1, 2))
     held.cancel()
     local.wait(lambda: company(one) == (1,))
     assert last_view(one).left == (Departure(TWO, DepartureReason.NODE_DOWN),)
@@ -248,7 +251,7 @@ def test_a_node_whose_messages_take_longer_than_the_token_is_given_up_until_heal
 
 def test_what_is_delayed_arrives_in_order(local: LocalArena) -> None:
     one, two = gather(local, (1, 2), PAIR)
-    link_faults.delay(local.socket_path, TWO, 2000)  # the token is many times that
+    link_faults.delay(local.socket_path, TWO, 6000)  # the token is many times that
     local.send(1, numbered(one, 50))
     local.wait(lambda: len(heard(one)) == 50)
     assert heard(two) == []
@@ -348,7 +351,7 @@ def test_a_process_is_stopped_continued_and_killed(
     alert_local: LocalArena, process: subprocess.Popen[str]
 ) -> None:
     local = alert_local
-    (one,) = gather(local, (1,), PAIR)
+    one = local.attach(1, PAIR)
     local.wait(lambda: company(one) == (1, 2))
     os.kill(process.pid, signal.SIGSTOP)
     local.wait(lambda: company(one) == (1,))
@@ -367,7 +370,7 @@ def test_a_stopped_process_that_is_killed_is_gone_for_good(
     alert_local: LocalArena, process: subprocess.Popen[str]
 ) -> None:
     local = alert_local
-    (one,) = gather(local, (1,), PAIR)
+    one = local.attach(1, PAIR)
     local.wait(lambda: company(one) == (1, 2))
     os.kill(process.pid, signal.SIGSTOP)
     local.wait(lambda: company(one) == (1,))

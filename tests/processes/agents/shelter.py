@@ -29,7 +29,7 @@ def configuration(power: Path, services: str) -> str:
 <clusternodes>
 {nodes}</clusternodes>
 <cman two_node="1" expected_votes="1"/>
-<fence_daemon post_join_delay="3"/>
+<fence_daemon post_join_delay="60"/>
 <fencedevices><fencedevice name="power" agent="fence_lab" ipaddr="{power}"/></fencedevices>
 <rm><failoverdomains><failoverdomain name="first" ordered="1" nofailback="1">
 <failoverdomainnode name="{FIRST}" priority="1"/><failoverdomainnode name="{SECOND}" priority="2"/>

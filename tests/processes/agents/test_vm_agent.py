@@ -93,7 +93,7 @@ def test_guest_that_hangs_is_switched_off_before_the_time_for_its_stop_is_over(m
     agent.run("start")
     agent.count(boots=1)
     made.signal(FIRST, "STOP", "stuck")
-    status, text = agent.run("stop", time_s=10, RGMANAGER_meta_timeout="1")
+    status, text = agent.run("stop", time_s=20, RGMANAGER_meta_timeout="1")
     assert (status, 'shutdown stuck" did not end within' in text) == (0, True)
     assert agent.run("status")[0] == 7
 

@@ -8,6 +8,8 @@ import time
 import pytest
 from tests.processes.daemon.town import Node, Town, eventually, town
 
+from standfast.engine.local.sequencer import TOKEN_MS
+
 pytestmark = pytest.mark.lab
 
 ROUNDS = 14
@@ -66,7 +68,7 @@ def disturb(node: Node, chance: random.Random) -> None:
 @pytest.mark.parametrize("seed", SEEDS)
 def test_service_has_one_owner_whatever_happens_to_daemons_and_machines(seed: int) -> None:
     chance = random.Random(seed)
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with town("vapp1", "vapp2", "vapp3", token_ms=TOKEN_MS) as cluster:
         action = '<action name="status" interval="1s"/>'
         path = cluster.script("web")
         service = f'<service name="web"><script name="web" file="{path}">{action}</script></service>'

@@ -11,6 +11,7 @@ from tests.processes.daemon.town import WAIT_S_MAX, Node, Town, eventually, town
 from tests.processes.lab.test_lab_end import can_run
 
 from standfast.engine.local import link_faults
+from standfast.engine.local.sequencer import TOKEN_MS
 from standfast.ids import NodeId
 from standfast.node.daemon.exits import ExitStatus
 
@@ -221,7 +222,7 @@ def test_m15_every_operation_without_a_daemon() -> None:
 
 
 def test_m16_five_nodes_in_two_parts_have_one_owner_and_the_smaller_part_restarts() -> None:
-    with town(*FIVE) as cluster:
+    with town(*FIVE, token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         no_power(cluster)
         pair, rest = cluster.nodes[:2], cluster.nodes[2:]
@@ -239,7 +240,7 @@ def test_m16_five_nodes_in_two_parts_have_one_owner_and_the_smaller_part_restart
 
 
 def test_m17_the_half_of_two_that_can_fence_goes_on_and_the_other_is_reset() -> None:
-    with town() as cluster:
+    with town(token_ms=TOKEN_MS) as cluster:
         cluster.start(founding(cluster).replace("<rm >", f"<rm >{cluster.service('web')}"))
         first, second = cluster.nodes
         switch = cluster.power.answer

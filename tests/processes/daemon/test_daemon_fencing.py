@@ -9,6 +9,7 @@ from tests.processes.daemon.marked_processes import is_alive
 from tests.processes.daemon.town import Town, eventually, town
 
 from standfast.engine.local import link_faults
+from standfast.engine.local.sequencer import TOKEN_MS
 from standfast.ids import NodeId
 from standfast.wire.control import Acknowledged, AcknowledgeFencing, Failure
 
@@ -179,7 +180,7 @@ def test_fence_agent_that_never_ends_is_killed_once_its_victim_is_declared_off()
 
 
 def test_exactly_one_half_of_a_cut_pair_survives_and_serves() -> None:
-    with town() as cluster:
+    with town(token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         cluster.owner("web")
         link_faults.cut(str(cluster.sequencer_path), NodeId(1), NodeId(2))
@@ -191,7 +192,7 @@ def test_exactly_one_half_of_a_cut_pair_survives_and_serves() -> None:
 
 
 def test_daemon_that_was_frozen_and_taken_over_from_stops_its_services_and_restarts() -> None:
-    with town() as cluster:
+    with town(token_ms=TOKEN_MS) as cluster:
         cluster.power.answer = lambda action, name: "ok off" if action in {"off", "status"} else "ok on"
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")

@@ -7,6 +7,7 @@ from itertools import chain
 import pytest
 from tests.processes.daemon.town import Node, eventually, town
 
+from standfast.engine.local.sequencer import TOKEN_MS
 from standfast.wire.control import OperateService
 from standfast.wire.ledger import GAP_FILE, LedgerLine, in_order, read_lines
 from standfast.wire.operations import Operation
@@ -66,7 +67,7 @@ def test_node_that_was_away_gets_what_it_missed_and_tells_what_it_alone_saw() ->
 
 
 def test_loss_of_quorum_stands_in_every_ledger() -> None:
-    with town(*THREE) as cluster:
+    with town(*THREE, token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web"), daemon='post_fail_delay="30"'))
         one, two, three = cluster.nodes
         for node in (two, three):  # one after the other; the first is not to be fenced meanwhile

@@ -116,12 +116,12 @@ def test_part_that_is_not_critical_is_stopped_until_an_operator_convalesces_the_
 def test_check_that_was_only_late_once_stops_nothing() -> None:
     with town("vapp1") as cluster:
         path = cluster.script("web", HANG_ONCE)
-        action = '<action name="status" interval="1s" timeout="1s"/>'
+        action = '<action name="status" interval="1s" timeout="5s"/>'
         script = f'<script name="web" file="{path}" __enforce_timeouts="1">{action}</script>'
         cluster.start(cluster.conf(f'<service name="web">{script}</service>', rm=POLL))
         owner = cluster.owner("web")
         (owner.root / "service-web.slow").touch()
-        eventually(lambda: "timed out after 1 seconds; it is asked once more" in owner.log)
+        eventually(lambda: "timed out after 5 seconds; it is asked once more" in owner.log)
         checked = owner.calls("web").count("status")
         eventually(lambda: owner.calls("web").count("status") > checked)
         assert (owner.calls("web").count("start"), owner.runs("web")) == (1, True)

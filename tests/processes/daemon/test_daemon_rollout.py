@@ -38,7 +38,7 @@ DOMAINS = """<failoverdomains>
 
 @pytest.fixture(name="three", scope="module")
 def _three() -> Iterator[Town]:
-    with town("vapp1", "vapp2", "vapp3", token_ms=20_000) as cluster:
+    with town("vapp1", "vapp2", "vapp3") as cluster:
         pinned = cluster.service("pinned", attributes='domain="only" autostart="0"')
         cluster.start(cluster.conf(DOMAINS + cluster.service("web", BROKEN) + pinned))
         cluster.script("update", text=UPDATE)

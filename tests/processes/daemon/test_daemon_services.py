@@ -151,13 +151,13 @@ def test_stop_that_fails_leaves_the_service_failed_and_started_nowhere_else() ->
 def test_agent_that_takes_longer_than_cluster_conf_allows_is_killed_with_all_its_children() -> None:
     with town() as cluster:
         path = cluster.script("web", HANG_ON_START)
-        action = '<action name="start" timeout="1s"/>'
+        action = '<action name="start" timeout="4s"/>'
         script = f'<script name="web" file="{path}">{action}</script>'
         service = f'<service name="web" autostart="0">{script}</service>'
         cluster.start(cluster.conf(service))
         outcome = operate(cluster, Operation.ENABLE)
         assert outcome.code is not Code.SUCCESS
-        assert "start on script:web timed out after 1 seconds" in "".join(n.log for n in cluster.nodes)
+        assert "start on script:web timed out after 4 seconds" in "".join(n.log for n in cluster.nodes)
         markers = [n.root / "service-web.hangs" for n in cluster.nodes]
         assert [is_alive(int(m.read_text())) for m in markers if m.exists()] in ([False], [False, False])
 

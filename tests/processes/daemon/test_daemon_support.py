@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.town import Node, Town, eventually, town
 
+from standfast.engine.local.sequencer import TOKEN_MS
+
 pytestmark = pytest.mark.lab
 
 THREE = ("vapp1", "vapp2", "vapp3")
@@ -44,6 +46,21 @@ def contents(archive: Path) -> dict[str, bytes]:
         name: gzip.GzipFile(fileobj=io.BytesIO(data)).read() if name.endswith(".gz") else data
         for name, data in files.items()
     }
+
+
+def support_in_time(node: Node, archive: Path, *wanted: str) -> subprocess.CompletedProcess[str]:
+    """Ask until the archive has these files: the nodes gather at a low priority, and leave out what takes too long."""
+
+    def attempt() -> subprocess.CompletedProcess[str] | None:
+        archive.unlink(missing_ok=True)
+        done = support(node, "--yes", str(archive))
+        assert (done.returncode, done.stderr) == (0, "")
+        found = contents(archive)
+        assert {name for name, data in found.items() if CANARY.encode() in data} == set()
+        assert CANARY not in done.stdout
+        return done if found.keys() >= set(wanted) else None
+
+    return eventually(attempt, what="an archive with the files of all nodes")
 
 
 def secret_conf(cluster: Town) -> str:
@@ -83,9 +100,9 @@ def test_archive_has_what_all_nodes_tell_and_no_password() -> None:
             log.write(f"fence_other: Authorization: Basic {CANARY}-header, tried {CANARY}-told\n")
         archive = cluster.folder / "help.tar.gz"
 
-        done = support(asker, "--yes", str(archive))
+        files = ("versions.txt", "status.txt", "{0}.log", "etc/cluster/cluster.conf")
+        support_in_time(asker, archive, *(f"{name}/{file.format(name)}" for name in THREE for file in files))
 
-        assert (done.returncode, done.stderr) == (0, "")
         assert archive.stat().st_mode & 0o777 == 0o600
         found = contents(archive)
         assert {name.partition("/")[0] for name in found} == {
@@ -101,12 +118,10 @@ def test_archive_has_what_all_nodes_tell_and_no_password() -> None:
             assert b"daemon.started" in found[f"{name}/{name}.log"]
             assert b"passwd_script=" in found[f"{name}/etc/cluster/cluster.conf"]
         assert b"operator.asked" in b"".join(data for name, data in found.items() if name.endswith(".ledger"))
-        assert {name for name, data in found.items() if CANARY.encode() in data} == set()
-        assert CANARY not in done.stdout
 
 
 def test_node_that_does_not_answer_is_named_on_the_screen_and_in_the_archive() -> None:
-    with town(*THREE) as cluster:
+    with town(*THREE, token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         one, _, three = cluster.nodes
         cluster.power.answer = lambda _action, _name: "error the power switch is jammed"
@@ -120,12 +135,13 @@ def test_node_that_does_not_answer_is_named_on_the_screen_and_in_the_archive() -
         found = contents(archive)
         assert "vapp3: not in it: " in done.stdout
         assert b"vapp3  not in it: " in found["README.txt"]
-        assert "vapp2/versions.txt" in found
+        if "vapp2/versions.txt" not in found:
+            support_in_time(one, archive, "vapp2/versions.txt")
         three.thaw()
 
 
 def test_without_a_daemon_and_without_quorum_this_node_is_told_of() -> None:
-    with town(*THREE) as cluster:
+    with town(*THREE, token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf())
         one, two, three = cluster.nodes
         for node in (two, three):

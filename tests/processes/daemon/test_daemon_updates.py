@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.town import WAIT_S_MAX, Node, Town, eventually, town
 
+from standfast.engine.local.sequencer import TOKEN_MS
 from standfast.wire.config import UpdateConfig, Updated, UpdateRejected
 
 pytestmark = pytest.mark.lab
@@ -152,7 +153,7 @@ def test_update_during_a_failover_and_the_failover_both_come_to_their_end() -> N
 
 
 def test_update_without_quorum_is_refused_and_changes_nothing() -> None:
-    with town("vapp1", "vapp2", "vapp3") as cluster:
+    with town("vapp1", "vapp2", "vapp3", token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf())
         first, *others = cluster.nodes
         for node in others:

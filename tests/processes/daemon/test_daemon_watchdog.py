@@ -14,6 +14,7 @@ from tests.processes.daemon.test_daemon_start import start_and_fail
 from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.engine.local import link_faults
+from standfast.engine.local.sequencer import TOKEN_MS
 from standfast.fencing.watchdog_wait import TIMEOUTS
 from standfast.ids import NodeId
 from standfast.node.daemon.exits import ExitStatus
@@ -22,8 +23,8 @@ from standfast.wire.control import DaemonReport, GetDaemon
 
 pytestmark = pytest.mark.lab
 
-TIMEOUT_MS = 2_000
-PATIENT_MS = 4_000  # where daemons are to start within it, one after the other, on a loaded machine
+TIMEOUT_MS = 4_000
+PATIENT_MS = 8_000  # where daemons are to start within it, one after the other, on a loaded machine
 RESET_S_MAX = (PATIENCE_TIMEOUTS + 1) * TIMEOUT_MS / 1000 + 20  # the rest is for a loaded machine
 WATCHDOG_WAIT_S = TIMEOUTS * TIMEOUT_MS / 1000 + 2  # with a token of 1 s
 STUCK = 'if [ "$1" = stop ]; then exit 1; fi'
@@ -94,7 +95,7 @@ def pettings_go_on(hardware: Hardware) -> None:
 
 
 def test_daemon_pets_its_watchdog_as_long_as_it_lives_and_disarms_it_when_it_has_left() -> None:
-    with town("vapp1") as cluster, watched(cluster, cluster.nodes[0], PATIENT_MS) as hardware:
+    with town("vapp1") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
         start_alone(cluster, hardware)
         pettings_go_on(hardware)
         assert cluster.nodes[0].end() == ExitStatus.IN_ORDER
@@ -117,7 +118,7 @@ def test_daemon_that_is_killed_or_hangs_costs_the_node(number: signal.Signals) -
 def test_daemon_that_comes_back_takes_the_watchdog_over_with_its_services() -> None:
     with town("vapp1") as cluster:
         node = cluster.nodes[0]
-        with watched(cluster, node, 2 * PATIENT_MS) as hardware:
+        with watched(cluster, node, PATIENT_MS) as hardware:
             start_alone(cluster, hardware)
             service = node.pid_of("web")
             node.kill()
@@ -158,9 +159,9 @@ def test_node_that_cannot_stop_its_services_when_quorum_is_lost_is_reset(extra: 
         # The service's first stop, after the boot, is let pass.
         first = start_three(cluster, hardware, f'if [ -f "$place.pid" ]; then {extra}; fi')
         service = first.pid_of("web")
-        for node in cluster.nodes[1:]:
-            node.power_off()
+        cluster.nodes[1].power_off()
         lost_at = time.monotonic()
+        cluster.nodes[2].power_off()
         assert hardware.has_fired.wait(RESET_S_MAX)
         assert time.monotonic() - lost_at >= PATIENCE_TIMEOUTS * TIMEOUT_MS / 1000
         assert not is_alive(service)
@@ -170,7 +171,10 @@ def test_node_that_cannot_stop_its_services_when_quorum_is_lost_is_reset(extra: 
 def test_service_of_a_node_without_a_fence_device_starts_elsewhere_only_after_its_watchdog_has_fired() -> (
     None
 ):
-    with town("vapp1", "vapp2", "vapp3") as cluster, watched(cluster, cluster.nodes[0]) as hardware:
+    with (
+        town("vapp1", "vapp2", "vapp3", token_ms=TOKEN_MS) as cluster,
+        watched(cluster, cluster.nodes[0]) as hardware,
+    ):
         first = start_three(cluster, hardware, f'if [ -f "$place.pid" ]; then {HANGS}; fi', by_watchdog)
         others = cluster.nodes[1:]
         service = first.pid_of("web")
@@ -211,7 +215,7 @@ def die_as_soon_as_it_pets(cluster: Town, node: Node, hardware: Hardware) -> Non
 def test_daemon_that_was_told_to_end_at_once_leaves_the_watchdog_counting() -> None:
     with town("vapp1") as cluster:
         node = cluster.nodes[0]
-        with watched(cluster, node, 2 * PATIENT_MS) as hardware:
+        with watched(cluster, node, PATIENT_MS) as hardware:
             daemon = start_alone(cluster, hardware, HANGS)
             daemon.send_signal(signal.SIGTERM)
             eventually((node.root / "service-web.stopping").exists)

@@ -18,7 +18,6 @@ from tests.contract.agents.power_socket import PowerSocket, power_socket
 from tests.daemon_calls import ask
 from tests.processes.daemon.marked_processes import is_alive, kill_marked, marked
 
-from standfast.engine.local.sequencer import TOKEN_MS
 from standfast.wire.control import (
     Answer,
     Call,
@@ -34,6 +33,9 @@ from standfast.wire.paths import paths_under
 
 WAIT_S_MAX = 60.0  # longest time that a condition may take on a loaded machine
 CALL_S_MAX = 60.0
+PATIENT_TOKEN_MS = (
+    20_000  # a busy machine makes nobody silent for so long; who is switched off is missed at once
+)
 
 HOLD = """
 import asyncio, sys
@@ -253,7 +255,7 @@ class Town:
     """All nodes, and what they share."""
 
     def __init__(
-        self, folder: Path, names: Sequence[str], power: PowerSocket, *, token_ms: int = TOKEN_MS
+        self, folder: Path, names: Sequence[str], power: PowerSocket, *, token_ms: int = PATIENT_TOKEN_MS
     ) -> None:
         self.folder = folder
         self.power = power
@@ -366,7 +368,7 @@ class Town:
 
 
 @contextmanager
-def town(*names: str, token_ms: int = TOKEN_MS) -> Iterator[Town]:
+def town(*names: str, token_ms: int = PATIENT_TOKEN_MS) -> Iterator[Town]:
     """Make a cluster of these nodes, with nothing started; everything goes away with the block.
 
     `token_ms` is how long a node may be silent.

@@ -133,6 +133,7 @@ def test_what_a_node_alone_saw_reaches_the_others_also_when_its_daemon_ended_bef
         await until(lambda: "own.4" in set(ring.has(TWO)) & set(ring.has(THREE)))
         sharing.tell(line("own.5", 0, told_by="node1"))
         await until(lambda: "own.5" in ring.has(TWO))
+        await until(lambda: ring.ledgers[ONE].gap is None)
 
     ring.play(act)
     told = [page for page in ring.pages(ONE) if "1.1.1.0" not in page and "own.5" not in page]
