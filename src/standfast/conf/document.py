@@ -28,7 +28,7 @@ class AttributePlace(Struct, frozen=True, gc=False):
     value_end: int
 
 
-class Place(Struct, frozen=True, kw_only=True, gc=False):
+class Place(Struct, frozen=True, gc=False):
     """Where an element stands in the text, in characters, ends exclusive.
 
     `start`..`head_end` is its start tag and `tail`..`end` its end tag; an empty-element tag has all three ends equal.
@@ -124,9 +124,9 @@ class Element(Struct, frozen=True, tag=True, kw_only=True, gc=False):
         """The child elements of these names, or all of them, in document order."""
         if not self.children:
             return ()
-        return tuple(
-            [one for one in self.children if isinstance(one, Element) and (not names or one.name in names)]
-        )
+        if names:
+            return tuple([one for one in self.children if isinstance(one, Element) and one.name in names])
+        return tuple([one for one in self.children if isinstance(one, Element)])
 
     def first(self, name: str) -> "Element | None":
         """The first child element of this name."""
@@ -154,6 +154,11 @@ def walk(element: Element) -> list[Element]:
 def all_of_rm(root: Element) -> list[Element]:
     """<rm> and every element below it, in document order. They are most of a long file: who asks often keeps them."""
     return _gathered(root.elements("rm"), [])
+
+
+def without_actions(elements: Iterable[Element]) -> list[Element]:
+    """Those that are no <action>: in a long file more than half are, and few checks mean them."""
+    return [element for element in elements if element.name != "action"]
 
 
 def _gathered(nodes: Iterable[Node], found: list[Element]) -> list[Element]:

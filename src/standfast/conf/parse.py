@@ -147,9 +147,13 @@ class _Reading:
         self.elements = iter(places.elements)
         self.others = iter(places.others)
         self.offset = 0  # where the last tag, comment or instruction ended
+        self.has_words = True  # whether there is any text but blanks; most files have none
         self.heads: dict[str, tuple[str, Arguments]] = {}  # a long file has the same start tags over and over
 
     def document(self, root: etree._Element) -> Document:
+        self.has_words = bool(
+            etree.tostring(root, method="text", encoding=str, with_tail=False).strip(BLANKS)
+        )
         before = tuple(self.other(node) for node in reversed(tuple(root.itersiblings(preceding=True))))
         element = self.element(root)
         after = tuple(self.other(node) for node in root.itersiblings())
@@ -177,6 +181,8 @@ class _Reading:
 
     def children(self, node: etree._Element) -> tuple[Node, ...]:
         """Return what is inside; blanks are text only beside other text."""
+        if not self.has_words:
+            return tuple([self.other(one) if isinstance(one, _OTHERS) else self.element(one) for one in node])
         inside = list(node)
         has_words = "".join([node.text or "", *[child.tail or "" for child in inside]]).strip(BLANKS)
         found: list[Node] = [*self.words(node.text)] if has_words else []

@@ -3,6 +3,7 @@
 import ipaddress
 import re
 from collections.abc import Collection, Iterator, Mapping
+from functools import lru_cache
 
 from standfast.conf.document import BLANKS, Element, walk
 from standfast.conf.events import why_not_run
@@ -14,6 +15,7 @@ from standfast.conf.grammar_checks import (
     not_an_integer,
     unknown_attribute,
 )
+from standfast.conf.model import Arguments
 from standfast.conf.settings_without_effect import NEVER, NOT_YET
 from standfast.conf.spelling import did_you_mean
 from standfast.conf.unknown_resource_type import offered
@@ -265,15 +267,22 @@ def _check_policy(service: Element, name: str, domains: set[str], own: frozenset
 def _check_tree(parent: Element, where: str, shared: Shared, agents: Agents) -> Iterator[Finding]:
     for child in parent.elements():
         if child.name == "action":
-            if not child.get("name"):
-                yield error(child.spot, "I56", f"{where}: action without name")
-            yield from _check_action(child)
+            if not _is_sound_action(child.attributes):
+                if not child.get("name"):
+                    yield error(child.spot, "I56", f"{where}: action without name")
+                yield from _check_action(child)
             continue
         yield from _check_resource(child, where, agents)
         yield from _check_place(child)
         if child.get("ref") is not None and find_shared(child, shared) is None:
             yield error(child.at("ref"), "I59", f'{where}: no {child.name} resource "{child.get("ref")}"')
         yield from _check_tree(child, where, shared, agents)
+
+
+@lru_cache(maxsize=256)  # thousands of services have the same few
+def _is_sound_action(attributes: Arguments) -> bool:
+    action = Element(name="action", attributes=attributes)
+    return bool(action.get("name")) and not any(_check_action(action))
 
 
 def _check_action(action: Element) -> Iterator[Finding]:

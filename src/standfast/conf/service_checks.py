@@ -3,10 +3,12 @@
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from standfast.conf.document import BLANKS, Element, walk
+from standfast.conf.document import BLANKS, Element, walk, without_actions
 from standfast.conf.findings import Finding, error, warning
 from standfast.conf.machine import Machine
 from standfast.conf.resource_manager import service_name
+
+_Parts = Sequence[tuple[Element, Sequence[Element]]]  # each child of <rm>, and it with all resources in it
 
 
 def check_circles(root: Element) -> Iterator[Finding]:
@@ -59,14 +61,15 @@ def check_names_of_resources(of_rm: Sequence[Element]) -> Iterator[Finding]:
 
 def check_left_out(root: Element, of_rm: Sequence[Element], machine: Machine) -> Iterator[Finding]:
     """Yield the parts of services that the daemon cannot load: a service starts whole, or not at all."""
-    places = [element for group in _groups(root) for element in walk(group)]
+    parts = [(part, without_actions(walk(part))) for rm in root.elements("rm") for part in rm.elements()]
+    places = [element for part, inside in parts if part.name in {"service", "vm"} for element in inside]
     yield from _check_agents(of_rm, machine)
     yield from _check_scripts(of_rm, machine.without_status)
     yield from _check_jobs(of_rm, machine.unreadable_times)
-    yield from _check_required(root, machine)
+    yield from _check_required(parts, machine)
     yield from _check_forbidden(places, machine.forbidden)
     yield from _check_references(places, machine.instances)
-    yield from _check_shared_values(root, machine)
+    yield from _check_shared_values(parts, machine)
 
 
 def _check_agents(of_rm: Sequence[Element], machine: Machine) -> Iterator[Finding]:
@@ -114,18 +117,18 @@ def _is_unchecked(element: Element) -> bool:
     )
 
 
-def _check_required(root: Element, machine: Machine) -> Iterator[Finding]:
+def _check_required(parts: _Parts, machine: Machine) -> Iterator[Finding]:
     """The first attribute, which names the resource, is asked for elsewhere."""
     defaults: set[tuple[str, str]] = set()
-    groups: list[Element] = []
-    for child in (child for rm in root.elements("rm") for child in rm.elements()):
+    resources: list[Element] = []
+    for child, inside in parts:
         if child.name == "resource-defaults":
             defaults.update(
                 (one.name.lower(), name) for one in child.elements() for name, _ in one.attributes
             )
         else:
-            groups.append(child)
-    for element in (element for group in groups for element in walk(group)):
+            resources += inside
+    for element in resources:
         wanted = machine.required.get(element.name.lower())
         if not wanted or element.get("ref") is not None:
             continue
@@ -177,11 +180,10 @@ def _check_references(places: Sequence[Element], instances: Mapping[str, int]) -
             )
 
 
-def _check_shared_values(root: Element, machine: Machine) -> Iterator[Finding]:
+def _check_shared_values(parts: _Parts, machine: Machine) -> Iterator[Finding]:
     taken: dict[tuple[str, str, str], Element] = {}
-    sections = [part for rm in root.elements("rm") for part in rm.elements()]
-    for section in sorted(sections, key=lambda part: part.name != "resources"):  # the daemon's order, too
-        for element in walk(section):
+    for _, inside in sorted(parts, key=lambda part: part[0].name != "resources"):  # the daemon's order, too
+        for element in inside:
             kind = element.name.lower()
             unique = machine.unique.get(kind)
             for name in sorted(unique) if unique and element.get("ref") is None else ():

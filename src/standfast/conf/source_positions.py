@@ -80,7 +80,8 @@ def find_places(text: str, lines: Lines) -> Places:
         kind, (start, end) = token.lastgroup, token.span()
         if kind == "opening":
             head = token[0]
-            deepest = max(deepest, len(opened) + 1)
+            if len(opened) >= deepest:
+                deepest = len(opened) + 1
             if head.endswith("/>"):
                 elements.append(_place(head, start, lines, end, end))
             else:
@@ -95,4 +96,4 @@ def find_places(text: str, lines: Lines) -> Places:
 
 
 def _place(head: str, start: int, lines: Lines, tail: int, end: int) -> Place:
-    return Place(spot=lines.at(start), start=start, head_end=start + len(head), tail=tail, end=end, head=head)
+    return Place(lines.at(start), start, start + len(head), tail, end, head)

@@ -14,7 +14,7 @@ from standfast.conf.corosync.corosync_limits import (
 )
 from standfast.conf.corosync.node_addresses import check_service_addresses
 from standfast.conf.corosync.votequorum import check_quorum_device, check_votequorum
-from standfast.conf.document import Document, Element, all_of_rm, walk
+from standfast.conf.document import Document, Element, all_of_rm, walk, without_actions
 from standfast.conf.duplicate_sections import join_sections
 from standfast.conf.fence_devices import check_fence_daemon, check_fencing
 from standfast.conf.fencing.outlets import check_outlets
@@ -79,6 +79,7 @@ def only_services(document: Document, verdict: Verdict) -> Verdict:
 
 def _check(root: Element, agents: Agents, machine: Machine) -> Iterator[Finding]:
     everything, of_rm = walk(root), all_of_rm(root)
+    resources = without_actions(of_rm)
     yield from check_cluster(root)
     yield from check_shape(root, everything)
     yield from check_nodes(root)
@@ -91,7 +92,7 @@ def _check(root: Element, agents: Agents, machine: Machine) -> Iterator[Finding]
     yield from check_logging(root)
     yield from check_votequorum(root)
     yield from check_survivors(root)
-    yield from check_links_are_seen(root, of_rm)
+    yield from check_links_are_seen(root, resources)
     yield from check_quorum_device(root)
     yield from check_fencing(root, machine)
     yield from check_outlets(root)
@@ -100,16 +101,16 @@ def _check(root: Element, agents: Agents, machine: Machine) -> Iterator[Finding]
     yield from check_quorum_disk(root)
     yield from check_names(root)
     yield from check_groups(root, machine.agents if agents is None else agents)
-    yield from check_service_addresses(root, of_rm, machine)
+    yield from check_service_addresses(root, resources, machine)
     yield from check_storage(root, machine.disks)
     yield from check_circles(root)
     yield from check_names_of_resources(of_rm)
     yield from check_places(root)
     yield from check_times(root, of_rm)
-    yield from check_device_addresses(root, of_rm)
-    yield from check_outsiders(root, of_rm)
+    yield from check_device_addresses(root, resources)
+    yield from check_outsiders(root, resources)
     yield from check_secrets(everything)
-    yield from check_machine(root, of_rm, machine)
+    yield from check_machine(root, resources, machine)
 
 
 def _in_order(findings: Iterable[Finding]) -> tuple[Finding, ...]:

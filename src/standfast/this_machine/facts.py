@@ -12,7 +12,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from standfast.conf.corosync.node_addresses import names_in, service_addresses
-from standfast.conf.document import Document, Element, all_of_rm, walk
+from standfast.conf.document import Document, Element, all_of_rm, without_actions
 from standfast.conf.fencing.fence_agent_quirks import PREFIX, cuts_access, is_fence_agent
 from standfast.conf.fencing.fence_option_names import canonical
 from standfast.conf.findings import Finding
@@ -80,7 +80,7 @@ def see_machine(
     if document is None and data:
         document = read(data)
     root = document.root if isinstance(document, Document) else None
-    of_rm = () if root is None else all_of_rm(root)
+    of_rm = () if root is None else without_actions(all_of_rm(root))
     named = () if root is None else _named_agents(root)
     described, endless = _described(named, environ, prints)
     others = (
@@ -154,7 +154,7 @@ def see_machine(
             for kind, agent in known_agents.items()
         },
         hints=frozenset(kind for kind, agent in others.items() if agent.hints),
-        disks={} if root is None else _disks(root),
+        disks=_disks(of_rm),
     )
 
 
@@ -283,9 +283,9 @@ def _named_agents(root: Element) -> tuple[str, ...]:
     return tuple(sorted({agent for device in devices if (agent := text_of(device, "agent"))}))[:ASKED_MAX]
 
 
-def _disks(root: Element) -> Mapping[str, str]:
+def _disks(of_rm: Sequence[Element]) -> Mapping[str, str]:
     """What the devices of the file are here; those that this machine has not, such as disks of other nodes, are left out."""
-    named = (text_of(element, "device") for element in walk(root) if element.get("device"))
+    named = (text_of(element, "device") for element in of_rm if element.get("device"))
     return {text: number for text in named if text and (number := _disk(text))}
 
 

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from tests.contract.engines.arena import company, equal_votes, flag, gather, heard, last_view, numbered
 from tests.contract.engines.corosync_arena import CorosyncArena
 from tests.contract.engines.promises import Witness
+from tests.corosync.waiting import eventually
 
 from standfast.engine.contract import Notice
 from standfast.engine.corosync.group_frames import VERSION
@@ -137,9 +138,7 @@ def test_a_daemon_among_others_of_another_release_goes_and_says_why(corosync: Co
     corosync.token_ms = 4000  # who is slow to say its version is not to be left out as one that hangs
     corosync.host_up(1)
     corosync.host_up(2)
-    corosync.wait(
-        lambda: "members.1.status (str) = joined" in corosync.run(2, "corosync-cmapctl", "runtime.")
-    )
+    eventually(lambda: "members.1.status (str) = joined" in corosync.run(2, "corosync-cmapctl", "runtime."))
     with corosync.stranger(1, bytes((VERSION + 1,))):
         text, code = refusal(corosync, 2)
     assert "install the same release of standfast on both" in text
@@ -184,7 +183,7 @@ def test_quorum_is_steady_while_an_update_changes_the_votes(corosync: CorosyncAr
         for witness in witnesses:
             corosync.run(witness.nodeid, "sed", "-i", change, "/etc/corosync/corosync.conf")
         corosync.run(1, "corosync-cfgtool", "-R")
-        corosync.wait(lambda: all(expected_votes(corosync, n) == 3 * after for n in (1, 2, 3)))  # noqa: B023
+        eventually(lambda: all(expected_votes(corosync, n) == 3 * after for n in (1, 2, 3)))  # noqa: B023
     assert [witness.events[count:] for witness, count in zip(witnesses, known, strict=True)] == [[], [], []]
 
 
