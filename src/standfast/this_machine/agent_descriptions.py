@@ -2,13 +2,15 @@
 
 import os
 import re
+import select
 import signal
 import subprocess
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from threading import Timer
+from typing import TypeVar
 
 from standfast.conf.document import Element
 from standfast.conf.fencing.fence_agent_quirks import PREFIX as FENCE_PREFIX
@@ -24,16 +26,34 @@ ASKED_MAX = 32  # agents of one kind that are asked; a file with more of them is
 AT_ONCE = 4
 AGENT_BYTES_MAX = 1024 * 1024  # how much of a resource agent is read; the longest known has 90 KB
 _TYPE = re.compile(r"""<resource-agent\b[^<>]*?\sname=\\?["']([\w.-]+)\\?["']""")
+_Asked = TypeVar("_Asked")
+_Said = TypeVar("_Said")
 
 
-Prints = Callable[[Sequence[str], Mapping[str, str]], bytes]
-"""`what_it_prints`, or what remembers that."""
+class Asker:
+    """How agents are asked to describe themselves: by a command, which has time and threads."""
+
+    def prints(self, words: Sequence[str], environ: Mapping[str, str]) -> bytes:
+        """Return what a program prints, of what never ends the beginning. Raises OSError, TimeoutExpired."""
+        return what_it_prints(words, environ, METADATA_S_MAX)
+
+    def each(self, ask: Callable[[_Asked], _Said], asked: Sequence[_Asked]) -> list[_Said]:
+        """Return what `ask` does for each."""
+        with ThreadPoolExecutor(AT_ONCE) as pool:
+            return list(pool.map(ask, asked))
+
+
+PATIENT = Asker()
 
 
 def what_it_prints(
-    words: Sequence[str], environ: Mapping[str, str], limit_s: float = METADATA_S_MAX
+    words: Sequence[str],
+    environ: Mapping[str, str],
+    limit_s: float,
+    begun: Callable[[int], None] | None = None,
 ) -> bytes:
-    """Return what a program prints, of what never ends the beginning. Raises OSError, TimeoutExpired."""
+    """As `Asker.prints`; `begun` is told the process. What that leaves behind with its output is not waited for longer."""
+    deadline_s, text = time.monotonic() + limit_s, bytearray()
     with subprocess.Popen(
         words,
         stdin=subprocess.DEVNULL,
@@ -43,19 +63,25 @@ def what_it_prints(
         start_new_session=True,
     ) as child:
         assert child.stdout is not None
-        limit = Timer(limit_s, _end, (child,))
-        limit.start()
-        text = child.stdout.read(METADATA_BYTES_MAX + 1)
-        is_late = not limit.is_alive()
-        limit.cancel()
-        _end(child)
-    if is_late:
-        raise subprocess.TimeoutExpired(child.args, limit_s)
-    return text
+        readable = select.poll()
+        readable.register(child.stdout, select.POLLIN)
+        try:
+            if begun is not None:
+                begun(child.pid)
+            while len(text) <= METADATA_BYTES_MAX:
+                left_s = deadline_s - time.monotonic()
+                if left_s <= 0 or not readable.poll(left_s * 1000):
+                    raise subprocess.TimeoutExpired(child.args, limit_s)
+                if not (piece := os.read(child.stdout.fileno(), METADATA_BYTES_MAX + 1 - len(text))):
+                    break
+                text += piece
+        finally:
+            _end(child)
+    return bytes(text)
 
 
 def resource_agents_of_others(
-    of_rm: Iterable[Element], folder: Path, ocf_root: Path, prints: Prints = what_it_prints
+    of_rm: Iterable[Element], folder: Path, ocf_root: Path, asker: Asker = PATIENT
 ) -> Mapping[str, AgentMetadata]:
     """Return what the agents say that a cluster.conf names and that are not ours, by type in lower case.
 
@@ -63,14 +89,13 @@ def resource_agents_of_others(
     """
     kinds = {element.name for element in of_rm}
     files = sorted(_files(kinds, folder, ocf_root))[:ASKED_MAX]
-    with ThreadPoolExecutor(AT_ONCE) as pool:
-        found = list(pool.map(lambda one: _ask(one[0], one[1], ocf_root, prints), files)) if files else []
+    found = asker.each(lambda one: _ask(one[0], one[1], ocf_root, asker), files)
     return {agent.type.lower(): agent for agent in found if agent is not None}
 
 
 def resource_agent_of_others(kind: str, folder: Path, ocf_root: Path) -> AgentMetadata | None:
     """Return what an agent says that is not ours; None where it is not here, or says nothing."""
-    said = (_ask(name, file, ocf_root, what_it_prints) for name, file in _files({kind}, folder, ocf_root))
+    said = (_ask(name, file, ocf_root, PATIENT) for name, file in _files({kind}, folder, ocf_root))
     return next((agent for agent in said if agent is not None), None)
 
 
@@ -122,13 +147,13 @@ def _files(kinds: set[str], folder: Path, ocf_root: Path) -> Iterator[tuple[str,
             yield kind, installed[kind.lower()]
 
 
-def _ask(kind: str, file: Path, ocf_root: Path, prints: Prints) -> AgentMetadata | None:
+def _ask(kind: str, file: Path, ocf_root: Path, asker: Asker) -> AgentMetadata | None:
     if not file.is_file() or not os.access(file, os.X_OK):
         return None
     is_ocf = kind.startswith(PREFIX)
     environ = {"PATH": AGENT_PATH, "OCF_ROOT": str(ocf_root if is_ocf else file.parent)}
     try:
-        agent = parse_metadata(prints((str(file), "meta-data"), environ))
+        agent = parse_metadata(asker.prints((str(file), "meta-data"), environ))
     except (OSError, subprocess.TimeoutExpired, AgentError):
         return None
     return as_resource(agent, *kind.split(".", 2)[1:]) if is_ocf else agent

@@ -5,8 +5,7 @@ import shutil
 import stat
 import subprocess
 import sys
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from msgspec import Struct
@@ -34,12 +33,11 @@ from standfast.resources.ocf_agents import named_agents
 from standfast.resources.pacemaker_only import why_refused
 from standfast.this_machine.agent_descriptions import (
     ASKED_MAX,
-    AT_ONCE,
-    Prints,
+    PATIENT,
+    Asker,
     beginning,
     resource_agents_of_others,
     types_in,
-    what_it_prints,
 )
 from standfast.this_machine.host_lookup import addresses_of
 
@@ -60,17 +58,17 @@ class _Interface(Struct):
     addr_info: list[_Address] = []
 
 
-def load_here(name: str, data: bytes, environ: Mapping[str, str], prints: Prints = what_it_prints) -> Loaded:
+def load_here(name: str, data: bytes, environ: Mapping[str, str], asker: Asker = PATIENT) -> Loaded:
     """Read and check a file, also against this machine."""
     document = read(data)
-    return load_document(name, document, machine=see_machine(environ, data, document, prints))
+    return load_document(name, document, machine=see_machine(environ, data, document, asker))
 
 
 def see_machine(
     environ: Mapping[str, str],
     data: bytes = b"",
     document: Document | Finding | None = None,
-    prints: Prints = what_it_prints,
+    asker: Asker = PATIENT,
 ) -> Machine:
     """Look at this machine; nothing is changed.
 
@@ -82,11 +80,9 @@ def see_machine(
     root = document.root if isinstance(document, Document) else None
     of_rm = () if root is None else without_actions(all_of_rm(root))
     named = () if root is None else _named_agents(root)
-    described, endless = _described(named, environ, prints)
+    described, endless = _described(named, environ, asker)
     others = (
-        {}
-        if root is None
-        else resource_agents_of_others(of_rm, Path(AGENT_DIRECTORY), Path(OCF_ROOT), prints)
+        {} if root is None else resource_agents_of_others(of_rm, Path(AGENT_DIRECTORY), Path(OCF_ROOT), asker)
     )
     installed = types_in(Path(AGENT_DIRECTORY))
     known_agents = {**BUILTIN_AGENTS, **others, **CERTAIN_AGENTS}
@@ -160,10 +156,10 @@ def see_machine(
 
 def describe_fence_agent(program: str, environ: Mapping[str, str]) -> AgentMetadata:
     """Return what a fence agent says of itself. Raises OSError, TimeoutExpired, AgentError."""
-    return parse_metadata(_metadata_text(program, environ, what_it_prints))
+    return parse_metadata(_metadata_text(program, environ, PATIENT))
 
 
-def _metadata_text(program: str, environ: Mapping[str, str], prints: Prints) -> bytes:
+def _metadata_text(program: str, environ: Mapping[str, str], asker: Asker) -> bytes:
     """Return what a fence agent prints about itself, of what never ends the beginning. Raises as above.
 
     Any other program would take `-o metadata` in its own way, and `sort` would empty a file.
@@ -173,7 +169,7 @@ def _metadata_text(program: str, environ: Mapping[str, str], prints: Prints) -> 
             f"{program} is no fence agent: its name does not begin with {PREFIX}", code="agent-metadata"
         )
     environ = {"PATH": search_path(environ), "LC_ALL": "C.UTF-8", "HOME": environ.get("HOME", "/")}
-    return prints((program, "-o", "metadata"), environ)
+    return asker.prints((program, "-o", "metadata"), environ)
 
 
 def search_path(environ: Mapping[str, str]) -> str:
@@ -313,7 +309,7 @@ def _is_unfit(agent: str, environ: Mapping[str, str]) -> bool:
 
 
 def _described(
-    agents: Collection[str], environ: Mapping[str, str], prints: Prints
+    agents: Sequence[str], environ: Mapping[str, str], asker: Asker
 ) -> tuple[Mapping[str, AgentMetadata], frozenset[str]]:
     """What each agent says of itself, without those that are not here or say nothing; and those that never end."""
 
@@ -322,7 +318,7 @@ def _described(
         if program is None:
             return None
         try:
-            text = _metadata_text(program, environ, prints)
+            text = _metadata_text(program, environ, asker)
             if len(text) > METADATA_BYTES_MAX:
                 endless.add(agent)
             return parse_metadata(text)
@@ -333,8 +329,5 @@ def _described(
         return None
 
     endless: set[str] = set()
-    if not agents:
-        return {}, frozenset()
-    with ThreadPoolExecutor(AT_ONCE) as pool:
-        found = {agent: known for agent, known in zip(agents, pool.map(ask, agents), strict=True) if known}
+    found = {agent: known for agent, known in zip(agents, asker.each(ask, agents), strict=True) if known}
     return found, frozenset(endless)

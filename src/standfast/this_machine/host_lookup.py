@@ -1,7 +1,7 @@
 """The addresses of names, as this machine finds them in a short time: its resolver may wait for a server that is gone."""
 
+import _thread
 import socket
-import threading
 import time
 from collections.abc import Callable, Collection, Mapping
 
@@ -26,14 +26,18 @@ def addresses_of(
     """Return the addresses of those names for which `look` is done in time."""
     found: dict[str, tuple[str, ...]] = {}
 
-    def take(name: str) -> None:
-        found[name] = look(name)
+    def take(name: str, busy: _thread.LockType) -> None:
+        try:
+            found[name] = look(name)
+        finally:
+            busy.release()
 
-    # The program's end does not wait for such threads.
-    threads = [threading.Thread(target=take, args=(name,), daemon=True) for name in list(names)[:NAMES_MAX]]
-    for thread in threads:
-        thread.start()
+    # The program's end does not wait for such threads, nor does their start hang where memory is short.
+    locks = {name: _thread.allocate_lock() for name in list(names)[:NAMES_MAX]}
+    for name, busy in locks.items():
+        busy.acquire()
+        _thread.start_new_thread(take, (name, busy))
     give_up = time.monotonic() + limit_s
-    for thread in threads:
-        thread.join(max(0.0, give_up - time.monotonic()))
+    for busy in locks.values():
+        busy.acquire(timeout=max(0.0, give_up - time.monotonic()))
     return dict(found)

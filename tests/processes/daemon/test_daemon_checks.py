@@ -1,9 +1,11 @@
 """A real daemon checks a cluster.conf against its machine, and finds what `standfast check` finds."""
 
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -101,3 +103,29 @@ def test_agent_that_hangs_is_ended_and_left_to_the_command(cluster: Town, tmp_pa
     assert isinstance(answer, Failure)
     assert "use: standfast check" in answer.text
     assert checked(node, cluster.conf()).valid
+
+
+def test_what_an_agent_leaves_behind_holds_up_neither_the_answer_nor_the_daemon_s_end(
+    cluster: Town, tmp_path: Path
+) -> None:
+    (node,) = cluster.nodes
+    install(tmp_path, first='setsid sleep 1000 & echo $! >"$0.left"')
+    text = cluster.conf().replace("</fencedevices>", DEVICE)
+    left = tmp_path / "fence_own.left"
+    assert isinstance(node.ask(CheckConfig(text, "f")), Failure)
+    try:
+        assert node.end() == 0
+    finally:
+        with suppress(OSError, ValueError):
+            os.kill(int(left.read_text()), signal.SIGKILL)
+
+
+def test_description_beside_an_agent_is_read_again_when_it_is_another(cluster: Town, tmp_path: Path) -> None:
+    (node,) = cluster.nodes
+    text = cluster.conf().replace("</fencedevices>", DEVICE)
+    install(tmp_path, first='exec cat "$0.metadata"')
+    found = []
+    for takes in ("port", "colour"):
+        (tmp_path / "fence_own.metadata").write_text(AGENT.format(takes=takes, first="").split("'")[1])
+        found.append("colour" in "".join(checked(node, text).findings))
+    assert found == [True, False]

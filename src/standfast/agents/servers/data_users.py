@@ -49,6 +49,9 @@ class Note(Struct, frozen=True, kw_only=True):
     works: tuple[Work, ...]
 
 
+_NOTES = json.Decoder(Note)  # made once, in the fork server: each check would take a millisecond for it
+
+
 def note_data(env: Mapping[str, str], mains: Collection[int]) -> None:
     """Note what the resource works on now; `mains` are those of its processes that stand alone."""
     before = _noted(env)
@@ -187,7 +190,7 @@ def _path(link: Path, kind: int) -> str:
 
 def _noted(env: Mapping[str, str]) -> tuple[Work, ...]:
     try:
-        note = from_json(_note(env).read_bytes(), Note, bytes_max=_NOTE_BYTES_MAX)
+        note = from_json(_note(env).read_bytes(), _NOTES, bytes_max=_NOTE_BYTES_MAX)
     except (OSError, UnreadableError):
         return ()
     return note.works if note.source == _source(env) else ()

@@ -29,6 +29,7 @@ def run() -> int:
             early = propose_early(sys.argv[2], os.environ)
             versions = None if early is None or early.findings is None else early.versions()
         except KeyboardInterrupt:
+            sys.stderr.writelines(f"{line}\n" for line in (early and early.findings) or ())
             sys.stderr.write(INTERRUPTED)
             raise
         if early is not None and versions is not None:

@@ -6,31 +6,67 @@ for which the daemon's end does not wait. Whenever it is busy or slow, the comma
 
 import asyncio
 import logging
+import math
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from queue import SimpleQueue
 from threading import Thread
+from typing import TypeVar
 
 from standfast.conf.redact import SECRET_NEARBY
 from standfast.node.control.control_socket import Reply
-from standfast.this_machine.agent_descriptions import what_it_prints
+from standfast.this_machine.agent_descriptions import Asker, what_it_prints
 from standfast.this_machine.facts import load_here
 from standfast.wire.config import CHECKED_CHARS_MAX, CheckConfig, ConfigChecked
 from standfast.wire.control import Answer, Failure
 
 AGENTS_S_MAX = 2.0  # for all agents of a file together to describe themselves
+KEPT_S = 600.0  # how long that counts for the next files; it may depend on more than the agent's own files
 _NOT_NOW = Failure(code="daemon-busy", text="the daemon cannot check this file at once; use: standfast check")
 
-_Stamp = tuple[str, int, int]  # a program, when its file was changed (ns), and its size
+_Said = dict[
+    object, tuple[float, bytes]
+]  # for a program as it is now: when it was asked, and what it has printed
+_Asked = TypeVar("_Asked")
+_Told = TypeVar("_Told")
 
 logger = logging.getLogger(__name__)
 
 
 class _LateError(Exception):
     """An agent takes its time, which is no fault of the file's."""
+
+
+class _HastyAsker(Asker):
+    """Asks for one file, without threads; `before` is what was said for the last one."""
+
+    def __init__(self, before: _Said) -> None:
+        self.said: _Said = {}
+        self._before = before
+        self._began_s = time.monotonic()
+
+    # typing.override, which these would carry, comes with Python 3.12.
+    def prints(self, words: Sequence[str], environ: Mapping[str, str]) -> bytes:  # type: ignore[explicit-override]
+        """Raises _LateError, too."""
+        program = Path(words[0])
+        key = (program, _stamp(program), _stamp(program.with_suffix(".metadata")))
+        asked_s, text = self._before.get(key, (-math.inf, b""))
+        if asked_s + KEPT_S < self._began_s:
+            asked_s, left_s = self._began_s, self._began_s + AGENTS_S_MAX - time.monotonic()
+            try:
+                text = what_it_prints(words, environ, left_s, _make_ordinary)
+            except subprocess.TimeoutExpired:
+                raise _LateError from None
+        if b"</resource-agent>" in text:
+            self.said[key] = (asked_s, text)
+        return text
+
+    def each(self, ask: Callable[[_Asked], _Told], asked: Sequence[_Asked]) -> list[_Told]:  # type: ignore[explicit-override]
+        """One after the other: the daemon's end would wait for the threads of a pool."""
+        return [ask(one) for one in asked]
 
 
 class ConfigCheck:
@@ -42,7 +78,7 @@ class ConfigCheck:
         self._loop = asyncio.get_running_loop()
         self._calls: SimpleQueue[tuple[CheckConfig, Reply]] = SimpleQueue()
         self._is_busy = False
-        self._said: dict[_Stamp, bytes] = {}  # by the agents of the last file
+        self._asker = _HastyAsker({})
         Thread(target=self._serve, name="checks", daemon=True).start()
 
     def take_call(self, call: CheckConfig, reply: Reply) -> None:
@@ -71,25 +107,22 @@ class ConfigCheck:
         reply(answer)
 
     def _check(self, call: CheckConfig) -> ConfigChecked:
-        deadline_s = time.monotonic() + AGENTS_S_MAX
-        before, self._said = self._said, {}
-
-        def prints(words: Sequence[str], environ: Mapping[str, str]) -> bytes:
-            status = Path(words[0]).stat()
-            stamp = (words[0], status.st_ctime_ns, status.st_size)
-            text = self._said[stamp] = before.get(stamp) or _in_time(words, environ, deadline_s)
-            return text
-
-        loaded = load_here(call.name, call.document.encode(), self._environ, prints)
+        self._asker = _HastyAsker(self._asker.said)
+        loaded = load_here(call.name, call.document.encode(), self._environ, self._asker)
         has_secrets = SECRET_NEARBY.search(call.document) is not None
         return ConfigChecked(valid=loaded.cluster is not None, secrets=has_secrets, findings=loaded.lines)
 
 
-def _in_time(words: Sequence[str], environ: Mapping[str, str], deadline_s: float) -> bytes:
-    left_s = deadline_s - time.monotonic()
-    if left_s <= 0:
-        raise _LateError
+def _stamp(file: Path) -> tuple[int, int] | None:
+    """Return what tells a file from another one in its place."""
     try:
-        return what_it_prints(words, environ, left_s)
-    except subprocess.TimeoutExpired:
-        raise _LateError from None
+        status = file.stat()
+    except OSError:
+        return None
+    return status.st_ctime_ns, status.st_size
+
+
+def _make_ordinary(pid: int) -> None:
+    """The daemon is spared when memory is short; what it starts is not."""
+    with suppress(OSError):
+        Path(f"/proc/{pid}/oom_score_adj").write_text("0")
