@@ -64,7 +64,8 @@ def _config(state: ClusterState, request: ConfigRequest) -> ActivateConfig | Rej
     objection = (
         _taken_id(state, request.cluster)
         or blockade(state, request.cluster)
-        or exchanged(state, request.cluster)
+        # This takes a look at all services, so it is asked once, and not at each decision until then.
+        or (staging.is_staged(state, request.id) and exchanged(state, request.cluster))
         or moved_keys(state.config, request.cluster)
     )
     if text := objection:

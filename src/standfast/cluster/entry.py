@@ -10,7 +10,7 @@ from standfast.cluster.epoch import Epoch
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.rollout_state import RolloutReported
-from standfast.cluster.state import ClusterState, OperatorRequest
+from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest, OperatorRequest
 from standfast.cluster.support_entries import Talk
 from standfast.cluster.surroundings import Surrounded
 from standfast.decoding import from_json
@@ -202,6 +202,13 @@ _encoder = msgspec.json.Encoder()
 def encode(entry: Entry) -> bytes:
     """Return the payload for the engine."""
     return _encoder.encode(entry)
+
+
+def label_of(entry: Entry) -> bytes:
+    """Return what tells an entry from all others; it is asked at each step, and a configuration may have megabytes."""
+    if isinstance(entry, Request) and isinstance(entry.request, ConfigRequest | HaltRequest):
+        return f"{entry.view_id} {entry.request.id}".encode()
+    return encode(entry)
 
 
 def decode(payload: bytes, bytes_max: int = ENTRY_BYTES_MAX) -> Entry:

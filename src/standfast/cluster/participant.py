@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from standfast.cluster import brought_config, inquorate, log, node_work, pending_requests
 from standfast.cluster import decide as policy
 from standfast.cluster.coordinator_duties import lead
-from standfast.cluster.entry import Barrier, Entry, encode
+from standfast.cluster.entry import Barrier, Entry, label_of
 from standfast.cluster.last_transitions import last_transitions
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import (
@@ -388,7 +388,7 @@ def _report(node: Participant, entries: tuple[Entry, ...]) -> tuple[Participant,
     if not entries and not node.reported and node.reported_in == view.view_id:
         return node, []
     on_their_way = node.reported if node.reported_in == view.view_id else ()
-    labels = {encode(entry): entry for entry in entries}
+    labels = {label_of(entry): entry for entry in entries}
     # What is not wanted any more has arrived; forgetting it lets the same report be made again later.
     still = {label: None for label in on_their_way if label in labels}
     fresh = [label for label in labels if label not in still]

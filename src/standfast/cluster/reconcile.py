@@ -204,10 +204,16 @@ def _take_part(  # noqa: PLR0917
     # A newer file stays on the disk until it is judged, unless somebody waits for another one.
     is_spared = own_work.brought is not None and state.distribution is None
     is_written = version == own_work.disk_version or is_pausing or is_spared
-    # Who asked for many services waits until the file is on all disks: it comes first, since they keep the node busy.
-    # None of them could start sooner: each waits until every member has looked for it.
-    puts_off = state.distribution is not None and len(services.unseen) > INITIALIZED_AT_ONCE
-    if services.unseen and not puts_off and not _lets_go(unsettled, me.nodeid, tasks):
+    # Who asks for a change waits until the file is on all disks: it comes first, since many new services keep the node
+    # busy, and a node that is too slow with the file fails the change.
+    is_changing = state.staging is not None or state.distribution is not None
+    puts_off = is_changing and len(services.unseen) > INITIALIZED_AT_ONCE
+    if (
+        services.unseen
+        and not puts_off
+        and not _is_ahead_of_log(unsettled, me.nodeid)
+        and not _lets_go(unsettled, me.nodeid, tasks)
+    ):
         tasks.extend(_initialize(services))
     tasks.extend(_attempts(state, me, own_work, allowed))
     if own_work.attempts or own_work.fenced:
@@ -260,6 +266,15 @@ def _initialize(services: Comparison) -> tuple[InitializeService, ...]:
     if not services.unseen:
         return ()
     return tuple(InitializeService(service=name) for name in nsmallest(INITIALIZED_AT_ONCE, services.unseen))
+
+
+def _is_ahead_of_log(unsettled: Collection[tuple[ServiceRecord | None, ServiceWork]], me: NodeId) -> bool:
+    """Whether the log has yet to bring back what was found of many new services: each step goes through all of those."""
+    untold = (
+        record is not None and record.is_new and me in record.may_run_on and work.phase is Phase.STOPPED
+        for record, work in unsettled
+    )
+    return sum(untold) > 2 * INITIALIZED_AT_ONCE
 
 
 def _lets_go(

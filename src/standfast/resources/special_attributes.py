@@ -22,10 +22,13 @@ PLACE_ATTRIBUTES = (
     "__max_restarts",
     "__restart_expire_time",
 )
+_USUAL = Place()
 
 
 def read_place(element: ResourceElement, *, top_level: bool) -> tuple[Place, tuple[str, ...]]:
     """Return the element's `__` attributes, and a sentence for each that has no effect as it is written."""
+    if not any(name.startswith("__") for name, _ in element.attributes):
+        return _USUAL, ()
     independence = _read_independence(element.get("__independent_subtree") or "")
     problems = []
     if top_level and independence is not Independence.NONE:

@@ -382,7 +382,7 @@ def _without_shared_non_critical(trees: tuple[Tree, ...]) -> tuple[Tree, ...]:
     )
     return tuple(
         tree
-        if tree.root is None
+        if tree.root is None or not places
         else structs.replace(tree, root=_with_independence_of_shared(tree.root, places))
         for tree in trees
     )

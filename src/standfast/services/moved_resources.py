@@ -69,15 +69,14 @@ def exchange(taking: Mapping[ServiceName, Collection[ServiceName]]) -> tuple[Ser
 
 def taken_in(records: Iterable[ServiceRecord], after: Definitions) -> tuple[ServiceName, ...]:
     """Return guests that stood alone and become part of a service: they would be let run on, and start there once more."""
+    gone = [r.name for r in records if r.name not in after and is_guest(r.name) and _runs(r)]
     inside = {
         f"vm:{value}"
-        for one in after.values()
+        for one in (after.values() if gone else ())
         for kind, name, value in _things(one)
         if (kind, name) == ("vm", "name")
     }
-    return tuple(
-        r.name for r in records if is_guest(r.name) and r.name in inside and r.name not in after and _runs(r)
-    )
+    return tuple(name for name in gone if name in inside)
 
 
 def holding(record: ServiceRecord, records: Iterable[ServiceRecord]) -> tuple[ServiceName, ...]:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from standfast.conf.model import ResourceElement, ResourceManager
 from standfast.ids import ServiceName
 from standfast.resources.builtin import CERTAIN_AGENTS
+from standfast.services.remembered import remembered
 
 POLICY = frozenset({"domain", "autostart", "hardrecovery", "exclusive", "recovery", "priority"})
 """Attributes of a service or a vm whose change restarts nothing."""
@@ -24,7 +25,8 @@ LEFT_OUT = "left out"
 """The type of an element around one that its service is to run without, since another one took it; no XML has this name."""
 
 
-def definitions(rm: ResourceManager) -> dict[ServiceName, ResourceElement]:
+@remembered  # for thousands of services it takes a second
+def definitions(rm: ResourceManager) -> Mapping[ServiceName, ResourceElement]:
     """Return each service's tree with what its `ref`s refer to and its types' defaults; equal trees need no restart.
 
     A `ref` means a name, or else an attribute that only the agents know. These may differ from node to node, while all

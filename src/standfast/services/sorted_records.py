@@ -9,6 +9,8 @@ from itertools import compress
 from operator import attrgetter, is_not
 from typing import Protocol, TypeVar
 
+from standfast.services.remembered import remembered
+
 
 class Named(Protocol):
     """What has a name."""
@@ -20,6 +22,8 @@ class Named(Protocol):
 
 
 R = TypeVar("R", bound=Named)
+
+MANY = 100  # from so many records on, a look at all takes longer than remembering it
 
 _name = attrgetter("name")
 
@@ -67,7 +71,7 @@ def with_part(records: tuple[R, ...], before: tuple[R, ...], after: tuple[R, ...
 def changed(before: tuple[R, ...], after: tuple[R, ...]) -> list[R]:
     """Return the records of `after` that are not the same objects in `before`: those of an entry are a few."""
     if len(before) == len(after):
-        return list(compress(after, map(is_not, before, after)))
+        return [after[at] for at in _other_places(before, after)]
     same = set(map(id, before))
     return [record for record in after if id(record) not in same]
 
@@ -77,11 +81,21 @@ def followed(before: tuple[R, ...], after: tuple[R, ...]) -> list[R] | None:
     if before is after:
         return []
     if len(before) == len(after):
-        differ = bytes(map(is_not, before, after))
-        span = slice(differ.find(1), differ.rfind(1) + 1)  # those of a decision are often side by side
-        old, news = compress(before[span], differ[span]), [*compress(after[span], differ[span])]
-        if [*map(_name, old)] == [*map(_name, news)]:
-            return news
+        places = _other_places(before, after)
+        if all(before[at].name == after[at].name for at in places):
+            return [after[at] for at in places]
     news = changed(before, after)
     added = sum(find(before, new.name) is None for new in news)
     return news if len(before) + added == len(after) else None
+
+
+def _other_places(before: tuple[Named, ...], after: tuple[Named, ...]) -> tuple[int, ...]:
+    """Return where the same number of records has other objects; after each entry, half a dozen parts of a daemon ask."""
+    return (_remembered_places if len(after) >= MANY else _places)(before, after)
+
+
+def _places(before: tuple[Named, ...], after: tuple[Named, ...]) -> tuple[int, ...]:
+    return tuple(compress(range(len(after)), map(is_not, before, after)))
+
+
+_remembered_places = remembered(_places)

@@ -60,7 +60,7 @@ def rests(record: ServiceRecord, service: Service | None, situation: Situation) 
     if state is ServiceState.STOPPED:
         waits_for_all_new = record.is_new and situation.looking
         return record.parked or waits_for_all_new or not dependency_met(service, situation.around)
-    return False
+    return state in (ServiceState.DISABLED, ServiceState.FAILED)
 
 
 def _news(before: Neighbourhood, after: Neighbourhood) -> list[ServiceRecord] | None:

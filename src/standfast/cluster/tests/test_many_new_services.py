@@ -40,3 +40,26 @@ def test_disk_that_hangs_holds_the_new_services_up_for_as_long_as_the_update_wai
 def test_node_that_has_the_file_looks_for_none_of_them_before_the_answer_is_out() -> None:
     story, _ = updated(INITIALIZED_AT_ONCE + 1)
     assert len(story.world.machines[1].daemon.services.unseen) == INITIALIZED_AT_ONCE + 1
+
+
+def unseen(story: ClusterStory) -> int:
+    return len(story.world.machines[1].daemon.services.unseen)
+
+
+def test_node_looks_for_no_more_of_them_while_it_is_asked_to_check_another_file() -> None:
+    story, _ = updated(10 * INITIALIZED_AT_ONCE)
+    for command in ("stage 3 by hand", "update by=1 version=3 join=7", "stored 3 config ok"):
+        story.tell(command)
+    assert unseen(story) > INITIALIZED_AT_ONCE
+    story.tell("staged 3 failed")
+    assert unseen(story) == 0
+
+
+def test_node_looks_for_no_more_of_them_than_the_log_keeps_up_with() -> None:
+    story, _ = updated(6 * INITIALIZED_AT_ONCE)
+    for command in ("slowly", "stored 3 config ok"):
+        story.tell(command)
+    while story.world.machines[1].daemon.session.state.distribution is not None:
+        story.tell("reads 1 1")
+    assert unseen(story) == 3 * INITIALIZED_AT_ONCE
+    assert started(story.tell("settle")) == 6 * INITIALIZED_AT_ONCE

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 
 from msgspec.structs import replace
 
@@ -107,8 +108,16 @@ def _with_changes(
     """Say of a new cluster.conf what it has changed, without passwords: who was away has only the last version."""
     if old is None or old.document == new.document:
         return lines
-    before, after = read(old.document.encode()), read(new.document.encode())
+    text = changes_in_words(old.document, new.document)
+    return [
+        replace(line, words=text) if text and line.event == "config.activated" else line for line in lines
+    ]
+
+
+@lru_cache(maxsize=1)  # it is asked ahead, in a thread: long files take seconds
+def changes_in_words(old: str, new: str) -> str:
+    """Return on one line what differs between two cluster.conf; "" where one cannot be read."""
+    before, after = read(old.encode()), read(new.encode())
     if not (isinstance(before, Document) and isinstance(after, Document)):
-        return lines
-    text = one_line("; ".join(changes(before, after)) or "nothing but the version", TEXT_CHARS_MAX)
-    return [replace(line, words=text) if line.event == "config.activated" else line for line in lines]
+        return ""
+    return one_line("; ".join(changes(before, after)) or "nothing but the version", TEXT_CHARS_MAX)

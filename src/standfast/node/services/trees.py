@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct, json, structs
 
-from standfast.conf.model import Cluster
+from standfast.conf.model import Cluster, ResourceManager
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId, ServiceName
 from standfast.node.files.files import put_in_place, read_record, remove_file, replace_file
@@ -153,6 +153,7 @@ class Definitions:
         self._agents = agents
         self._find_agents = find_agents
         self._trees: dict[ServiceName, Tree] = {}
+        self._built: tuple[ResourceManager, Agents, Forest] | None = None  # the last ones, and from what
 
     @property
     def services(self) -> Collection[ServiceName]:
@@ -160,11 +161,18 @@ class Definitions:
         return self._trees.keys()
 
     def use(self, cluster: Cluster) -> None:
-        """Build the trees of this configuration."""
-        forest = build_trees(cluster.rm, self._agents)
+        """Take the trees of this configuration."""
+        forest = self.build(cluster)
         self._trees = {tree.service: tree for tree in forest.trees}
         for finding in (*forest.findings, *(finding for tree in forest.trees for finding in tree.findings)):
             logger.warning("config.resource", extra={"line": finding.line, "finding": finding.text})
+
+    def build(self, cluster: Cluster) -> Forest:
+        """Return the trees of a configuration, and keep them for `use`. A thread may call it."""
+        built, agents = self._built, dict(self._agents)
+        if built is None or built[:2] != (cluster.rm, agents):
+            built = self._built = (cluster.rm, agents, build_trees(cluster.rm, agents))
+        return built[2]
 
     def forest_of(self, cluster: Cluster) -> Forest:
         """Return the trees of another configuration, by this node's agents."""

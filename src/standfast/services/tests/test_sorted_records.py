@@ -4,8 +4,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.ids import ServiceName
-from standfast.services.record import ServiceRecord
-from standfast.services.sorted_records import changed, find, part_of, with_part, with_record, without
+from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.sorted_records import (
+    MANY,
+    changed,
+    find,
+    followed,
+    part_of,
+    with_part,
+    with_record,
+    without,
+)
 
 names = st.text("abc", max_size=2).map(ServiceName)
 
@@ -48,3 +57,20 @@ def test_changes_to_a_part_are_those_to_the_whole(
     whole = tuple(ServiceRecord(name=name) for name in sorted(set(there)))
     part = part_of(whole, (name for name, _ in changes))
     assert with_part(whole, part, after_changes(part)) == after_changes(whole)
+
+
+@given(st.lists(st.integers(0, MANY - 1), min_size=1))
+def test_changes_among_many_records_are_found_by_whoever_asks(numbers: list[int]) -> None:
+    first = records = tuple(
+        ServiceRecord(name=ServiceName(f"s{n:03}"), state=ServiceState.STOPPED) for n in range(MANY)
+    )
+    for number in numbers:
+        before, new = records, ServiceRecord(name=records[number].name, state=ServiceState.STARTED)
+        records = with_record(before, new)
+        assert changed(before, records) == followed(before, records) == [new]
+        assert {record.name for record in changed(first, records)} >= {new.name}
+    assert followed(first, records) == [records[number] for number in sorted(set(numbers))]
+    assert (
+        followed(records, (*records[1:], ServiceRecord(name=ServiceName("t"), state=ServiceState.STOPPED)))
+        is None
+    )

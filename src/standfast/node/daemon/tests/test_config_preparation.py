@@ -1,0 +1,67 @@
+"""What takes long of a new configuration is done before it comes into force, and not on the daemon's loop."""
+
+import asyncio
+import cProfile
+
+from msgspec.structs import replace
+
+from standfast.cluster.activation import activate, exchanged
+from standfast.cluster.proposal import ActivateConfig
+from standfast.cluster.state import ClusterState
+from standfast.cluster.tests.cluster_story import ClusterStory
+from standfast.node.daemon.config_preparation import prepare_activation
+from standfast.node.ledger.bookkeeper import changes_in_words
+from standfast.node.services.trees import Definitions
+from standfast.resources.builtin import BUILTIN_AGENTS
+
+LONG = {"build_trees", "_definition", "read"}  # functions whose time grows with the file
+
+
+def staged() -> ClusterState:
+    """A cluster whose members all have a proposed configuration."""
+    story = ClusterStory()
+    for command in (
+        "nodes 1 2",
+        "service web",
+        "begin",
+        "stage 2 by hand",
+        "update by=1 version=2 add=mail has=10.0.0.1",
+    ):
+        story.tell(command)
+    state = story.world.machines[1].daemon.session.state
+    return replace(state, staging=replace(state.staging, waiting=()))
+
+
+def long_calls(state: ClusterState, trees: Definitions) -> set[str]:
+    """Do what a daemon does when the configuration comes into force."""
+    (request,) = state.requests
+    with cProfile.Profile() as profile:
+        assert exchanged(state, request.cluster) == ""
+        active = activate(state, ActivateConfig(request=request.id, because=""))
+        trees.use(active.config)
+        changes_in_words(state.document, active.document)
+    assert sorted(trees.services) == ["mail", "web"]
+    return LONG & {getattr(entry.code, "co_name", "") for entry in profile.getstats()}
+
+
+def test_nothing_long_is_left_for_the_moment_of_the_change() -> None:
+    changes_in_words.cache_clear()
+    assert long_calls(staged(), Definitions(BUILTIN_AGENTS)) == LONG
+    changes_in_words.cache_clear()
+    state, trees = staged(), Definitions(BUILTIN_AGENTS)
+
+    async def prepare() -> None:
+        await prepare_activation(state, state.requests[0].id, trees, asyncio.get_running_loop().time())
+
+    asyncio.run(prepare())
+    assert long_calls(state, trees) == set()
+
+
+def test_trees_are_built_anew_where_an_agent_has_come_since() -> None:
+    agents = {kind: agent for kind, agent in BUILTIN_AGENTS.items() if kind != "ip"}
+    trees, cluster = Definitions(agents), staged().requests[0].cluster
+    trees.use(cluster)
+    assert list(trees.missing()) == ["mail"]
+    agents["ip"] = BUILTIN_AGENTS["ip"]
+    trees.use(cluster)
+    assert trees.missing() == {}

@@ -1,0 +1,20 @@
+"""A function's last results are known again by the very objects that it was given."""
+
+from standfast.services.remembered import KEPT, remembered
+
+
+def test_result_is_kept_for_the_same_objects_and_not_for_equal_ones() -> None:
+    joined = remembered(lambda one, other: [*one, *other])
+    one, other = [1], [2]
+    first = joined(one, other)
+    assert (first, joined(one, other) is first) == ([1, 2], True)
+    assert joined(one, [2]) is not first
+    assert joined(other, one) == [2, 1]
+
+
+def test_only_the_last_ones_are_kept() -> None:
+    copied = remembered(list)
+    given = [[number] for number in range(KEPT + 1)]
+    results = [copied(one) for one in given]
+    assert copied(given[1]) is results[1]
+    assert copied(given[0]) is not results[0]
