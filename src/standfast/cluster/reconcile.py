@@ -246,7 +246,8 @@ def _take_part(  # noqa: PLR0917
     elif own_work.epoch_kept == epoch and me.nodeid not in state.kept:
         facts.append(EpochKept(epoch=epoch))
     leave = False
-    is_done = member.leaving and not tasks and not _is_awaited(state, me)
+    # It cannot say that nothing runs here before it has looked for every new service.
+    is_done = member.leaving and not tasks and not services.unseen and not _is_awaited(state, me)
     if is_done and not any(needs_care(w) for w in own_work.services):
         if any(me.nodeid in record.may_run_on for record in state.services):
             facts.append(Vacant())

@@ -63,3 +63,13 @@ def test_node_looks_for_no_more_of_them_than_the_log_keeps_up_with() -> None:
         story.tell("reads 1 1")
     assert unseen(story) == 3 * INITIALIZED_AT_ONCE
     assert started(story.tell("settle")) == 6 * INITIALIZED_AT_ONCE
+
+
+def test_node_that_leaves_looks_for_all_of_them_first() -> None:
+    story, _ = updated(4 * INITIALIZED_AT_ONCE)
+    machines = story.world.machines
+    by_hand = max(machines[2].daemon.services.unseen)
+    for command in (f"2 runs {by_hand}", "leave 2", "stored 3 config ok"):
+        story.tell(command)
+    assert machines[2].daemon is None
+    assert [nodeid for nodeid, machine in machines.items() if by_hand in machine.truth] in ([1], [3])
