@@ -3,7 +3,6 @@
 Pure, for functions that are, and whose arguments and results nobody changes.
 """
 
-from collections import deque
 from collections.abc import Callable
 from functools import wraps
 from operator import is_
@@ -19,15 +18,16 @@ KEPT = (
 
 def remembered(function: Callable[[*Arguments], Result]) -> Callable[[*Arguments], Result]:
     """Return the function, which works nothing out again for the arguments of its last calls."""
-    last: deque[tuple[tuple[*Arguments], Result]] = deque(maxlen=KEPT)
+    last: tuple[
+        tuple[tuple[*Arguments], Result], ...
+    ] = ()  # replaced whole: a thread may call at the same time
 
     @wraps(function)
     def remembering(*arguments: *Arguments) -> Result:
-        for known, result in tuple(last):  # a thread may call at the same time
-            if all(map(is_, known, arguments)):
-                return result
-        result = function(*arguments)
-        last.appendleft((arguments, result))
-        return result
+        nonlocal last
+        found = next((one for one in last if all(map(is_, one[0], arguments))), None)
+        found = found or (arguments, function(*arguments))
+        last = (found, *[one for one in last if one is not found])[:KEPT]
+        return found[1]
 
     return remembering

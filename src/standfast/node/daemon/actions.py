@@ -42,7 +42,7 @@ from standfast.engine.contract import Engine
 from standfast.fencing.domain import CancelAttempt, StartAttempt
 from standfast.node.control.desk import Desk
 from standfast.node.corosync.live_reload import Follower, as_all_read_it
-from standfast.node.daemon.config_preparation import prepare_activation
+from standfast.node.daemon.config_preparation import answer_by_s, prepare_activation
 from standfast.node.daemon.end_reason import Ending, Killed, Left, Refused, Restarting
 from standfast.node.daemon.sender import Sender
 from standfast.node.fencing.attempts import Attempts
@@ -189,7 +189,7 @@ class Actions:
 
     async def _stage_config(self, request: str, document: str) -> None:
         """Check a proposed configuration by what this node has, and put it beside the active one."""
-        path, began_s = self._place.cluster_conf, asyncio.get_running_loop().time()
+        path, until_s = self._place.cluster_conf, answer_by_s(self._participant().session.state)
         loaded = await self._read(document)
         if loaded.cluster is None:
             text = f"it is not valid here: {'; '.join(loaded.lines[:3])}"
@@ -200,7 +200,7 @@ class Actions:
             unstaged = await staged
             text = unfit or unstaged
             if not text and (state := self._participant().session.state) is not None:
-                await prepare_activation(state, request, self._workshop.definitions, began_s)
+                await prepare_activation(state, request, self._workshop.definitions, until_s)
         if text:
             self._drop_staged()
             self._history.add("config.not-stored", self._nodename, text)

@@ -7,21 +7,25 @@ others fence its node.
 import asyncio
 from contextlib import suppress
 
-from standfast.cluster.staging import STAGE_MS_MAX, proposed
+from standfast.cluster.staging import proposed
 from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.node.ledger.bookkeeper import changes_in_words
 from standfast.node.services.trees import Definitions
 from standfast.services.restart_needed import definitions
 
-WAIT_S_MAX = (
-    STAGE_MS_MAX / 1000 - 5
-)  # from the start of the staging; a node that says nothing in time fails the update
+MARGIN_S = 5.0  # for the answer's way: a node that says nothing in time fails the update
+
+
+def answer_by_s(state: ClusterState | None) -> float:
+    """Return the loop's time until which a staging that begins now may be prepared."""
+    left_ms = 0 if state is None or state.staging is None else state.staging.deadline_ms - state.now_ms
+    return asyncio.get_running_loop().time() + left_ms / 1000 - MARGIN_S
 
 
 async def prepare_activation(
-    state: ClusterState, request_id: str, trees: Definitions, began_s: float
+    state: ClusterState, request_id: str, trees: Definitions, until_s: float
 ) -> None:
-    """Work it out for a proposed configuration; `began_s` is the loop's time at which its staging has begun."""
+    """Work it out for a proposed configuration; it is waited for until the loop's time `until_s`."""
     request = proposed(state, request_id)
     if not isinstance(request, ConfigRequest):
         return
@@ -33,5 +37,5 @@ async def prepare_activation(
         changes_in_words(state.document, request.document)
 
     with suppress(TimeoutError):
-        async with asyncio.timeout_at(began_s + WAIT_S_MAX):
+        async with asyncio.timeout_at(until_s):
             await asyncio.to_thread(work_out)

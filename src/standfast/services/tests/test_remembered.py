@@ -18,3 +18,11 @@ def test_only_the_last_ones_are_kept() -> None:
     results = [copied(one) for one in given]
     assert copied(given[1]) is results[1]
     assert copied(given[0]) is not results[0]
+
+
+def test_what_was_asked_for_last_stays_longest() -> None:
+    copied, active = remembered(list), [0]
+    first = copied(active)
+    for number in range(2 * KEPT):
+        copied([number])
+        assert copied(active) is first

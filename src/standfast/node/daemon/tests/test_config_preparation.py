@@ -9,7 +9,7 @@ from standfast.cluster.activation import activate, exchanged
 from standfast.cluster.proposal import ActivateConfig
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.cluster_story import ClusterStory
-from standfast.node.daemon.config_preparation import prepare_activation
+from standfast.node.daemon.config_preparation import answer_by_s, prepare_activation
 from standfast.node.ledger.bookkeeper import changes_in_words
 from standfast.node.services.trees import Definitions
 from standfast.resources.builtin import BUILTIN_AGENTS
@@ -51,7 +51,7 @@ def test_nothing_long_is_left_for_the_moment_of_the_change() -> None:
     state, trees = staged(), Definitions(BUILTIN_AGENTS)
 
     async def prepare() -> None:
-        await prepare_activation(state, state.requests[0].id, trees, asyncio.get_running_loop().time())
+        await prepare_activation(state, state.requests[0].id, trees, answer_by_s(state))
 
     asyncio.run(prepare())
     assert long_calls(state, trees) == set()
