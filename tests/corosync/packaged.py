@@ -72,7 +72,9 @@ def install(machines: Sequence[BootedMachine], checkout: str = str(ROOT)) -> Non
         str(path) for path in Path(sysconfig.get_path("purelib")).iterdir() if not path.name.startswith("pip")
     ]
     for machine in machines:
-        machine.must("mkdir", LIBRARIES)
+        machine.must(
+            "mkdir", "-p", LIBRARIES, "/etc/cluster"
+        )  # the last line of those steps; the host may have none
         for path, text in OFFLINE.items():
             machine.write(path, text)
         machine.must("ln", "-s", "-t", LIBRARIES, *ours)

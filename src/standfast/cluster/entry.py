@@ -205,9 +205,9 @@ def encode(entry: Entry) -> bytes:
 
 
 def label_of(entry: Entry) -> bytes:
-    """Return what tells an entry from all others; it is asked at each step, and a configuration may have megabytes."""
+    """Return JSON that tells an entry from all others; it is asked at each step, and a configuration may have megabytes."""
     if isinstance(entry, Request) and isinstance(entry.request, ConfigRequest | HaltRequest):
-        return f"{entry.view_id} {entry.request.id}".encode()
+        return _encoder.encode(("Request", entry.view_id, entry.request.id))
     return encode(entry)
 
 

@@ -85,7 +85,7 @@ class Masks:
                 element = "device" if key == "arguments" else str(around.get("type", ""))
                 pairs = tuple((str(name), str(value)) for name, value in part)
                 return replace_secrets(pairs, element, self._mask)
-            case list() if key == "reported":  # entries of the log, as they were sent
+            case list() if key == "reported":  # entries of the log, by their labels
                 return [b64encode(self.hide(b64decode(text))).decode() for text in part]
             case list():
                 return [self._hidden(key, value, around) for value in part]

@@ -69,7 +69,7 @@ def test_node_that_leaves_looks_for_all_of_them_first() -> None:
     story, _ = updated(4 * INITIALIZED_AT_ONCE)
     machines = story.world.machines
     by_hand = max(machines[2].daemon.services.unseen)
-    for command in (f"2 runs {by_hand}", "leave 2", "stored 3 config ok"):
+    for command in (f"2 runs {by_hand}", "leave 2", "stored 3 config ok", "stored 3 epoch ok"):
         story.tell(command)
     assert machines[2].daemon is None
     assert [nodeid for nodeid, machine in machines.items() if by_hand in machine.truth] in ([1], [3])

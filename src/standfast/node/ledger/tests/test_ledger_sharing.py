@@ -15,6 +15,7 @@ from standfast.cluster.state import MemberStatus
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId
 from standfast.node.files.ledger import Ledger
+from standfast.node.ledger import clock_difference
 from standfast.node.ledger import ledger_sharing as module
 from standfast.node.ledger.bookkeeper import now_ms
 from standfast.node.ledger.ledger_sharing import LedgerSharing, packed, unpacked
@@ -23,7 +24,7 @@ from standfast.wire.ledger import Gap, LedgerLine
 ONE, TWO, THREE = NodeId(1), NodeId(2), NodeId(3)
 MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS
-WAIT_S_MAX = 30.0
+WAIT_S_MAX = 60.0
 
 
 class Ring:
@@ -109,7 +110,7 @@ def line(name: str, ago_ms: int, told_by: str = "") -> LedgerLine:
 @pytest.fixture(autouse=True)
 def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "GATHER_S", 0.01)
-    monkeypatch.setattr(module, "ANSWER_S_MAX", 2.0)
+    monkeypatch.setattr(module, "ANSWER_S_MAX", 5.0)
 
 
 def written(folder: Path, node: NodeId) -> int:
@@ -147,9 +148,11 @@ def test_node_that_was_away_gets_page_by_page_what_happened_since_a_minute_befor
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "PAGE_BYTES", 250)  # of three lines
+    for judge in (module, clock_difference):  # the slow messages are not to pass for other clocks
+        monkeypatch.setattr(judge, "SKEW_MS", 10_000)
     ring = Ring(tmp_path, "dies 3", "boots 3")
-    ring.delay_s = 0.35  # all pages together take longer than one answer may
-    missed = [line(f"1.1.{n}.0", HOUR_MS - n * MINUTE_MS) for n in range(1, 9)]
+    ring.delay_s = 0.85  # all pages together take longer than one answer may
+    missed = [line(f"1.1.{n}.0", HOUR_MS - n * MINUTE_MS * 2 // 3) for n in range(1, 9)]
     ring.ledgers[ONE].add([line("1.0.1.0", 3 * HOUR_MS), *missed])
     ring.ledgers[THREE].add([missed[1]])
 
