@@ -9,7 +9,6 @@ import pwd
 import signal
 import subprocess
 import sys
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import STANDINS, Bench
 
+from standfast.agents.process_table import began
 from standfast.wire.paths import paths_under
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
@@ -28,6 +28,10 @@ PREPARE = (
     f'mkdir -p {USUAL}; echo 9.1 >{USUAL}/PG_VERSION; exec "$0" "$@"'
 )
 ENTER = ("unshare", "--mount", "--propagation", "private", "sh", "-ec", PREPARE)
+# As pg_ctl does it: it looks now and then whether the old server is gone.
+RESTART = (
+    'while [ -e "/proc/$2/exe" ]; do sleep 0.05; done; sleep 0.3; cd "$1"; rm -f lingers; exec "$0" -D "$1"'
+)
 
 
 @pytest.fixture(name="apart", scope="module")
@@ -96,18 +100,25 @@ def test_nothing_works_on_the_data_of_a_database_that_is_stopped(
     assert not lock.exists()
 
 
+@pytest.mark.parametrize("lingers", ["", "with its lock", "without its lock"])
 def test_database_that_somebody_restarts_by_hand_does_not_outlive_the_stop(
-    bench: Bench, postgres: dict[str, str]
+    bench: Bench, postgres: dict[str, str], lingers: str
 ) -> None:
+    if lingers:
+        (bench.folder / "lingers").write_text(lingers)
     bench.agent("postgres-8", "start", **postgres)
     lock = bench.folder / "postmaster.pid"
     server = int(lock.read_text().split()[0])
     program = str(bench.programs / "postgres")
-    words = bench.command("sh", "-c", 'read _; cd "$1"; exec "$0" -D "$1"', program, str(bench.folder))
-    with subprocess.Popen(words, stdin=subprocess.PIPE, env={"PATH": os.environ["PATH"]}) as by_hand:
-        os.kill(server, signal.SIGINT)
-        assert eventually(lambda: not lock.exists())
-        threading.Timer(0.5, lambda: by_hand.communicate(b"now\n")).start()
+    words = bench.command("sh", "-c", RESTART, program, str(bench.folder), str(server))
+    os.kill(server, signal.SIGINT)
+    has_begun = {
+        "": lambda: began(server) is None,
+        "with its lock": lambda: "stopping" in lock.read_text(),
+        "without its lock": lambda: not lock.exists(),
+    }
+    assert eventually(has_begun[lingers])
+    with subprocess.Popen(words, env={"PATH": os.environ["PATH"]}) as by_hand:
         status, text = bench.agent("postgres-8", "stop", **postgres)
         by_hand.kill()
     told = f"postgres (process {by_hand.pid}) is told to end: it still works on the data"

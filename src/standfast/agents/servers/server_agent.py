@@ -51,7 +51,7 @@ class Application(Struct, frozen=True, kw_only=True):
     """One kind of server.
 
     `command` checks the parameters and says how to run it. `exchange` is how it is known to work; `is_ready`, where it is
-    given, is asked in addition when it starts. `signals`: what tells it to end, and, where there is one, what tells it to
+    given, is asked, too, at its start and stop. `signals`: what tells it to end, and, where there is one, what tells it to
     hurry. `recovers`: after a crash it mends its data before it answers, and is given all the time that it needs.
     `by_port`: the ports where it speaks something else. `lock`: of a server that works in the folder of its data, and alone
     there, the file that it removes when it ends in order. `reload_signal`: what makes it read its configuration anew, and
@@ -106,9 +106,14 @@ def agent_of(application: Application) -> Main:
         except OperationError as error:
             say(out, f"{error}; it has all the time of the stop")
         usual_s = math.inf
-        if main_process(env) is not None:
+        if main_process(env) is None:
+            may_return = was_told_to_end(env)
+        else:
             wake(env)  # one that was only suspended answers then, and has all the time
-            usual_s = math.inf if answers(env) else FAILED_S
+            is_heard = answers(env)
+            usual_s = math.inf if is_heard else FAILED_S
+            # One that does not serve may be in the middle of somebody's restart: a database's end takes its time.
+            may_return = application.lock is not None and not (is_heard and application.is_ready(env))
         number, hurry = application.signals
         end_server(
             env,
@@ -117,7 +122,7 @@ def agent_of(application: Application) -> Main:
             number=number,
             hurry=hurry,
             owns_folder=application.lock is not None,
-            returns_s=RETURN_S if was_told_to_end(env) else 0,
+            returns_s=RETURN_S if may_return else 0,
             orphans_s=application.orphans_s,
         )
         stand_down(env)
