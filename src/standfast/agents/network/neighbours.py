@@ -36,7 +36,9 @@ ANNOUNCEMENT_GAP_MS = (
     20  # between the two announcements; long before any other node could have the address next
 )
 
-_DRAIN_MS_MAX = 10  # longest reading on after the deadline, of what had arrived before it
+_LATE_FRAMES_MAX = (
+    2000  # read after the deadline; no time bounds that, since a busy machine holds an agent up at any point
+)
 _SO_ATTACH_FILTER = 26
 _SOL_PACKET = 263
 _PACKET_ADD_MEMBERSHIP = 1
@@ -72,10 +74,9 @@ class Link:
 
     def claimant(self) -> str | None:
         """Return the link address of another machine that answers for the address in CLAIM_WAIT_MS; None: none does."""
-        began = time.monotonic()
-        for deadline_ms in (PROBE_GAP_MS, CLAIM_WAIT_MS):
+        for wait_ms in (PROBE_GAP_MS, CLAIM_WAIT_MS - PROBE_GAP_MS):
             self._link.send(self._probe)
-            for frame in _frames(self._link, began + deadline_ms / 1000):
+            for frame in _frames(self._link, time.monotonic() + wait_ms / 1000):
                 found = self._recognise(frame)
                 if found:
                     return found
@@ -128,7 +129,10 @@ def link_of(interface: Interface, address: Address) -> Iterator[Link]:
 
 def _frames(link: socket.socket, deadline_s: float) -> Iterator[bytes]:
     """Yield the frames that arrive before the deadline, those already waiting included even when it has passed."""
-    while (left_s := deadline_s - time.monotonic()) > -_DRAIN_MS_MAX / 1000:
+    late = 0
+    while late < _LATE_FRAMES_MAX:
+        left_s = deadline_s - time.monotonic()
+        late += left_s <= 0
         if not select.select([link], [], [], max(0.0, left_s))[0]:
             return
         with contextlib.suppress(BlockingIOError):

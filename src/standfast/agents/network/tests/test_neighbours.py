@@ -1,0 +1,31 @@
+"""The probe for an address, on a pair of sockets in place of a link."""
+
+import socket
+import time
+from ipaddress import IPv4Address
+
+from standfast.agents.network.arp_packets import arp_announcements, mac_bytes
+from standfast.agents.network.interfaces import Interface
+from standfast.agents.network.neighbours import CLAIM_WAIT_MS, Link
+
+ADDRESS = IPv4Address("192.0.2.7")
+OWN, OTHER = "02:00:00:00:00:01", "02:00:00:00:00:02"
+
+
+class HeldUp(socket.socket):
+    """Whoever sends on it loses the processor for longer than the whole probe."""
+
+    def send(self, data, flags=0):
+        sent = super().send(data, flags)
+        time.sleep(2 * CLAIM_WAIT_MS / 1000)
+        return sent
+
+
+def test_answer_that_waits_behind_others_is_heard_by_an_agent_that_was_held_up() -> None:
+    near, far = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    with HeldUp(fileno=near.detach()) as held_up, far:
+        link = Link(Interface(name="eth0", mac=OWN), ADDRESS, held_up)
+        assert link.claimant() is None
+        for address in (ADDRESS + 1, ADDRESS + 2, ADDRESS):
+            far.send(arp_announcements(mac_bytes(OTHER), address)[0])
+        assert link.claimant() == OTHER
