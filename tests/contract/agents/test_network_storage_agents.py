@@ -73,6 +73,15 @@ def test_file_system_of_a_server_stays_while_another_service_uses_it(bench: Benc
     assert bench.agent("netfs", "status", **given)[0] == 7
 
 
+def users_of_another(bench: Bench) -> list[int]:
+    """Who uses a file system that nobody uses: all files of all processes are looked at for it."""
+    ask = "from standfast.agents.storage.occupants import *; print(*(one.pid for one in users_of('511:511')))"
+    found = subprocess.run(
+        bench.command(sys.executable, "-c", ask), check=True, capture_output=True, timeout=30
+    )
+    return [int(pid) for pid in found.stdout.split()]
+
+
 def test_file_system_whose_server_is_gone_is_unmounted(bench: Bench) -> None:
     point = bench.folder / "data"
     point.mkdir()
@@ -92,6 +101,7 @@ def test_file_system_whose_server_is_gone_is_unmounted(bench: Bench) -> None:
             bench.command(sys.executable, "-c", ask), check=True, capture_output=True, timeout=60
         )
         assert f"pid={user.pid}," in found.stdout.decode()
+        assert user.pid not in users_of_another(bench)
         status, text = bench.agent("netfs", "stop", force_unmount="1", **given)
         assert (status, f"(process {user.pid})" in text) == (0, True)
     os.close(silent)

@@ -14,6 +14,7 @@ from pathlib import Path
 from msgspec import Struct, json
 
 from standfast.agents.contract import instance
+from standfast.agents.file_identity import identity_of
 from standfast.agents.process_table import Process, name_of, other_pids, stat_fields
 from standfast.agents.servers.control_group import FOLDER
 from standfast.decoding import UnreadableError, from_json
@@ -80,11 +81,10 @@ def _workplace(pid: int) -> Workplace | None:
     try:
         program = Path(os.readlink(f"/proc/{pid}/exe")).name.removesuffix(" (deleted)")  # noqa: PTH115
         words = Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0 ")
-        folder = os.stat(f"/proc/{pid}/cwd")  # noqa: PTH116 - in whichever view of files
-        root = os.stat(f"/proc/{pid}/root")  # noqa: PTH116
+        folder, root = identity_of(f"/proc/{pid}/cwd"), identity_of(f"/proc/{pid}/root")
     except OSError:
         return None
-    where = "" if os.path.samestat(folder, root) else f"{folder.st_dev}:{folder.st_ino}"
+    where = "" if folder == root else f"{folder.device}:{folder.inode}"
     return Workplace(program=program, folder=where, words=words.decode(errors="replace"))
 
 

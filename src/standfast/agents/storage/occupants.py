@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from standfast.agents.file_identity import identity_of
 from standfast.agents.process_table import Process, name_of, youngest_first
 
 MORE_S_MAX = 0.1  # how long others are looked for when one is found
@@ -64,7 +65,7 @@ def _uses(pid: int, device: int | None, point: str) -> bool:
         return _names(pid, point)
     for link in _links(pid):
         with suppress(OSError):
-            if os.stat(link).st_dev == device:  # noqa: PTH116 - of what the link stands for, in whichever view of files
+            if identity_of(link).device == device:
                 return True
     with suppress(OSError):
         maps = _maps(pid)
