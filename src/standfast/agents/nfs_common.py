@@ -11,6 +11,7 @@ from pathlib import Path, PurePosixPath
 from typing import TextIO
 
 from standfast.agents.contract import Exit, Operation, OperationError, absolute_path, parameter
+from standfast.agents.process_table import other_pids, read_of
 from standfast.agents.programs import call
 
 PACKAGE = "nfs-kernel-server"
@@ -54,9 +55,9 @@ def release(point: str) -> None:
 
 def is_mountd_there() -> bool:
     """Tell whether anybody answers the kernel's question who may use what."""
-    for name in Path("/proc").glob("[0-9]*/comm"):
+    for pid in other_pids():
         with suppress(OSError):
-            if name.read_text(errors="replace").strip() in _MOUNTDS:
+            if read_of(pid, "comm").decode(errors="replace").strip() in _MOUNTDS:
                 return True
     return False
 

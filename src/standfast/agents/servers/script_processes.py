@@ -26,7 +26,6 @@ from standfast.agents.process_table import (
     name_of,
     other_pids,
     stat_fields,
-    youngest_first,
 )
 from standfast.agents.program_stop import FAILED_S, Ending
 from standfast.agents.programs import must
@@ -161,18 +160,10 @@ def note_followers(env: Mapping[str, str], unit: str) -> None:
 
 
 def _taken_in() -> list[int]:
-    """Return the living children of this process, the youngest first."""
-    own, own_start = str(os.getpid()), int(began(os.getpid()) or 0)
-    found = []
-    for pid in youngest_first():
-        fields = stat_fields(pid)
-        if fields is None:
-            continue
-        if int(fields[19]) < own_start:
-            break
-        if fields[1] == own and fields[0] not in "ZX":
-            found.append(pid)
-    return found
+    """Return the living children of this process. Their numbers tell nothing: they may lie among those of old processes."""
+    own = str(os.getpid())
+    found = ((pid, stat_fields(pid)) for pid in other_pids())
+    return [pid for pid, fields in found if fields and fields[1] == own and fields[0] not in "ZX"]
 
 
 def _of_sessions(sessions: Collection[str]) -> list[int]:

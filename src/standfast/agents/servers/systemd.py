@@ -9,6 +9,7 @@ import os
 import re
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
@@ -181,6 +182,9 @@ def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[st
         free_to_stop(unit)
     ended = _stopped_within(env, unit, min(QUICK_S, wait_s))
     if ended is None:
+        # A busy systemd may not have heard of the stop, and no time be left to tell it: nothing is killed unasked.
+        with suppress(OperationError):
+            call(("systemctl", "stop", "--no-block", "--", unit), package="systemd", limit_s=time_left_s(env))
         if has_died:
             reload_units()
         take_clock(env, unit, found)

@@ -1,7 +1,6 @@
 """Who is in the way of a stop, and for how long it goes on."""
 
 import io
-import os
 import subprocess
 from collections.abc import Iterator
 
@@ -31,4 +30,4 @@ def test_stop_goes_on_when_somebody_was_in_the_way_until_a_moment_ago(child: int
 
 def test_youngest_processes_are_looked_at_first(child: int) -> None:
     pids = youngest_first()
-    assert pids.index(child) < pids.index(os.getppid())
+    assert pids.index(child) < pids.index(1)

@@ -9,6 +9,7 @@ import stat
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from standfast.cli.client import Ask
@@ -202,12 +203,12 @@ def _inodes(proc: Path, protocol: str, port: int) -> Iterator[str]:
 def _program(proc: Path, inode: str) -> str:
     """Return the name of the program that has a socket, "" where that cannot be seen."""
     wanted = f"socket:[{inode}]"
-    for descriptor in proc.glob("[0-9]*/fd/*"):
-        try:
-            if os.readlink(descriptor) == wanted:  # noqa: PTH115 - the target is no path
-                return (descriptor.parents[1] / "comm").read_text().strip()
-        except OSError:
-            continue
+    for process in proc.glob("[0-9]*"):
+        with suppress(OSError):  # it has ended, or is somebody else's
+            for descriptor in (process / "fd").iterdir():
+                with suppress(OSError):
+                    if os.readlink(descriptor) == wanted:  # noqa: PTH115 - the target is no path
+                        return (process / "comm").read_text(errors="replace").strip()
     return ""
 
 
