@@ -62,6 +62,16 @@ def test_flood_ends_with_its_connection(admin: Browser, nodes: StandIns, pair: l
     assert admin.get("/api/clusters/votus").json["spokesman"] == "vapp1"
 
 
+def fastest_s(admin: Browser, path: str) -> float:
+    """The best of three: a page that waits for a node does so each time, and a busy machine does not."""
+    took = []
+    for _ in range(3):
+        begun = time.monotonic()
+        assert admin.get(path).status == 200
+        took.append(time.monotonic() - begun)
+    return min(took)
+
+
 def test_node_that_reports_without_end_delays_no_page(
     admin: Browser, nodes: StandIns, pair: list[StandIn]
 ) -> None:
@@ -72,9 +82,7 @@ def test_node_that_reports_without_end_delays_no_page(
     nodes.tell(pair[1], report_of("vapp2", replace(status, view_id=99, services=many)))
     with admin.events("/api/events") as events:
         next(1 for _ in events if len(admin.get("/api/clusters/votus").json["services"]) == 3000)
-    begun = time.monotonic()
-    assert admin.get("/api/clusters").status == 200
-    assert time.monotonic() - begun < PAGE_S_MAX
+    assert fastest_s(admin, "/api/clusters") < PAGE_S_MAX
 
 
 def test_more_than_any_cluster_has_is_not_believed(
@@ -89,9 +97,8 @@ def test_more_than_any_cluster_has_is_not_believed(
 def test_silent_node_delays_no_page(admin: Browser, nodes: StandIns, pair: list[StandIn]) -> None:
     pair[1].hold = True
     problem(admin, "vapp2 tells the console nothing")
-    begun = time.monotonic()
+    assert fastest_s(admin, "/api/clusters/votus") < PAGE_S_MAX
     shown = admin.get("/api/clusters/votus").json
-    assert time.monotonic() - begun < PAGE_S_MAX
     assert [(node["name"], node["daemon"]) for node in shown["nodes"]] == [
         ("vapp1", "running"),
         ("vapp2", None),

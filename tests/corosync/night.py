@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 
 from msgspec import Struct
@@ -10,6 +10,8 @@ from tests.corosync.storm_lab import ADDRESS, storm_town
 from tests.corosync.storm_town import SERVICE, Town, now_ms
 from tests.corosync.test_storm_of_agents import STUBBORN
 from tests.corosync.waiting import eventually
+
+from standfast.errors import StandfastError
 
 QUEUE = "queue"
 WORDS = "the queue's index is damaged"  # what its agent says when it fails
@@ -125,7 +127,8 @@ def _leave_alone(town: Town, dark: str) -> None:
         town.lab.kill(name)
     town.logs(f"quorum.lost subject={dark}")
     for name in town.others(dark):
-        town.lab.power_on(name)
+        with suppress(StandfastError):  # when there is a quorum again, one that still boots is fenced
+            town.lab.power_on(name)
     _wait_for_all(town)
 
 

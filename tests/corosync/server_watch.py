@@ -47,10 +47,12 @@ class ServerWatch:
         self._is_over.set()
         self._thread.join()
 
-    def machines(self, name: str) -> list[str]:
-        """Return where each run of a server was, in their order."""
-        runs = sorted(self._listeners.copy(), key=lambda first: first.began)
-        return [first.machine for first in runs if first.name == name]
+    def counts(self, machine: str, pid: int) -> bool:
+        """Tell whether a process belongs to a run that counts."""
+        firsts = self._firsts.copy().items()
+        return any(
+            (one.machine, one.pid) == (machine, pid) and first in self._listeners for one, first in firsts
+        )
 
     def take_overlaps(self) -> list[tuple[Seen, Seen]]:
         """Return the runs that were there at the same time, but for those that were returned before."""

@@ -89,6 +89,12 @@ def test_check_has_nothing_against_the_services(shop: Shop) -> None:
     assert [finding for finding in before if finding["line"] >= CONF.count("\n") - 1] == []
 
 
+def await_watch(shop: Shop, machine: BootedMachine, server: Server) -> None:
+    """The watch knows the server as it runs now. It knows more runs than there were starts: `nginx -t` listens, too."""
+    main = int(main_process(machine, server))
+    eventually(f"{server.word} is seen on {machine.name}", lambda: shop.watch.counts(machine.name, main))
+
+
 @each
 def test_server_is_moved_and_killed_and_has_all_that_it_acknowledged(shop: Shop, server: Server) -> None:
     with shop.clients[server.word]:
@@ -96,13 +102,13 @@ def test_server_is_moved_and_killed_and_has_all_that_it_acknowledged(shop: Shop,
         for machine in (shop.second, shop.first):
             shop.move(server.word, machine)
             shop.await_records(server.word)
+            await_watch(shop, machine, server)
         old = processes(shop.first, server)
         shop.first.must("kill", "-9", min(old, key=int))
         eventually("its workers are gone", lambda: old.isdisjoint(processes(shop.first, server)), WAIT_S)
         shop.await_records(server.word)
     assert (shop.missing(server.word), processes(shop.second, server)) == (set(), set())
-    wanted = ["vapp2", "vapp1", "vapp1"]
-    eventually("each run was seen", lambda: shop.watch.machines(server.process)[-3:] == wanted)
+    await_watch(shop, shop.first, server)
 
 
 def test_server_that_ran_twice_would_be_seen(shop: Shop) -> None:
@@ -202,7 +208,14 @@ def test_servers_stay_beside_their_full_disks_and_go_on_when_there_is_room(shop:
 
 
 def test_disk_of_another_service_is_not_offered_for_a_copy(shop: Shop) -> None:
-    shop.second.must("systemd-run", "--unit=other", "--property=StateDirectory=other", "sleep", "infinity")
+    shop.second.must(
+        "systemd-run",
+        "--unit=other",
+        "--service-type=exec",
+        "--property=StateDirectory=other",
+        "sleep",
+        "infinity",
+    )
     ended = shop.second.run("standfast", "adopt", "other", "--name", "redis")
     assert (ended.returncode, 'the label "redis" is in use already' in ended.stderr) == (2, True)
 
@@ -228,7 +241,8 @@ def test_node_dies_and_nothing_that_was_acknowledged_is_missing_and_no_job_ran_t
         )
         shop.await_records(*shop.clients)
     assert {word: shop.missing(word) for word in shop.clients} == {word: set() for word in shop.clients}
-    assert {shop.watch.machines(server.process)[-1] for server in SERVERS} == {"vapp2"}
+    for server in SERVERS:
+        await_watch(shop, shop.second, server)
     await_job(shop.second)
     # The full disk has cut a line short.
     firsts = re.findall(r"(\S{25}) 0 vapp", shop.second.must("cat", "/srv/ledger/ticks"))

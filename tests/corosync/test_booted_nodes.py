@@ -246,6 +246,7 @@ def test_unit_is_started_checked_and_stopped_while_systemd_is_upgraded(node: Boo
     )
     node.must("systemctl", "daemon-reload")
     assert node.must("sh", "-c", f"{upgrades}; {rounds}; kill $upgrades", timeout_s=200) == ""
+    eventually("systemd is back", lambda: node.run("systemctl", "daemon-reload").returncode == 0)
 
 
 def test_script_that_lets_systemd_start_a_unit_is_known_by_the_units_main_process(

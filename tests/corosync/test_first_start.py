@@ -80,4 +80,4 @@ def test_daemon_that_begins_anew_is_handed_to_its_unit(machines: tuple[BootedMac
     worker = start_without_unit(node)
     assert "services here: 1" in node.must("standfast", "daemon", "restart")
     assert node.must("cat", "/run/worker.pid") == worker
-    assert daemons(node) == [node.unit("standfastd", "MainPID")]
+    eventually("the old one has ended", lambda: daemons(node) == [node.unit("standfastd", "MainPID")])

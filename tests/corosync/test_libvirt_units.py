@@ -35,6 +35,7 @@ def test_libvirt_is_started_without_the_clusters_guests() -> None:
 
         node.write(LIST, f"default {' '.join(GUESTS.values())}\n")
         node.must("systemctl", "start", "libvirt-guests")
+        node.must("journalctl", "--sync")
         said = node.must("journalctl", "--output", "cat", "--unit", "libvirt-guests")
         assert f'guest "{OURS}" is started by the cluster: libvirt-guests leaves it alone\n' in said
         assert f"\ndefault {GUESTS[OTHER]}\n" in said

@@ -154,6 +154,7 @@ def test_node_that_leaves_hands_its_service_over_and_is_not_fenced(pair: Town) -
     before = len(pair.history(other))
     pair.node(owner).run(["standfast", "leave"], timeout_s=60, check=True)
     assert pair.audit(members=(other,)) == other
+    pair.logs("lab: the daemon, process")  # it ends a moment after it has left
     pair.lab.operate_daemon(owner, DaemonAction.START)
     assert pair.audit() == other
     assert not any(event.startswith("fence.") for event, _ in pair.events(other, before))

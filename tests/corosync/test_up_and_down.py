@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -54,7 +55,7 @@ def test_three_nodes_start_one_after_the_other_stop_and_start_again(three: tuple
     assert "no quorum within 1 s: votes 1, needed 2; not reached: vapp2, vapp3" in first.refuses(
         "standfast", "up", "--wait-quorum", "1"
     )
-    assert "Waiting for quorum... done" in second.must(*UP)
+    assert re.search(r"Waiting for quorum(?s:.*?)\.\.\. done", second.must(*UP))
     assert "members vapp1, vapp2, vapp3" in third.must(*UP)
     eventually(lambda: first.members() == ["vapp1", "vapp2", "vapp3"], what="the membership")
     assert "vapp1 was up already\n[  OK  ]\nNext: " in first.must(*UP)
@@ -202,7 +203,7 @@ def test_daemon_that_hangs_is_named_and_given_up_with_force(two: tuple[Machine, 
     assert "the daemon is there and does not answer" in text
     assert "standfast down --force" in text
     assert "addresses, mounts and units of service:web may remain" in first.must(*DOWN, "--force")
-    assert first.runs() == []
+    eventually(lambda: first.runs() == [], what="the end of the agents' server")
 
 
 def test_services_that_a_dead_daemon_left_keep_the_node_up(two: tuple[Machine, ...]) -> None:

@@ -83,7 +83,8 @@ def test_node_that_was_added_meanwhile_is_known_before_corosync_starts(four: tup
 
     said = late.must(*UP)
     assert re.search(
-        r"Asking the other nodes for a newer list of nodes... done: vapp\d has version 2, which is used", said
+        r"Asking the other nodes for a newer list of nodes... done.*: vapp\d has version 2, which is used",
+        said,
     )
     eventually(lambda: first.members() == ["vapp1", "vapp2", "vapp3", "vapp4"], what="the membership")
     eventually(lambda: late.conf.read_text() == first.conf.read_text(), what="the file there")
@@ -132,6 +133,10 @@ def test_node_that_finds_other_addresses_for_the_names_is_told_which(three: tupl
 
     given_back = others[0].conf.read_text()
     others[0].must("ccs_tool", "delnode", "vapp3")
+    eventually(
+        lambda: all(setting(one, "nodelist.node.2.name") == "" for one in others),
+        what="the removal in corosync",
+    )
     update(others[0], given_back.replace('config_version="2"', 'config_version="3"'))
     third.must(*UP)
     eventually(lambda: others[0].members() == ["vapp1", "vapp2", "vapp3"], what="the membership")
@@ -162,12 +167,16 @@ def test_only_who_has_the_key_is_told_the_list_of_nodes(three: tuple[Machine, ..
     first.must("standfast", "up", "--no-wait")
     third.must("standfast", "up", "--no-wait")
     third.must(*DOWN)
-    assert "newer list of nodes... done: there is none" in third.must("standfast", "up", "--no-wait")
+    assert re.search(
+        "newer list of nodes... done.*: there is none", third.must("standfast", "up", "--no-wait")
+    )
     third.must(*DOWN)
     third.key.unlink()
     third.key.write_bytes(bytes(256))
     third.key.chmod(0o400)
-    assert "newer list of nodes... done: no node tells one" in third.must("standfast", "up", "--no-wait")
+    assert re.search(
+        "newer list of nodes... done.*: no node tells one", third.must("standfast", "up", "--no-wait")
+    )
 
 
 def test_corosync_that_runs_with_a_newer_list_of_nodes_keeps_it(three: tuple[Machine, ...]) -> None:

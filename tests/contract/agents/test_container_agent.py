@@ -16,6 +16,7 @@ from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import Bench
 
+from standfast.agents.process_table import began
 from standfast.wire.paths import paths_under
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
@@ -62,7 +63,7 @@ def kill(bench: Bench, *, watcher: bool = False) -> None:
     parent = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
     for each in (parent, pid) if watcher else (pid,):
         os.kill(each, signal.SIGKILL)
-    assert eventually(lambda: not Path(f"/proc/{pid}/exe").exists())
+    assert eventually(lambda: began(pid) is None)
 
 
 def test_container_is_made_anew_checked_and_removed(bench: Bench) -> None:
@@ -121,6 +122,11 @@ def test_container_that_podman_has_lost_from_sight_is_ended(bench: Bench) -> Non
 
 
 def test_container_that_ends_at_once_has_not_started(bench: Bench) -> None:
+    patient = bench.programs / "podman"  # "at once" is before the agent looks, however busy the machine is
+    patient.write_text(
+        '#!/bin/sh\n/usr/bin/podman "$@" || exit\n[ "$1" != run ] || /usr/bin/podman wait web >/dev/null\n'
+    )
+    patient.chmod(0o755)
     status, text = bench.agent("podman", "start", **web(bench, run_cmd="/bin/sh -c 'exit 3'"))
     assert (status, text.endswith("; see: podman logs web\n")) == (1, True)
 

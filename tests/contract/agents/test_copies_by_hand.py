@@ -72,7 +72,7 @@ class Crane:
 
     def has_saved(self, pid: int) -> bool:
         """Whether a process has ended in order."""
-        return (self.folder / f"saved.{pid}").exists() and not is_alive(pid)
+        return (self.folder / f"saved.{pid}").exists() and eventually(lambda: not is_alive(pid))
 
     def _ready(self) -> int:
         assert eventually(lambda: set(self.folder.glob("ready.*")) > self._seen)
@@ -135,7 +135,7 @@ def test_copy_that_comes_between_the_stop_and_the_start_of_a_recovery_is_ended(c
 def test_stop_waits_for_what_a_restart_of_the_script_by_hand_has_begun(crane: Crane) -> None:
     first = crane.start()
     copy = crane.by_hand(f"{crane.script} restart")
-    assert eventually(lambda: not is_alive(first))
+    assert eventually(lambda: (crane.folder / "pid").read_text() == f"{copy}\n" and not is_alive(first))
     assert crane.agent("status")[0] == 0
     assert (crane.agent("stop"), crane.has_saved(copy)) == ((0, ""), True)
 

@@ -83,6 +83,9 @@ class Site(NamedTuple):
 @pytest.fixture(name="view")
 def _view(tmp_path: Path) -> Iterator[View]:
     with fork_server(["unshare", "--mount", "--propagation", "private"]) as server:
+        server.run(
+            RunAgent(id=1, agent="service", operation="start")
+        )  # until it answers, its view may be the machine's
         yield View(server, tmp_path)
 
 

@@ -12,7 +12,7 @@ from tests.contract.engines.promises import broken_promises
 from tests.contract.engines.sim_arena import SimArena
 
 EMBEDDED = ("local", "sim-1", "sim-2", "sim-3")  # the simulated engine with three seeds
-LOCAL_TOKEN_MS_MIN = 1500  # its nodes are threads of the test, which a busy machine holds up
+LOCAL_TOKEN_MS_MIN = 3000  # its nodes are threads of the test, which a busy machine holds up
 ENGINES = (
     *EMBEDDED,
     pytest.param("corosync", marks=(pytest.mark.lab, pytest.mark.timeout(300))),

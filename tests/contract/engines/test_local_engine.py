@@ -8,7 +8,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -68,7 +68,8 @@ def test_a_sequencer_hangs_up_on_a_client_that_says_nothing(tmp_path: Path) -> N
         ending.callback(sequencer.end)
         client.settimeout(WAIT_S_MAX)
         client.connect(str(tmp_path / "s"))
-        client.send(b"\0")  # a frame has a length of four bytes
+        with suppress(BrokenPipeError):  # it may have hung up by now
+            client.send(b"\0")  # a frame has a length of four bytes
         assert client.recv(1) == b""
 
 
@@ -192,8 +193,8 @@ def test_a_daemon_that_works_through_a_long_backlog_is_not_given_up(alert_local:
 
     machine.start(work())
     local.wait(lambda: company(one) == (1, 2))
-    local.send(1, numbered(one, 1600))
-    local.wait(lambda: len(taken) == 1600)
+    local.send(1, numbered(one, 3200))
+    local.wait(lambda: len(taken) == 3200)
     assert len(one.views()) == 2
     machine.end()
 
@@ -242,7 +243,7 @@ def test_a_node_whose_messages_take_longer_than_the_token_is_given_up_until_heal
 ) -> None:
     local = alert_local
     one, two = gather(local, (1, 2), PAIR)
-    link_faults.delay(local.socket_path, TWO, 3400)
+    link_faults.delay(local.socket_path, TWO, 2 * local.token_ms + 400)
     local.wait(lambda: company(one) == (1,))
     parts = link_faults.heal(local.socket_path)
     assert [part.members for part in parts] == [(1,)]

@@ -58,7 +58,10 @@ class Hosts(Shelter):
 
     def kill_libvirtd(self, host: str) -> None:
         """Kill libvirtd, which leaves the guests running."""
-        self.shell(host, "kill -9 $(pidof libvirtd)")
+        self.shell(
+            host,
+            "for p in $(pidof libvirtd); do kill -9 $p; while [ -e /proc/$p ]; do sleep 0.02; done; done",
+        )
 
     def set_guests_service(self, host: str, settings: str) -> None:
         """Give libvirt-guests its settings on a host; the machine's own folder stays as it is."""

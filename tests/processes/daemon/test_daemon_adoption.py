@@ -83,7 +83,7 @@ def test_start_that_was_under_way_is_ended_and_stopped_before_anything_else_is_d
         cluster.start(cluster.conf(service))
         hung = eventually(lambda: next((n for n in cluster.nodes if "start" in n.calls("web")), None))
         marker = hung.root / "service-web.hangs"
-        eventually(marker.exists)
+        eventually(lambda: marker.exists() and marker.read_text())
         hung.kill()
         assert is_alive(int(marker.read_text()))
         for node in cluster.nodes:

@@ -28,9 +28,11 @@ class Watch:
 
     def _look(self) -> None:
         while not self._ended.wait(0.002):
-            owners = tuple(node.name for node in self._cluster.nodes if node.runs("web"))
-            if len(owners) > 1:
-                self.doubles.append(owners)
+            owners = [node for node in self._cluster.nodes if node.runs("web")]
+            if len(owners) > 1 and owners[0].runs(
+                "web"
+            ):  # a look takes time: the first may have handed over meanwhile
+                self.doubles.append(tuple(node.name for node in owners))
 
     def end(self) -> None:
         """Look no more."""
@@ -64,6 +66,15 @@ def disturb(node: Node, chance: random.Random) -> None:
         node.thaw()
 
 
+def has_one_owner(cluster: Town) -> bool:
+    """Bring all nodes back, also one that ends or is fenced only now; tell whether the service runs where it is said to."""
+    for node in cluster.nodes:
+        revive(node)
+    running = [node for node in cluster.nodes if node.runs("web")]
+    seen = running[0].service("web") if len(running) == 1 else None
+    return seen is not None and (seen.state, seen.owner) == ("started", running[0].name)
+
+
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_service_has_one_owner_whatever_happens_to_daemons_and_machines(seed: int) -> None:
@@ -79,10 +90,7 @@ def test_service_has_one_owner_whatever_happens_to_daemons_and_machines(seed: in
             for _ in range(ROUNDS):
                 disturb(chance.choice(cluster.nodes), chance)
                 time.sleep(chance.choice((0.0, 0.05, 0.3, 1.0)))
-            for node in cluster.nodes:
-                revive(node)
-            eventually(lambda: sum(node.runs("web") for node in cluster.nodes) == 1, within_s=60)
-            assert cluster.owner("web").runs("web")
+            eventually(lambda: has_one_owner(cluster), within_s=60)
         finally:
             watch.end()
         assert watch.doubles == []

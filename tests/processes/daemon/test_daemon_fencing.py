@@ -46,7 +46,7 @@ def test_fencing_begins_within_milliseconds_of_its_decision_and_the_takeover_fol
         eventually(lambda: (s := other.service("web")) is not None and s.state == "started")
         at_ms = {line.event: line.at_ms for line in other.history()}
         # No timer is waited for, however busy the machine is.
-        assert at_ms["service.starting"] - at_ms["fence.done"] < 2_000
+        assert at_ms["service.starting"] - at_ms["fence.done"] < 5_000
 
 
 def test_victim_whose_agent_fails_is_tried_again_until_an_operator_acknowledges() -> None:

@@ -30,12 +30,12 @@ class Manager:
         self._socket.bind(str(self.path))
         self._socket.settimeout(WAIT_S_MAX)
 
-    def start(self, cluster: Town, node: Node) -> int:
+    def start(self, cluster: Town, node: Node, alive_s: float = ALIVE_S) -> int:
         """Start the node's daemon as a service manager does, and return its number."""
         environment = {
             **node.environment,
             "NOTIFY_SOCKET": str(self.path),
-            "WATCHDOG_USEC": str(int(ALIVE_S * 1_000_000)),
+            "WATCHDOG_USEC": str(int(alive_s * 1_000_000)),
         }
         node.power_on()
         with (cluster.folder / f"{node.name}.log").open("ab") as log:
@@ -117,7 +117,7 @@ def test_daemon_that_ends_asks_for_the_time_that_its_services_take() -> None:
     with town("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf(cluster.service("web", SLOW_STOP)))
-        manager.start(cluster, node)
+        manager.start(cluster, node, alive_s=20)  # or signs of life fill the queue while the test is held up
         manager.hear("STATUS=synced, 1 service here")
         assert node.daemon is not None
         node.daemon.send_signal(signal.SIGTERM)

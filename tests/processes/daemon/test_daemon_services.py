@@ -94,7 +94,7 @@ def test_start_that_hangs_is_given_up_when_the_operator_disables_the_service() -
         cluster.start(cluster.conf(cluster.service("web", HANG_ON_START)))
         hung = eventually(lambda: next((n for n in cluster.nodes if "start" in n.calls("web")), None))
         marker = hung.root / "service-web.hangs"
-        eventually(marker.exists)
+        eventually(lambda: marker.exists() and marker.read_text())
         assert operate(cluster, Operation.DISABLE).code is Code.SUCCESS
         assert not is_alive(int(marker.read_text()))
         assert hung.calls("web")[-1] == "stop"

@@ -142,6 +142,9 @@ def test_node_that_does_not_answer_is_named_on_the_screen_and_in_the_archive() -
 
 def test_without_a_daemon_and_without_quorum_this_node_is_told_of() -> None:
     with town(*THREE, token_ms=TOKEN_MS) as cluster:
+        cluster.power.answer = lambda _action, _name: (
+            "error no current"
+        )  # or the command is fenced with its node
         cluster.start(cluster.conf())
         one, two, three = cluster.nodes
         for node in (two, three):

@@ -30,7 +30,7 @@ def eventually(check: Callable[[], bool], within_s: float = 30) -> None:
 def processes_with(text: str) -> list[int]:
     """All processes of this machine that live and have the text in their command line."""
     found = []
-    for path in Path("/proc").glob("[0-9]*/cmdline"):
+    for path in (process / "cmdline" for process in Path("/proc").glob("[0-9]*")):
         try:
             if text.encode() in path.read_bytes() and int(path.parent.name) != os.getpid():
                 found.append(int(path.parent.name))
