@@ -122,6 +122,12 @@ def _stop_everything(
     # Where several nodes leave at once the last ones have no quorum any more, and nobody who could let them go.
     is_clean = not tasks and not any(needs_care(w) for w in own_work.services)
     leave = is_clean and not allowed.evicted and _is_leaving(state, me) and _may_go(state, me, allowed)
+    if (
+        leave
+        and state is not None
+        and (new := _initialize(compare(state.services, own_work.services, me.nodeid)))
+    ):
+        return Wanted(tasks=new)  # who leaves says that nothing runs here, so it has looked for every service
     return Wanted(tasks=tuple(tasks), restart=allowed.evicted and is_done, leave=leave)
 
 

@@ -3,8 +3,9 @@
 import subprocess
 
 import pytest
-from tests.processes.daemon.town import Town, eventually, town
+from tests.processes.daemon.town import WAIT_S_MAX, Town, eventually, town
 
+from standfast.cluster.reconcile import INITIALIZED_AT_ONCE
 from standfast.wire.config import UpdateConfig, Updated
 
 pytestmark = pytest.mark.lab
@@ -65,3 +66,24 @@ def test_daemon_that_starts_anew_stops_only_what_is_new_since_an_earlier_one() -
         cluster.wait_online(other)
         assert (owner.runs("mail"), other.runs("mail")) == (True, False)
         assert other.calls("web") == calls
+
+
+def test_node_that_ends_without_quorum_stops_what_it_has_not_looked_for_yet() -> None:
+    with town("vapp1", "vapp2", "vapp3") as cluster:
+        cluster.start(cluster.conf())
+        last, *others = cluster.nodes
+        by_hand(cluster, 0, "web")
+        held = f'until [ -e "{cluster.folder}/go" ]; do sleep 0.2; done'
+        first = "".join(cluster.service(f"mail{number}", held) for number in range(INITIALIZED_AT_ONCE))
+        assert isinstance(
+            last.ask(UpdateConfig(cluster.conf(first + cluster.service("web"), version=2))), Updated
+        )
+        eventually((last.root / "service-mail0.calls").exists)
+        for node in others:
+            node.power_off()
+        eventually(lambda: not last.status().quorate)
+        assert last.runs("web")
+        last.daemon.terminate()
+        eventually(lambda: "services.emergency-stop" in last.log)
+        (cluster.folder / "go").touch()
+        assert (last.daemon.wait(WAIT_S_MAX), last.runs("web")) == (0, False)

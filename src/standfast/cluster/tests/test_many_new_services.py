@@ -73,3 +73,15 @@ def test_node_that_leaves_looks_for_all_of_them_first() -> None:
         story.tell(command)
     assert machines[2].daemon is None
     assert [nodeid for nodeid, machine in machines.items() if by_hand in machine.truth] in ([1], [3])
+
+
+def test_node_that_loses_quorum_while_it_leaves_looks_for_all_of_them_first() -> None:
+    story = ClusterStory()
+    for command in ("nodes 1 2 3 4", "service web", "begin", "disk 3 by hand"):
+        story.tell(command)
+    story.tell(f"update by=1 version=2 add=mail many={4 * INITIALIZED_AT_ONCE}")
+    machine = story.world.machines[2]
+    by_hand = max(machine.daemon.services.unseen)
+    for command in (f"2 runs {by_hand}", "leave 2", "cut 1,4 2,3"):
+        story.tell(command)
+    assert (machine.daemon, machine.truth) == (None, {})

@@ -93,7 +93,7 @@ class Farewell:
                 await self._stop_everything()
                 await self._engine.close()
             case Told(at_once=False):
-                left = await self._stop_everything()
+                left = await self._stop_everything(for_goodbye=True)
                 if self._hurry.is_set():
                     await self._engine.close()
                     return Told(at_once=True)
@@ -143,7 +143,7 @@ class Farewell:
             event = "corosync.not-ended" if text else "corosync.ended"
             self._history.add(event, self._nodename, text or because)
 
-    async def _stop_everything(self) -> tuple[ServiceName, ...]:
+    async def _stop_everything(self, *, for_goodbye: bool = False) -> tuple[ServiceName, ...]:
         """Stop what runs here without asking the cluster, which cannot be asked any more; returns what may still run.
 
         A hurry breaks it off; then nobody knows.
@@ -152,7 +152,7 @@ class Farewell:
         self._desk.end_requests()
         self._attempts.cancel_all()
         self._history.add("services.emergency-stop", self._nodename, "")
-        stopping = self._tasks.create_task(self._workshop.stop_all())
+        stopping = self._tasks.create_task(self._workshop.stop_all(for_goodbye=for_goodbye))
         hurry = self._tasks.create_task(self._hurry.wait())
         self._keeper.notifier.status("stopping all services")
         await asyncio.wait((stopping, hurry), return_when=asyncio.FIRST_COMPLETED)

@@ -138,8 +138,11 @@ class Workshop:
         """Begin to find out what runs here, to bring the rest to a known end, and to tell."""
         self._stock = self.tasks.create_task(self._take_stock())
 
-    async def stop_all(self) -> tuple[ServiceName, ...]:
-        """Stop every service that may run here, all at once, without a report; returns those that may still run."""
+    async def stop_all(self, *, for_goodbye: bool = False) -> tuple[ServiceName, ...]:
+        """Stop every service that may run here, all at once, without a report; returns those that may still run.
+
+        `for_goodbye`: the others are to believe that nothing runs here, so new services are looked for, too.
+        """
         if self._stock is None:
             await end_leftovers(self._left_over)
         else:
@@ -151,6 +154,13 @@ class Workshop:
         async with asyncio.TaskGroup() as tasks:
             for runner in self._runners.values():
                 tasks.create_task(self._find_out(results, runner.service, runner.end))
+        if for_goodbye and self._stock is not None:
+            turns = asyncio.Semaphore(INITIALIZED_AT_ONCE)
+            async with asyncio.TaskGroup() as tasks:
+                for service in self.definitions.services:
+                    if service not in self._stopped and results.get(service) is not False:
+                        end = partial(_ended_unseen, self.runner(service), turns)
+                        tasks.create_task(self._find_out(results, service, end))
         left = tuple(sorted(service for service, ok in results.items() if not ok))
         for service in left:
             logger.error("service.not-stopped", extra={"service": service})
@@ -225,3 +235,8 @@ async def _looked_once(runner: Runner, turns: asyncio.Semaphore) -> bool | None:
     async with turns:
         runs, _ = await runner.look_once()
     return runs
+
+
+async def _ended_unseen(runner: Runner, turns: asyncio.Semaphore) -> bool:
+    """Return whether nothing runs here any more of a service that nobody has looked for; a guest is stopped, too."""
+    return await _looked_once(runner, turns) is not False and await runner.end()
