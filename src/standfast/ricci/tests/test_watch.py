@@ -107,6 +107,30 @@ def test_node_whose_daemon_comes_is_reported_at_once(tmp_path: Path, monkeypatch
     asyncio.run(story())
 
 
+def test_node_whose_daemon_dies_is_reported_at_once_and_not_as_silent(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("standfast.ricci.watch.BEAT_S", 60)
+
+    async def story() -> None:
+        waiting: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
+
+        async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            if decode_call(await reader.readuntil()).known:
+                waiting.put_nowait(writer)
+            else:
+                writer.write(encode_answer(StatusNews(STATUS, "1")))
+                writer.close()
+
+        server = await asyncio.start_unix_server(talk, tmp_path / "socket")
+        async with asyncio.timeout(30), following(tmp_path / "socket") as reports:
+            assert (await anext(reports)).daemon is Daemon.RUNNING
+            last = await waiting.get()
+            server.close()
+            last.close()
+            assert (await anext(reports)).daemon is Daemon.DOWN
+
+    asyncio.run(story())
+
+
 def test_cluster_conf_that_comes_is_reported_at_once(tmp_path: Path, monkeypatch) -> None:
     for name in ("PAUSE_S", "BEAT_S"):
         monkeypatch.setattr(f"standfast.ricci.watch.{name}", 60)
