@@ -72,4 +72,6 @@ def _looked_at(
             new.append(name)
         elif record is None or not is_settled(record, work, comparison.me):
             unsure[name] = record, work
-    return replace(comparison, open=unsure, unseen=comparison.unseen.difference(names).union(new))
+    unseen = comparison.unseen  # thousands, after an update: they are copied only where they change
+    unseen = unseen if unseen.isdisjoint(names) else unseen.difference(names)
+    return replace(comparison, open=unsure, unseen=unseen.union(new) if new else unseen)

@@ -37,10 +37,11 @@ from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState,
 from standfast.services.recovery import give_up, go_on
 from standfast.services.requests import STARTING, answer_unknown, take_request
 from standfast.services.situation import Overview, Situation
+from standfast.services.sorted_records import earliest
 from standfast.services.undecided import prepared
 from standfast.wire.operations import Code
 
-_retry_at_ms = attrgetter("retry_at_ms")  # asked of each service in each step, and so in C
+_first_retry_ms = earliest(attrgetter("retry_at_ms"))  # asked for in each step
 
 AT_ONCE_MAX = 50  # services of one decision: all nodes take it in at once, and can do nothing else meanwhile
 
@@ -109,7 +110,7 @@ def _stays(start: Start) -> bool:
 
 def next_deadline_ms(records: tuple[ServiceRecord, ...]) -> int | None:
     """Return the cluster time at which a service that could not be started is tried again, None if there is none."""
-    return min(filter(None, map(_retry_at_ms, records)), default=None)
+    return _first_retry_ms(records)
 
 
 def _next_request(record: ServiceRecord, requests: tuple[ServiceRequest, ...]) -> ServiceRequest | None:

@@ -4,7 +4,7 @@ Pure. A cluster may have thousands of services, and each entry of the log is abo
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from itertools import compress
 from operator import attrgetter, is_not
 from typing import Protocol, TypeVar
@@ -87,6 +87,31 @@ def followed(before: tuple[R, ...], after: tuple[R, ...]) -> list[R] | None:
     news = changed(before, after)
     added = sum(find(before, new.name) is None for new in news)
     return news if len(before) + added == len(after) else None
+
+
+def earliest(time_of: Callable[[R], int | None]) -> Callable[[tuple[R, ...]], int | None]:
+    """Return a function that finds the earliest time of records, of which few have one; of many it asks only the changed."""
+    last: tuple[tuple[R, ...], Mapping[str, int]] = (
+        (),
+        {},
+    )  # replaced whole: a thread may call at the same time
+
+    def of(records: tuple[R, ...]) -> int | None:
+        nonlocal last
+        if len(records) < MANY:
+            return min(filter(None, map(time_of, records)), default=None)
+        before, known = last
+        news = followed(before, records)
+        times = {} if news is None else dict(known)
+        for record in records if news is None else news:
+            if time := time_of(record):
+                times[record.name] = time
+            else:
+                times.pop(record.name, None)
+        last = records, times
+        return min(times.values(), default=None)
+
+    return of
 
 
 def _other_places(before: tuple[Named, ...], after: tuple[Named, ...]) -> tuple[int, ...]:

@@ -42,5 +42,5 @@ def read_note(path: Path, boot_id: BootId) -> BootNote | None:
 
 
 def write_note(path: Path, boot_id: BootId, services: Iterable[ServiceName]) -> None:
-    """Note these services for the next daemon of this boot. Raises OSError."""
-    put_in_place(path, json.encode(BootNote(boot_id, tuple(sorted(services)))))
+    """Note these services for the next daemon of this boot, in any order. Raises OSError."""
+    put_in_place(path, json.encode(BootNote(boot_id, tuple(services))))

@@ -116,7 +116,9 @@ class Workshop:
 
     def note_known(self, services: Collection[ServiceName]) -> None:
         """Note that from here on these services run here only by the cluster's doing."""
-        may_run = {service for service, runner in self._runners.items() if runner.root is not None}
+        may_run = {
+            name for name in services if name in self._runners and self._runners[name].root is not None
+        }
         self._stopped |= surely_stopped(services, may_run)
         self._write_note()
 

@@ -8,6 +8,7 @@ from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.sorted_records import (
     MANY,
     changed,
+    earliest,
     find,
     followed,
     part_of,
@@ -74,3 +75,19 @@ def test_changes_among_many_records_are_found_by_whoever_asks(numbers: list[int]
         followed(records, (*records[1:], ServiceRecord(name=ServiceName("t"), state=ServiceState.STOPPED)))
         is None
     )
+
+
+@given(st.lists(st.tuples(st.sampled_from(["set", "drop", "back"]), names, st.none() | st.integers(1, 9))))
+def test_earliest_time_is_that_of_a_look_at_all_whatever_was_asked_before(steps) -> None:
+    first_retry_ms = earliest(lambda record: record.retry_at_ms)
+    history = [tuple(ServiceRecord(name=ServiceName(f"b{number:03}")) for number in range(MANY - 1))]
+    for verb, name, time in steps:
+        if verb == "back":  # another node of a simulation, which is behind
+            records = history[-min(len(history), time or 1)]
+        elif verb == "drop":
+            records = without(history[-1], name)
+        else:
+            records = with_record(history[-1], ServiceRecord(name=name, retry_at_ms=time))
+        history.append(records)
+        times = [record.retry_at_ms for record in records if record.retry_at_ms is not None]
+        assert first_retry_ms(records) == min(times, default=None)
