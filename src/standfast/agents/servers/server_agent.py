@@ -5,6 +5,7 @@ import os
 import pwd
 import shutil
 import signal
+import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -44,6 +45,7 @@ from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
 ANSWER_DEPTH = 10  # from this depth on, a status check talks to the server
 WAIT_S_MAX = 3600
+READY_S_MAX = 1.0  # how long a stop asks whether a server is ready
 RETURN_S = 2.0  # how soon somebody who restarts a server by hand starts it again: pg_ctl looks each second, or more often
 
 
@@ -80,6 +82,14 @@ def agent_of(application: Application) -> Main:
         pid = main_process(env)
         return pid is not None and is_answered(endpoints(pid), application.exchange, application.by_port(env))
 
+    def is_soon_ready(env: Mapping[str, str]) -> bool:
+        """Ask for a moment only: its files may lie on a server that is gone."""
+        answer: list[bool] = []
+        asking = threading.Thread(target=lambda: answer.append(application.is_ready(env)), daemon=True)
+        asking.start()
+        asking.join(READY_S_MAX)
+        return any(answer)
+
     def was_told_to_end(env: Mapping[str, str]) -> bool:
         """Tell whether somebody has ended it without the cluster."""
         if application.lock is None or not has_main_process_ended(env):
@@ -113,7 +123,7 @@ def agent_of(application: Application) -> Main:
             is_heard = answers(env)
             usual_s = math.inf if is_heard else FAILED_S
             # One that does not serve may be in the middle of somebody's restart: a database's end takes its time.
-            may_return = application.lock is not None and not (is_heard and application.is_ready(env))
+            may_return = application.lock is not None and not (is_heard and is_soon_ready(env))
         number, hurry = application.signals
         end_server(
             env,

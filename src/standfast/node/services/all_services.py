@@ -157,6 +157,7 @@ class Workshop:
             for runner in self._runners.values():
                 tasks.create_task(self._find_out(results, runner.service, runner.end))
         if for_goodbye and self._stock is not None:
+            await asyncio.wait([self._stock])  # it may have begun meanwhile
             turns = asyncio.Semaphore(INITIALIZED_AT_ONCE)
             async with asyncio.TaskGroup() as tasks:
                 for service in self.definitions.services:
