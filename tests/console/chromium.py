@@ -143,7 +143,9 @@ class Chromium:
         self._count += 1
         session = {"sessionId": self._session} if self._session else {}
         message = {"id": self._count, "method": method, "params": parameters, **session}
-        os.write(self._to, json.dumps(message).encode() + b"\0")
+        rest = json.dumps(message).encode() + b"\0"
+        while rest:  # a signal cuts a long write short
+            rest = rest[os.write(self._to, rest) :]
         while True:
             answer = self._hear()
             if answer.get("id") == self._count:

@@ -18,8 +18,10 @@ AGENT = ("fence_ipmilan", "--lanplus", "--cipher=3", "--username=admin", "--pass
 
 def fence(machines: TinyMachines, number: int, action: str) -> tuple[int, str]:
     """Run the agent on `core` against a machine's board."""
-    words = (*AGENT, f"--ip=10.1.4.{110 + number}", f"--action={action}")
+    patience = "--ipmitool-timeout=10"  # the board answers nobody while it starts an emulator
+    words = (*AGENT, patience, f"--ip=10.1.4.{110 + number}", f"--action={action}")
     done = machines.hall.core.run(words, timeout_s=120)
+    print(action, done.stderr)  # shown where the test fails
     return done.returncode, done.stdout.strip()
 
 
