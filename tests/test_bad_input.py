@@ -176,3 +176,12 @@ def test_name_beyond_the_locale_is_escaped(module: str, words: Sequence[str], tm
         check=False, capture_output=True, env={"PYTHONIOENCODING": "ascii"}, text=True, timeout=60,
     )  # fmt: skip
     assert (done.returncode, "b\\xfcro" in done.stdout) == (0, True), done.stderr
+
+
+def test_without_a_locale_names_are_printed_as_the_file_has_them(tmp_path: Path) -> None:
+    file = written(tmp_path, '<service name="büro"/>')
+    done = subprocess.run(
+        [sys.executable, "-m", "standfast.node.rg_test", "test", file],
+        check=False, capture_output=True, env={"LC_ALL": "C", "PYTHONUTF8": "0"}, timeout=60,
+    )  # fmt: skip
+    assert (done.returncode, "name = büro".encode() in done.stdout) == (0, True), done.stderr

@@ -56,10 +56,14 @@ def _nowhere() -> TextIO:
 
 
 def _print_anything(stream: TextIO) -> None:
-    """Escape the characters that the locale's encoding lacks, instead of failing on them."""
+    """Escape the characters that the locale's encoding lacks, instead of failing on them.
+
+    The locale C says nothing of the terminal: there names go out as cluster.conf has them, unless ASCII was asked for.
+    """
     reconfigure = getattr(stream, "reconfigure", None)
     if reconfigure is not None:
-        reconfigure(errors="backslashreplace")
+        is_unset = stream.encoding == "ascii" and not os.environ.get("PYTHONIOENCODING")
+        reconfigure(encoding="utf-8" if is_unset else None, errors="backslashreplace")
 
 
 def _abandon(out: TextIO) -> None:
