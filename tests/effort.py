@@ -1,4 +1,4 @@
-"""What a piece of work costs, whatever else the machine does: the number of calls in it."""
+"""What a piece of work costs, whatever else the machine does: the number of calls or lines in it."""
 
 import sys
 from collections.abc import Callable
@@ -20,3 +20,21 @@ def calls_in(work: Callable[[], object]) -> int:
     finally:
         sys.setprofile(before)
     return calls
+
+
+def lines_in(work: Callable[[], object]) -> int:
+    """Return how many lines of Python are run: this sees a loop that calls nothing, too."""
+    lines = 0
+
+    def note(_frame: FrameType, event: str, _argument: object) -> Callable[..., object]:
+        nonlocal lines
+        lines += event == "line"
+        return note
+
+    before = sys.gettrace()
+    sys.settrace(note)
+    try:
+        work()
+    finally:
+        sys.settrace(before)
+    return lines

@@ -81,7 +81,32 @@ def read(data: bytes) -> Document | Finding:
     encoding = declared_encoding(text)
     if encoding is not None and not _LIKE_ASCII.fullmatch(encoding):
         return fatal(Spot(1, 1), "I84", f'encoding "{encoding}" is not supported; save the file as UTF-8')
-    parser = etree.XMLParser(
+    begin = begin_of(text)
+    try:
+        root = etree.fromstring(text[begin:].encode(), _parser())
+    except etree.XMLSyntaxError as bad:
+        return _syntax_finding(bad, text, lines.at(begin))
+    return _document(root, text, lines)
+
+
+def read_settings(text: str) -> Element | None:
+    """Return the root of a cluster.conf in force without <rm>, which is nearly all of a long one; None where it is no XML.
+
+    Its places are not those of the text.
+    """
+    try:
+        root = etree.fromstring(text[begin_of(text) :].encode(), _parser())
+    except etree.XMLSyntaxError:
+        return None
+    for rm in root.findall("rm"):
+        rm.clear()  # lxml takes long to move what it removes
+        root.remove(rm)
+    document = read(etree.tostring(root, encoding="utf-8"))
+    return None if isinstance(document, Finding) else document.root
+
+
+def _parser() -> etree.XMLParser:
+    return etree.XMLParser(
         encoding="utf-8",
         resolve_entities=False,
         no_network=True,
@@ -89,12 +114,6 @@ def read(data: bytes) -> Document | Finding:
         dtd_validation=False,
         huge_tree=False,
     )
-    begin = begin_of(text)
-    try:
-        root = etree.fromstring(text[begin:].encode(), parser)
-    except etree.XMLSyntaxError as bad:
-        return _syntax_finding(bad, text, lines.at(begin))
-    return _document(root, text, lines)
 
 
 def _syntax_finding(bad: etree.XMLSyntaxError, text: str, begin: Spot) -> Finding:
@@ -206,7 +225,7 @@ def _is_element(node: etree._Element) -> bool:
 
 def against_schema(data: bytes, schema: str) -> tuple[Finding, ...]:
     """Return where a well-formed file does not fit a RELAX NG schema; the parser's own words quote no values."""
-    parser = etree.XMLParser(encoding="utf-8", resolve_entities=False, no_network=True, load_dtd=False)
+    parser = _parser()
     rules = etree.RelaxNG(etree.fromstring(schema.encode(), parser))
     text = data.decode()
     begin = begin_of(text)

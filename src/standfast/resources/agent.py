@@ -41,7 +41,7 @@ class Parameter(Struct, frozen=True, kw_only=True):
     shortdesc: str = ""
 
 
-class Action(Struct, frozen=True, kw_only=True):
+class Action(Struct, frozen=True, kw_only=True, gc=False):
     """One <action>. A timeout of 0 is none, an interval of 0 is never.
 
     `timeout_written`: the timeout is not the agent's, a person wrote it into cluster.conf. `automatic`: of a fence agent's

@@ -31,7 +31,7 @@ class Independence(StrEnum):
     NON_CRITICAL = "non-critical"  # this subtree is stopped, the service goes on
 
 
-class Place(Struct, frozen=True, kw_only=True):
+class Place(Struct, frozen=True, kw_only=True, gc=False):
     """The `__` attributes: what cluster.conf says of this place in the tree, not of the resource.
 
     The counts and times of a pair are both positive, or both 0, which is: not set.
@@ -45,7 +45,7 @@ class Place(Struct, frozen=True, kw_only=True):
     restart_expire_s: int = 0
 
 
-class ResourceNode(Struct, frozen=True, kw_only=True):
+class ResourceNode(Struct, frozen=True, kw_only=True, gc=False):
     """One resource at its place in the tree. `children` are in tree order.
 
     `parameters` are all that have a value, in the agent's order. `inherited` names those that are not the resource's own,
@@ -75,7 +75,7 @@ class ResourceNode(Struct, frozen=True, kw_only=True):
         return next((value for name, value in self.parameters if name == parameter), None)
 
 
-class Tree(Struct, frozen=True, kw_only=True):
+class Tree(Struct, frozen=True, kw_only=True, gc=False):
     """The resources of one service. `root` is None where the service itself cannot be loaded; `findings` say why.
 
     `missing` are those of the findings without which the service is not what its file says; it does not start.

@@ -5,7 +5,7 @@ Differs from rgmanager: a bad element does not take its later siblings with it, 
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection
 
 from msgspec import Struct, structs
 
@@ -17,7 +17,6 @@ from standfast.resources.agent import (
     AgentMetadata,
     Agents,
     ChildType,
-    Parameter,
     with_resource_defaults,
 )
 from standfast.resources.ocf_agents import instance_of
@@ -30,7 +29,8 @@ from standfast.resources.resource import (
     Tree,
     resources_below,
 )
-from standfast.resources.special_attributes import PLACE_ATTRIBUTES, override_actions, read_place
+from standfast.resources.resource_type import Ancestor, ResourceType
+from standfast.resources.special_attributes import PLACE_ATTRIBUTES, read_place
 
 
 class Definition(Struct, kw_only=True):
@@ -73,17 +73,17 @@ def build_tree(service: ServiceName, rm: ResourceManager, agents: Agents) -> Tre
     return next((tree for tree in build_trees(rm, agents).trees if tree.service == service), None)
 
 
-class _Ancestor(Struct, frozen=True):
-    type: str  # in lower case
-    values: dict[str, str]
-
-
 class _Builder:
     """What has been loaded so far, over all services; lives for one call of build_trees."""
 
     def __init__(self, agents: Agents) -> None:
         self._agents = agents
+        self._types: dict[str, ResourceType] = {}
         self._loaded: dict[str, list[Definition]] = {}
+        self._by_name: dict[
+            tuple[str, str], Definition
+        ] = {}  # by type and what a ref may say; the first counts
+        self._by_key: dict[tuple[str, str], Definition] = {}
         self._taken: dict[tuple[str, str, str], Definition] = {}  # by type, attribute and its unique value
         self._advised: dict[
             tuple[str, str, str], int
@@ -108,18 +108,19 @@ class _Builder:
 
     def define(self, element: ResourceElement) -> None:
         """Load one element of <resources>."""
-        agent = self._find_agent(element)
-        if agent is None or self._load(element, agent, shared=True) is None:
+        of_type = self._find_type(element)
+        if of_type is None or self._load(element, of_type, shared=True) is None:
             for _, name in element.attributes:
                 self._unloaded.setdefault((element.type.lower(), name), self._missing[-1])
 
     def plant(self, service: Service) -> Tree:
         """Build the tree of one service."""
-        agent = self._find_agent(service.element)
-        if agent is None:
+        of_type = self._find_type(service.element)
+        if of_type is None:
             missing = tuple(self._missing)
             return Tree(service=service.name, root=None, findings=self.take_findings(), missing=missing)
-        root = self._attach(service.element, agent, ChildType(type=agent.type), parent=None, ancestors=())
+        agent = of_type.agent
+        root = self._attach(service.element, of_type, ChildType(type=agent.type), parent=None, ancestors=())
         missing = tuple(sorted(self._missing))
         return Tree(
             service=service.name,
@@ -133,25 +134,23 @@ class _Builder:
     def _attach(
         self,
         element: ResourceElement,
-        agent: AgentMetadata,
+        of_type: ResourceType,
         level: ChildType,
         parent: ResourceKey | None,
-        ancestors: tuple[_Ancestor, ...],
+        ancestors: tuple[Ancestor, ...],
     ) -> ResourceNode | None:
-        definition = self._refer(element, agent) if element.get("ref") is not None else None
-        if element.get("ref") is None:
-            definition = self._load(element, agent, shared=False)
+        agent, ref = of_type.agent, element.get("ref")
+        if ref is None:
+            definition = self._load(element, of_type, shared=False)
+        else:
+            definition = self._refer(element, of_type, ref)
         if definition is None:
             return None
         place, problems = read_place(element, top_level=parent is None)
         for problem in problems:
             self._find(element, problem)
-        inherited = dict(_inherited_values(agent, definition.own, ancestors))
-        values = {
-            parameter.name: value
-            for parameter in agent.parameters
-            if (value := _value_of(parameter, definition.own, inherited)) is not None
-        }
+        inherited = of_type.inherited_values(definition.own, ancestors)
+        values = of_type.values(definition.own, inherited)
         key = self._new_key(parent, f"{agent.type}:{definition.name}")
         return ResourceNode(
             key=key,
@@ -159,10 +158,10 @@ class _Builder:
             name=definition.name,
             parameters=tuple(values.items()),
             inherited=tuple(inherited),
-            reconfig=tuple(parameter.name for parameter in agent.parameters if parameter.reconfig),
+            reconfig=of_type.reconfig,
             actions=definition.actions,
             children=self._attach_children(
-                element, agent, key, (*ancestors, _Ancestor(agent.type.lower(), values))
+                element, of_type, key, (*ancestors, Ancestor(of_type.kind, values))
             ),
             start_level=level.start,
             stop_level=level.stop,
@@ -176,67 +175,59 @@ class _Builder:
     def _attach_children(
         self,
         element: ResourceElement,
-        agent: AgentMetadata,
+        of_type: ResourceType,
         key: ResourceKey,
-        ancestors: tuple[_Ancestor, ...],
+        ancestors: tuple[Ancestor, ...],
     ) -> tuple[ResourceNode, ...]:
+        if not element.children:
+            return ()
         nodes = []
-        for child, level in self._in_tree_order(element, agent):
+        for child, level in of_type.in_tree_order(element):
             if level.forbid:
-                self._miss(child, f'"{child.type}" is not allowed below "{agent.type}"; move it')
+                self._miss(child, f'"{child.type}" is not allowed below "{of_type.agent.type}"; move it')
                 continue
-            child_agent = self._find_agent(child)
-            if child_agent is not None:
-                nodes.append(self._attach(child, child_agent, level, key, ancestors))
+            child_type = self._find_type(child)
+            if child_type is not None:
+                nodes.append(self._attach(child, child_type, level, key, ancestors))
         return tuple(node for node in nodes if node is not None)
 
-    def _in_tree_order(
-        self, element: ResourceElement, agent: AgentMetadata
-    ) -> Iterator[tuple[ResourceElement, ChildType]]:
-        """Yield the children with their levels: declared types as the agent lists them, then the others as written."""
-        declared: dict[str, ChildType] = {}
-        for level in agent.children:
-            declared.setdefault(level.type.lower(), level)
-        for kind, level in declared.items():
-            yield from ((child, level) for child in element.children if child.type.lower() == kind)
-        for child in element.children:
-            if child.type.lower() not in declared:
-                yield child, ChildType(type=child.type)
-
-    def _load(self, element: ResourceElement, agent: AgentMetadata, *, shared: bool) -> Definition | None:
-        own = _own_values(element, agent)
+    def _load(self, element: ResourceElement, of_type: ResourceType, *, shared: bool) -> Definition | None:
+        agent, own = of_type.agent, of_type.own_values(element)
         name = own.get(agent.primary.name) if agent.primary is not None else None
-        missing = [parameter.name for parameter in _needed(agent) if parameter.name not in own]
+        missing = [needed for needed in of_type.needed if needed not in own]
         if missing or not name:
             wanted = f'no "{missing[0]}"' if missing else "no name"
             self._miss(element, f'"{element.type}" has {wanted}; give it one')
             return None
         if agent.hints:
             self._find_unadvised(element, agent, own)
-        known = {parameter.name for parameter in agent.parameters}
-        self._find_ignored(element, known, f"is not a parameter of {agent.type}")
-        collision = self._collision(agent, own)
-        if collision is not None:
-            attribute, other = collision
+        self._find_ignored(element, of_type.known, f"is not a parameter of {agent.type}")
+        unique = of_type.unique_values(own)
+        if hits := [(key[1], self._taken[key]) for key in unique if key in self._taken]:
+            attribute, other = min(hits, key=lambda hit: hit[1].line)
             self._miss(
                 element,
                 f'"{agent.type}" with {attribute}="{own[attribute]}" is already in line {other.line}; change one of them, '
                 "or define it once in <resources> and use ref",
             )
             return None
-        actions, problems = override_actions(agent, element.actions)
+        actions, problems = of_type.actions(element)
         for problem in problems:
             self._find(element, problem)
         definition = Definition(
             agent=agent, name=name, own=own, actions=actions, line=element.line, shared=shared
         )
-        self._loaded.setdefault(agent.type.lower(), []).append(definition)
-        self._taken.update(dict.fromkeys(_unique_values(agent, own), definition))
+        self._loaded.setdefault(of_type.kind, []).append(definition)
+        self._taken.update(dict.fromkeys(unique, definition))
+        self._by_name.setdefault((of_type.kind, name), definition)
+        for key in of_type.keys:
+            if key in own:
+                self._by_key.setdefault((of_type.kind, own[key]), definition)
         return definition
 
-    def _refer(self, element: ResourceElement, agent: AgentMetadata) -> Definition | None:
-        ref = element.get("ref") or ""
-        definition = self._find_definition(agent, ref)
+    def _refer(self, element: ResourceElement, of_type: ResourceType, ref: str) -> Definition | None:
+        agent = of_type.agent
+        definition = self._by_name.get((of_type.kind, ref)) or self._by_key.get((of_type.kind, ref))
         if definition is None:
             fault = self._unloaded.get((element.type.lower(), ref))
             why = "which is not in <resources>; define it there"
@@ -259,31 +250,24 @@ class _Builder:
             )
             return None
         definition.references += 1
-        self._find_ignored(element, set(), "has no effect beside ref")
+        self._find_ignored(element, (), "has no effect beside ref")
         if element.actions:
             self._find(element, f'<action> has no effect beside ref; move it to "{ref}" in <resources>')
         return definition
 
-    def _find_definition(self, agent: AgentMetadata, ref: str) -> Definition | None:
-        loaded = self._loaded.get(agent.type.lower(), [])
-        keys = [p.name for p in agent.parameters if p.unique and p.required]
-        by_name = (definition for definition in loaded if definition.name == ref)
-        by_key = (definition for definition in loaded for key in keys if definition.own.get(key) == ref)
-        return next(by_name, None) or next(by_key, None)
-
-    def _collision(self, agent: AgentMetadata, own: dict[str, str]) -> tuple[str, Definition] | None:
-        hits = ((key[1], self._taken[key]) for key in _unique_values(agent, own) if key in self._taken)
-        return min(hits, key=lambda hit: hit[1].line, default=None)
-
-    def _find_agent(self, element: ResourceElement) -> AgentMetadata | None:
-        agent = self._agents.get(element.type.lower())
+    def _find_type(self, element: ResourceElement) -> ResourceType | None:
+        kind = element.type.lower()
+        agent = self._agents.get(kind)
         if agent is None:
             meant = offered(element.type, self._agents)
             self._miss(element, f'there is no agent for "{element.type}"; install one, or remove it{meant}')
-        elif agent.refusal:
+            return None
+        if agent.refusal:
             self._miss(element, f"{agent.type} cannot run here: {agent.refusal}")
             return None
-        return agent
+        if kind not in self._types:
+            self._types[kind] = ResourceType(agent)
+        return self._types[kind]
 
     def _find_unadvised(self, element: ResourceElement, agent: AgentMetadata, own: dict[str, str]) -> None:
         for parameter in agent.parameters[1:]:
@@ -298,7 +282,7 @@ class _Builder:
                     text = f'{name}="{value}" is in line {first}, too, and its agent advises against that'
                     self._find(element, f"{agent.type}: {text}")
 
-    def _find_ignored(self, element: ResourceElement, known: set[str], reason: str) -> None:
+    def _find_ignored(self, element: ResourceElement, known: Collection[str], reason: str) -> None:
         for name, _ in element.attributes:
             if name not in known and name not in PLACE_ATTRIBUTES and name != "ref":
                 self._find(element, f'"{name}" {reason} and is ignored; remove it')
@@ -319,56 +303,6 @@ class _Builder:
             key = ResourceKey(f"{path}#{count}")
         self._keys.add(key)
         return key
-
-
-def _unique_values(agent: AgentMetadata, own: dict[str, str]) -> list[tuple[str, str, str]]:
-    """Return what no other resource of the type may have, as type, attribute and value."""
-    return [
-        (agent.type.lower(), parameter.name, own[parameter.name])
-        for parameter in agent.parameters
-        if ((parameter.unique and not agent.hints) or parameter is agent.primary) and parameter.name in own
-    ]
-
-
-def _needed(agent: AgentMetadata) -> Iterator[Parameter]:
-    return (p for p in agent.parameters if (p.required and not agent.hints) or p is agent.primary)
-
-
-def _own_values(element: ResourceElement, agent: AgentMetadata) -> dict[str, str]:
-    """Return what is written, and the defaults of what is neither written nor inherited."""
-    own = {}
-    for parameter in agent.parameters:
-        written = element.get(parameter.name)
-        default = parameter.default if parameter.inherit is None else None
-        value = default if written is None else written
-        if value is not None:
-            own[parameter.name] = value
-    return own
-
-
-def _inherited_values(
-    agent: AgentMetadata, own: dict[str, str], ancestors: tuple[_Ancestor, ...]
-) -> Iterator[tuple[str, str]]:
-    for parameter in agent.parameters:
-        if parameter.inherit is not None and parameter.name not in own:
-            value = _look_up(parameter.inherit, ancestors)
-            if value is not None:
-                yield parameter.name, value
-
-
-def _look_up(inherit: str, ancestors: tuple[_Ancestor, ...]) -> str | None:
-    """Return the value that `attribute` or `type%attribute` names."""
-    kind, percent, attribute = inherit.rpartition("%")
-    nearest_first = reversed(ancestors)
-    if percent:
-        owner = next((ancestor for ancestor in nearest_first if ancestor.type == kind.lower()), None)
-    else:
-        owner = next(nearest_first, None)
-    return None if owner is None else owner.values.get(attribute)
-
-
-def _value_of(parameter: Parameter, own: dict[str, str], inherited: dict[str, str]) -> str | None:
-    return own.get(parameter.name, inherited.get(parameter.name, parameter.default))
 
 
 def _without_shared_non_critical(trees: tuple[Tree, ...]) -> tuple[Tree, ...]:

@@ -12,7 +12,7 @@ from standfast.cli.config.ccs_tool_entry_point import INTERRUPTED, PROGRAM, upda
 from standfast.cli.config.conf_file import mend_mode, read_file
 from standfast.cli.config.send_while_loading import EarlyProposal
 from standfast.cli.daemon_call import system_reason
-from standfast.conf.document import BLANKS
+from standfast.conf.document import BLANKS, Document
 from standfast.conf.findings import NOWHERE, Finding, error, fatal, render_finding
 from standfast.conf.machine import Machine
 from standfast.conf.model import Cluster
@@ -34,7 +34,7 @@ class Proposal(Struct, frozen=True):
     """A file that was read and checked, ready to be proposed."""
 
     name: str  # as given
-    text: str
+    document: Document
     version: int
 
 
@@ -48,7 +48,7 @@ def update(path: str, ask: Ask, see: See, out: TextIO, err: TextIO, *, verbose: 
         status = _settled(ask)
         proposal = _read(path, status.config_version)
         _check_cluster(status)
-        mended = mend_mode(path, proposal.text)
+        mended = mend_mode(path, proposal.document.text)
         err.write(f"{PROGRAM}: {mended}\n" if mended else "")
         _check_file(path, proposal, status, see, err)
         if verbose:
@@ -169,7 +169,7 @@ def _read(path: str, current: int) -> Proposal:
         )
     if version <= current:
         raise _StopError(*not_newer_lines(current, version))
-    return Proposal(path, document.text, version)
+    return Proposal(path, document, version)
 
 
 def _check_cluster(status: Status) -> None:
@@ -184,10 +184,9 @@ def _check_cluster(status: Status) -> None:
 
 def _check_file(path: str, proposal: Proposal, status: Status, see: See, err: TextIO) -> None:
     """Say all that the checks find; a file with an error is not even proposed."""
-    from standfast.conf.load import load
+    from standfast.conf.load import load_document
 
-    data = proposal.text.encode()
-    loaded = load(path, data, machine=see(data))
+    loaded = load_document(path, proposal.document, machine=see(proposal.document.text.encode()))
     err.writelines(f"{line}\n" for line in loaded.lines)
     if loaded.cluster is None:
         raise _StopError
@@ -198,7 +197,7 @@ def _check_file(path: str, proposal: Proposal, status: Status, see: See, err: Te
 
 def _propose(proposal: Proposal, current: int, ask: Ask) -> int:
     try:
-        answer = ask(UpdateConfig(proposal.text))
+        answer = ask(UpdateConfig(proposal.document.text))
     except UnreachableError as gone:
         if _is_running(proposal.version, ask):
             return proposal.version

@@ -13,6 +13,7 @@ from standfast.conf.findings import NOWHERE, Finding, Spot, error, warning
 from standfast.conf.machine import Machine
 from standfast.conf.messaging_build import nodes_of
 from standfast.conf.model import Cluster, ClusterNode, ResourceElement
+from standfast.conf.resource_manager import plain_address
 from standfast.ids import NodeId
 
 Addresses = Mapping[NodeId, tuple[str, ...]]
@@ -41,9 +42,10 @@ def check_service_addresses(root: Element, of_rm: Sequence[Element], machine: Ma
             for each in map(_bare, machine.addresses.get(name, ())):
                 if each is not None and not each.is_loopback:
                     found.setdefault(each, f"node {node.get('name')}")
-    for element in service_addresses(of_rm) if written or found else ():
+    spelled = set(map(str, (*written, *found)))
+    for element in service_addresses(of_rm) if spelled else ():
         text = element.get("address") or ""
-        if (address := _bare(text)) not in written and address not in found:
+        if plain_address(text) not in spelled:
             continue
         spot = element.at("address")
         errors = tuple(_taken(text, written, spot))
@@ -88,9 +90,10 @@ def _check(cluster: Cluster, addresses: Addresses) -> Iterator[Finding]:
                     f"link {link}: node {other} has an IPv{family} address and node {node.name} an "
                     f"IPv{address.version} one; a link uses one family"
                 )
+    spelled = set(map(str, owners))  # texts are compared far faster than addresses are made
     for element in _resources((*cluster.rm.resources, *(service.element for service in cluster.rm.services))):
-        if element.type == "ip":
-            yield from _taken(element.get("address") or "", owners, NOWHERE)
+        if element.type == "ip" and plain_address(text := element.get("address") or "") in spelled:
+            yield from _taken(text, owners, NOWHERE)
 
 
 def names_of(node: ClusterNode) -> tuple[str, ...]:

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from standfast.conf.document import Comment, Element, Instruction, Text, walk
 from standfast.conf.findings import Finding, Spot
 from standfast.conf.load import load
-from standfast.conf.parse import BYTES_MAX, DEPTH_MAX, parse, read
+from standfast.conf.parse import BYTES_MAX, DEPTH_MAX, parse, read, read_settings
 from standfast.errors import ConfError
 
 FRAGMENTS = st.sampled_from(
@@ -165,3 +165,17 @@ def test_a_damaged_file_is_either_read_or_refused(damage: str, at: int) -> None:
 def test_attribute_is_found_in_a_tag_with_a_million_blanks() -> None:
     root = parse("c.conf", b'<cluster name="c"' + b" " * 1_000_000 + b"/>").root
     assert [found.name for found in root.place.attributes] == ["name"]
+
+
+def test_settings_are_all_of_a_file_but_its_services() -> None:
+    root = read_settings(
+        '\ufeff\n<?xml version="1.0" encoding="ISO-8859-1"?><cluster name="büro"><rm><service name="a"/></rm>'
+        '<!-- größer --><totem token="5000"/><rm/><größe><rm/></größe></cluster>'
+    )
+    assert [(one.name, one.attributes) for one in walk(root)] == [
+        ("cluster", (("name", "büro"),)),
+        ("totem", (("token", "5000"),)),
+        ("größe", ()),
+        ("rm", ()),
+    ]
+    assert (read_settings(""), read_settings("<cluster>")) == (None, None)

@@ -18,10 +18,9 @@ from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.corosync.cmap_check import REFUSAL_KEY, Value, find_address_change, missing
 from standfast.conf.corosync.release_defaults import with_defaults_of_old, with_present_defaults
 from standfast.conf.document import Document
-from standfast.conf.findings import Finding
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
-from standfast.conf.parse import read
+from standfast.conf.parse import read_settings
 from standfast.engine.corosync.blocking import in_thread
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import (
@@ -265,7 +264,5 @@ def as_all_read_it(cluster: Cluster, document: Document | None, state: ClusterSt
 
 def _in_force(state: ClusterState) -> Cluster:
     """Return the configuration as all members read it: an older one may have brought it, and have left since."""
-    document = read(state.document.encode())
-    if state.protocol < TOKEN_SINCE or isinstance(document, Finding):
-        return state.config
-    return with_present_defaults(state.config, document.root)
+    root = None if state.protocol < TOKEN_SINCE else read_settings(state.document)
+    return state.config if root is None else with_present_defaults(state.config, root)

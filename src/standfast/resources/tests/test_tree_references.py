@@ -1,5 +1,7 @@
 """References in a service to resources that are defined outside of it: what they take over, and when they are left out."""
 
+from tests.effort import lines_in
+
 from standfast.resources.agent import Action
 from standfast.resources.resource import Finding, Independence, resources_below
 from standfast.resources.tests.sample import children_of, forest, keys_below, texts, tree_of
@@ -91,3 +93,18 @@ def test_definition_with_several_places_is_not_non_critical_anywhere() -> None:
         "service:t/script:a": Independence.NONE,
         "service:t/script:b": Independence.NON_CRITICAL,
     }
+
+
+def test_twice_the_references_cost_twice_as_much() -> None:
+    def cost(count: int) -> int:
+        resources = "".join(f'<script name="s{n}" file="/s{n}"/>' for n in range(count))
+        services = "".join(f'<service name="v{n}"><script ref="/s{n}"/></service>' for n in range(count))
+        assert children_of(tree_of(services, resources)) == ["script:s0"]
+        return lines_in(lambda: forest(services, resources))
+
+    assert cost(600) < 2.1 * cost(300)
+
+
+def test_name_goes_before_an_earlier_resource_with_that_unique_value() -> None:
+    resources = '<script name="first" file="/x"/><script name="/x" file="/y"/>'
+    assert children_of(tree_of('<service name="s"><script ref="/x"/></service>', resources)) == ["script:/x"]
