@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Callable
 from types import FrameType
+from typing import Any
 
 
 def calls_in(work: Callable[[], object]) -> int:
@@ -26,7 +27,7 @@ def lines_in(work: Callable[[], object]) -> int:
     """Return how many lines of Python are run: this sees a loop that calls nothing, too."""
     lines = 0
 
-    def note(_frame: FrameType, event: str, _argument: object) -> Callable[..., object]:
+    def note(_frame: FrameType, event: str, _argument: object) -> Any:
         nonlocal lines
         lines += event == "line"
         return note

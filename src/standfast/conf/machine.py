@@ -1,8 +1,10 @@
 """What the checks of a cluster.conf may know of the machine on which they run; without it they judge the file alone."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from msgspec import Struct
+
+from standfast.conf.document import Document
 
 
 class Machine(Struct, frozen=True, kw_only=True):
@@ -49,3 +51,6 @@ class Machine(Struct, frozen=True, kw_only=True):
 
 UNSEEN = Machine()
 """No machine was looked at."""
+
+See = Callable[[bytes | Document], Machine]
+"""A look at this machine, for a cluster.conf."""

@@ -61,23 +61,19 @@ class _Interface(Struct):
 def load_here(name: str, data: bytes, environ: Mapping[str, str], asker: Asker = PATIENT) -> Loaded:
     """Read and check a file, also against this machine."""
     document = read(data)
-    return load_document(name, document, machine=see_machine(environ, data, document, asker))
+    return load_document(name, document, machine=see_machine(environ, document, asker))
 
 
 def see_machine(
-    environ: Mapping[str, str],
-    data: bytes = b"",
-    document: Document | Finding | None = None,
-    asker: Asker = PATIENT,
+    environ: Mapping[str, str], file: bytes | Document | Finding = b"", asker: Asker = PATIENT
 ) -> Machine:
     """Look at this machine; nothing is changed.
 
-    The fence agents of the cluster.conf in `data` are asked what they take, and its nodes' names are looked up.
-    `document` is what was read from it, where somebody has done that.
+    The fence agents of a cluster.conf are asked what they take, and its nodes' names are looked up.
+    `file` is its bytes, or what was read from them, where somebody has done that.
     """
-    if document is None and data:
-        document = read(data)
-    root = document.root if isinstance(document, Document) else None
+    document = read(file) if isinstance(file, bytes) else file
+    root, text = (document.root, document.text) if isinstance(document, Document) else (None, "")
     of_rm = () if root is None else without_actions(all_of_rm(root))
     named = () if root is None else _named_agents(root)
     described, endless = _described(named, environ, asker)
@@ -136,7 +132,7 @@ def see_machine(
             kind: frozenset(child.type.lower() for child in agent.children if child.forbid)
             for kind, agent in known_agents.items()
         },
-        refused=_refused(Path(OCF_ROOT), data),
+        refused=_refused(Path(OCF_ROOT), text),
         without_status=frozenset(_without_status(of_rm)),
         unreadable_times={} if "cron" in others else _unreadable_times(of_rm),
         shadowed=_shadowed(installed),
@@ -206,11 +202,11 @@ def _ocf_agents(root: Path) -> Iterator[str]:
         yield from (f"{OCF_PREFIX}{provider.name}.{name}".lower() for name in _programs(provider))
 
 
-def _refused(root: Path, data: bytes) -> Mapping[str, str]:
+def _refused(root: Path, text: str) -> Mapping[str, str]:
     """Return why OCF agents that the file names cannot run in this cluster."""
     files = {
         f"{OCF_PREFIX}{provider}.{name}".lower(): root / "resource.d" / provider / name
-        for provider, name in named_agents(data.decode(errors="replace"))
+        for provider, name in named_agents(text)
     }
     return {kind: why for kind, file in files.items() if (why := why_refused(beginning(file)))}
 

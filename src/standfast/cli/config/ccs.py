@@ -20,10 +20,11 @@ from standfast.cli.config.running_config import editable_conf, running_conf
 from standfast.cli.config.send_while_loading import EarlyProposal, propose_early
 from standfast.cli.options import OptionError, read_options
 from standfast.command_wrapper import run_command
+from standfast.conf.document import Document
 from standfast.conf.edit import amend, ccs_edits, ccs_tool_edits
 from standfast.conf.findings import Level
 from standfast.conf.load import load
-from standfast.conf.machine import Machine
+from standfast.conf.machine import Machine, See
 from standfast.conf.nodes import read_config_version
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.conf.redact import redact_document
@@ -45,7 +46,7 @@ class Session(Struct, frozen=True, kw_only=True):
     """What a verb works with; `file` is None for the running cluster, whose file on this node is `path`."""
 
     ask: Callable[[Call], Answer]
-    see: Callable[[bytes], Machine]
+    see: See
     out: TextIO
     err: TextIO
     environ: Mapping[str, str]
@@ -73,7 +74,7 @@ class Session(Struct, frozen=True, kw_only=True):
 def main(
     argv: Sequence[str],
     ask: Callable[[Call], Answer],
-    see: Callable[[bytes], Machine],
+    see: See,
     out: TextIO,
     err: TextIO,
     *,
@@ -122,10 +123,10 @@ def run() -> int:
     """Run ccs as a program."""
     from standfast.cli.client import daemon_of
 
-    def see(data: bytes) -> Machine:
+    def see(file: bytes | Document) -> Machine:
         from standfast.this_machine.facts import see_machine
 
-        return see_machine(os.environ, data)
+        return see_machine(os.environ, file)
 
     ask = daemon_of(os.environ)
     return run_command(

@@ -14,10 +14,10 @@ from standfast.cli.config.conf_file import FileError, Lock, create_file, mend_mo
 from standfast.cli.config.send_while_loading import STATUS_S_MAX, UPDATE_S_MAX, EarlyProposal
 from standfast.cli.options import OptionError, read_options
 from standfast.command_wrapper import run_command
-from standfast.conf.document import Element
+from standfast.conf.document import Document, Element
 from standfast.conf.edit import ccs_tool_edits
 from standfast.conf.findings import NOWHERE, Level, fatal, render_finding
-from standfast.conf.machine import UNSEEN, Machine
+from standfast.conf.machine import UNSEEN, Machine, See
 from standfast.conf.nodes import is_multicast
 from standfast.errors import ConfError, StandfastError
 from standfast.wire.control import Answer, Call, GetStatus
@@ -43,7 +43,7 @@ def main(
     err: TextIO,
     paths: Paths,
     *,
-    see: Callable[[bytes], Machine] = lambda _: UNSEEN,
+    see: See = lambda _: UNSEEN,
 ) -> int:
     """Run the command and return its exit status; `argv` is without the program's name.
 
@@ -85,10 +85,10 @@ def run(early: EarlyProposal | None = None) -> int:
     )
 
 
-def _see_machine(data: bytes) -> Machine:
+def _see_machine(file: bytes | Document) -> Machine:
     from standfast.this_machine.facts import see_machine
 
-    return see_machine(os.environ, data)
+    return see_machine(os.environ, file)
 
 
 def _tell(text: str) -> None:

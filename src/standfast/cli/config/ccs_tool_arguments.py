@@ -7,7 +7,7 @@ from typing import TextIO
 from msgspec import Struct
 
 from standfast.cli.options import Option
-from standfast.conf.machine import Machine
+from standfast.conf.machine import See
 from standfast.conf.values import read_integer
 from standfast.errors import ConfError
 from standfast.wire.control import Answer, Call
@@ -21,7 +21,7 @@ class Session(Struct, frozen=True, kw_only=True):
     out: TextIO
     err: TextIO
     paths: Paths
-    see: Callable[[bytes], Machine]
+    see: See
     verbose: bool = False  # ccs_tool -verbose
 
 

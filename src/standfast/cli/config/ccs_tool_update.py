@@ -14,7 +14,7 @@ from standfast.cli.config.send_while_loading import EarlyProposal
 from standfast.cli.daemon_call import system_reason
 from standfast.conf.document import BLANKS, Document
 from standfast.conf.findings import NOWHERE, Finding, error, fatal, render_finding
-from standfast.conf.machine import Machine
+from standfast.conf.machine import See
 from standfast.conf.model import Cluster
 from standfast.conf.nodes import read_config_version
 from standfast.conf.update import check_update, not_newer_lines
@@ -24,7 +24,6 @@ from standfast.wire.config_plan import Plan
 from standfast.wire.control import Answer, Call, Failure, GetStatus, Status
 
 Ask = Callable[[Call], Answer]
-See = Callable[[bytes], Machine]  # at this machine, for a cluster.conf with these bytes
 
 VIEW_S_MAX = 3.0  # how long a node may take to agree with the others when one has come or gone; tenths of a second as a rule
 _LOOK_S = 0.1
@@ -186,7 +185,7 @@ def _check_file(path: str, proposal: Proposal, status: Status, see: See, err: Te
     """Say all that the checks find; a file with an error is not even proposed."""
     from standfast.conf.load import load_document
 
-    loaded = load_document(path, proposal.document, machine=see(proposal.document.text.encode()))
+    loaded = load_document(path, proposal.document, machine=see(proposal.document))
     err.writelines(f"{line}\n" for line in loaded.lines)
     if loaded.cluster is None:
         raise _StopError

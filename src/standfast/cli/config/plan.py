@@ -11,13 +11,11 @@ from standfast.cli.config.conf_file import read_file
 from standfast.cli.options import read_arguments
 from standfast.cli.services.clustat_text import printable
 from standfast.command_wrapper import INTERRUPTED
-from standfast.conf.machine import Machine
+from standfast.conf.machine import See
 from standfast.errors import UnreachableError
 from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
 from standfast.wire.config_plan import Plan, ServicePlan
 from standfast.wire.control import Answer, Failure
-
-See = Callable[[bytes], Machine]  # at this machine, for a cluster.conf with these bytes
 
 ANSWER_S_MAX = 60.0  # longest wait for a plan
 
