@@ -13,6 +13,8 @@ from tests.corosync.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
+DEVICE = '<quorumd model="net" host="10.1.4.1" algorithm="ffsplit" tls="off"/>'
+
 
 def arranged(town: Town, count: int, cman: str, more: str = "") -> str:
     """A cluster.conf in which fenced nodes stay off."""
@@ -64,8 +66,7 @@ def start_device(machine: Machine) -> None:
 
 def test_one_of_two_nodes_takes_over_with_the_vote_of_the_quorum_device() -> None:
     with town_by_hand(2) as town, qnetd(town):
-        device = '<quorumd model="net" host="10.1.4.1" algorithm="ffsplit" tls="off"/>'
-        one, two = town.start(arranged(town, 2, "<cman/>", device), 2)
+        one, two = town.start(arranged(town, 2, "<cman/>", DEVICE), 2)
         for machine in (one, two):
             start_device(machine)
             machine.wait_quorum(3, 2)
@@ -74,6 +75,29 @@ def test_one_of_two_nodes_takes_over_with_the_vote_of_the_quorum_device() -> Non
         town.lab.kill(first)
         wait_owner(survivor, {survivor.name})
         assert fenced(survivor) == {first}
+
+
+def test_last_daemon_has_quorum_as_long_as_the_device_votes_though_corosync_has_it_throughout() -> None:
+    with town_by_hand(2) as town, qnetd(town):
+        one, two = town.start(arranged(town, 2, "<cman/>", DEVICE), 2)
+        two.must("sh", "-c", "kill $(pgrep -f standfast.node.daemo[n])")
+        eventually(lambda: "Inquorate" in one.run("clustat").stdout, what="too few votes")
+        for machine in (one, two):
+            start_device(machine)
+        wait_owner(one, {one.name})
+        one.must("corosync-qdevice-tool", "-H")
+        eventually(lambda: "Inquorate" in one.run("clustat").stdout, what="too few votes again")
+
+
+def test_who_expects_other_votes_beside_a_device_is_told_what_corosync_expects() -> None:
+    with town_by_hand(2) as town:
+        one, _ = town.start(arranged(town, 2, "<cman/>", DEVICE), 2)
+        same, fewer = (one.run("cman_tool", "expected", "-e", votes) for votes in ("3", "2"))
+        assert (same.returncode, same.stderr, fewer.returncode) == (0, "", 0)
+        assert fewer.stderr == (
+            "cman_tool: beside the quorum device corosync goes on expecting 3 votes; where corosync-qdevice "
+            "is stopped, no fewer than 3: those of the members and of the device\n"
+        )
 
 
 def test_the_half_with_the_lowest_node_goes_on_and_the_other_does_not() -> None:

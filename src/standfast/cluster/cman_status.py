@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from standfast.cluster.participant import Participant
 from standfast.cluster.replica import ballot_of, has_begun, last_epoch
 from standfast.cluster.state import ClusterState
+from standfast.conf.corosync.quorum import expected_votes_of
 from standfast.conf.model import Cluster
 from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
@@ -36,6 +37,22 @@ def ballot_now(node: Participant) -> Ballot:
     """Return the votes of those that are here now, as this node's engine counts them."""
     ballot, view = ballot_of(node.session), node.session.view
     return ballot if view is None else step(ballot, Present(view.members))
+
+
+def beside_device(node: Participant, wished: int) -> str:
+    """Return what corosync expects in place of the votes that an operator wishes, "" where no quorum device is in the way.
+
+    Source: recalculate_quorum in exec/votequorum.c of corosync 3.1.7.
+    """
+    config = node.session.config
+    whole = expected_votes_of(config)
+    if config.messaging.device is None or wished == whole:
+        return ""
+    least = ballot_now(node).total + whole - sum(one.votes for one in config.nodes)
+    return (
+        f"beside the quorum device corosync goes on expecting {whole} votes; where corosync-qdevice is stopped, "
+        f"no fewer than {least}: those of the members and of the device"
+    )
 
 
 def election(node: Participant, config: Cluster, clients: int) -> Election:

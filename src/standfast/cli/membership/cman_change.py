@@ -16,14 +16,16 @@ AFTER_LEAVE = "--after-leave"  # of standfast down: only corosync is left to be 
 POLL_S = 0.1  # pause between two looks whether the daemon has ended
 
 
-def set_expected(options: Options, daemon: Daemon) -> int:
+def set_expected(options: Options, daemon: Daemon, err: TextIO) -> int:
     """cman_tool expected."""
     if "e" not in options.numbers:
         raise StopError(f"{PROGRAM}: expected votes not given (-e)")
     if options.numbers["e"] < 1:
         raise StopError(f"{PROGRAM}: expected votes must be at least 1")
     try:
-        daemon.ask({"type": "expected", "votes": options.numbers["e"]})
+        for answer in daemon.converse({"type": "expected", "votes": options.numbers["e"]}):
+            if text := progress_text(answer):
+                err.write(f"{PROGRAM}: {text}\n")
     except StandfastError as error:
         raise StopError(f"{PROGRAM}: can't set expected votes: {reason(error)}") from error
     return 0

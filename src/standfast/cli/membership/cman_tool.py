@@ -95,7 +95,7 @@ def _change(options: Options, daemon: Daemon, out: TextIO, err: TextIO) -> int:
     changes: dict[str | None, Callable[[], int]] = {
         "leave": lambda: cman_change.leave(options, daemon, out),
         "kill": lambda: cman_change.kill(options, daemon, err),
-        "expected": lambda: cman_change.set_expected(options, daemon),
+        "expected": lambda: cman_change.set_expected(options, daemon, err),
         "votes": lambda: cman_change.set_votes(options, daemon),
         "debug": lambda: cman_change.set_debug(options, daemon),
     }

@@ -55,6 +55,7 @@ class QuorumWatch:
         self._refused = refused
         self._lost = lost
         self._ring = 0
+        self._device_votes = 0  # that the quorum device had cast at the last count
         self._asked = 0  # how often somebody wanted to know
         self._is_due = False
         self._is_closed = False
@@ -118,6 +119,9 @@ class QuorumWatch:
                 if self._wake_in in ready:
                     os.read(self._wake_in, 4096)
                 votes.dispatch()
+                # corosync tells of a device's vote only where its own quorum changes by it; that of the daemons may, too.
+                if not ready and votes.count().device_votes != self._device_votes:
+                    self._is_due = True
                 if self._is_told and (self._is_due or self._wake_in in ready):
                     # Each time: corosync goes back to the numbers of its file when a node leaves, or when it reads it.
                     self._is_due = True
@@ -130,8 +134,6 @@ class QuorumWatch:
                 if self._is_due and self._ring:
                     self._is_due = False
                     self._counted(self._count(votes))
-                elif not ready:
-                    votes.count()
                 self._alive()
 
     def _pause_s(self) -> float:
@@ -151,6 +153,7 @@ class QuorumWatch:
             if before == count:
                 break
             each = self._votes_of_each(votes)
+        self._device_votes = count.device_votes
         return Counted(
             ring=self._ring,
             asked=asked,

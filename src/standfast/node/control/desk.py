@@ -6,7 +6,7 @@ from typing import assert_never
 
 from msgspec.structs import replace
 
-from standfast.cluster.cman_status import ballot_now
+from standfast.cluster.cman_status import ballot_now, beside_device
 from standfast.cluster.participant import Participant, permission
 from standfast.cluster.participant_events import Event
 from standfast.cluster.state import (
@@ -256,6 +256,8 @@ class Desk:
             if not 1 <= call.votes <= EXPECTED_VOTES_MAX:
                 reply(refused("expected votes must be at least 1"))
                 return
+            if remark := beside_device(self._participant(), call.votes):
+                reply(Progress(remark))
             request: OperatorRequest = ExpectedRequest(
                 id=self._requests.new_id(), asked_by=self._nodeid, votes=call.votes
             )
