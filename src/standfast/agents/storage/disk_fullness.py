@@ -28,7 +28,7 @@ def tell_fullness(env: Mapping[str, str], out: TextIO, point: str, *, has_refuse
     before = _remember(env, percent)
     if percent < NARROW_PERCENT and not has_refused:
         return
-    state = "full" if has_refused else f"{percent} % full"
+    state = "full" if has_refused or percent == 100 else f"{percent} % full"
     warn(out, f"{instance(env)}: {point} is {state}{before}; make room there, or enlarge it")
     if has_refused or _lacks_room(found):
         say(out, FULL_DISK)

@@ -253,7 +253,8 @@ class Daemon:
         self._reserve.start()
         await self._control.start()
         self._links.start()
-        watches = RemarkWatch(setup.place.prefix, self._workshop, self._owner.take), Surveyor(self._owner)
+        warnings = self._workshop.walker.resource_warnings
+        watches = RemarkWatch(setup.place.prefix, warnings, self._owner.take), Surveyor(self._owner)
         runs = [part.run() for part in (self._last_word, self._scripts, *watches, self._fencing)]
         for work in (*runs, self._talk(self._hearing), self._talk(self._sender)):
             self._tasks.create_task(work)

@@ -1,6 +1,7 @@
 """What this node tells the others for operators: disks that fill up, a root that is away, what agents warn of."""
 
 import asyncio
+import re
 from collections.abc import Callable, Iterator
 
 from standfast.cluster.participant_events import Event, Noticed
@@ -9,7 +10,7 @@ from standfast.decoding import one_line
 from standfast.disk_room import Disk, see_disks
 from standfast.ids import ServiceName
 from standfast.node.daemon.shared_root_watch import SharedRootWatch, own_mounts
-from standfast.node.services.all_services import Workshop
+from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.node.stall_detection import clock_ms
 from standfast.wire.paths import paths_under
 
@@ -22,10 +23,10 @@ CHARS_MAX = 300  # of one
 class RemarkWatch:
     """Looks again and again."""
 
-    def __init__(self, prefix: str, workshop: Workshop, tell: Callable[[Event], None]) -> None:
+    def __init__(self, prefix: str, warnings: ResourceWarnings, tell: Callable[[Event], None]) -> None:
         """`prefix` is where this node's files are."""
         self._paths = paths_under(prefix)
-        self._warnings = workshop.walker.resource_warnings
+        self._warnings = warnings
         self._tell = tell
         self._root = SharedRootWatch(own_mounts())
         self._told: tuple[frozenset[tuple[str, str]], int] | None = None
@@ -34,17 +35,19 @@ class RemarkWatch:
         """Tell what is news, until cancelled."""
         while True:
             disks = await asyncio.to_thread(see_disks, self._paths)
-            self._look([disk for disk in disks if disk.is_scarce])
+            self.look([disk for disk in disks if disk.is_scarce])
             await asyncio.sleep(EVERY_S)
 
-    def _look(self, disks: list[Disk]) -> None:
+    def look(self, disks: list[Disk]) -> None:
+        """Tell what is news now; `disks` are those of the node's own that have little room."""
         services = self._warnings.remarks()
         now_ms = clock_ms()
         alarms = [alarm] if (alarm := self._root.alarm(now_ms)) else []
         subjects = frozenset(
             {
                 *((disk.mount_point, str(disk.is_full)) for disk in disks),
-                *((name, "") for name in (*services, *alarms)),
+                *((name, re.sub(r"\d+", "", text)) for name, text in services.items()),
+                *((alarm, "") for alarm in alarms),
             }
         )
         if self._told is not None and self._told[0] == subjects and now_ms - self._told[1] < AGAIN_MS:

@@ -1,0 +1,35 @@
+"""The other nodes hear at once when what an agent warns of has changed, unless only its numbers have."""
+
+from pathlib import Path
+
+from standfast.cluster.participant_events import Event, Noticed
+from standfast.ids import ServiceName
+from standfast.node.daemon.remark_watch import RemarkWatch
+from standfast.node.services.resource_warnings import ResourceWarnings
+from standfast.resources.agent_call import AgentOperation
+from standfast.resources.resource import ResourceKey
+from standfast.resources.walk import RunAgent
+
+CHECK = RunAgent(
+    key=ResourceKey("fs:data"), agent="fs", name="data", operation=AgentOperation.STATUS, timeout_s=60
+)
+
+
+def told(folder: Path, *texts: str) -> list[str]:
+    """What the others hear, when one check after the other warns in these words."""
+    events: list[Event] = []
+    warnings = ResourceWarnings()
+    watch = RemarkWatch(str(folder), warnings, events.append)
+    for text in texts:
+        warnings.take(ServiceName("web"), CHECK, 0, None, (text,))
+        watch.look([])
+    return [remark.text for event in events if isinstance(event, Noticed) for remark in event.remarks]
+
+
+def test_disk_that_was_nearly_full_is_told_again_when_it_is_full(tmp_path: Path) -> None:
+    assert told(tmp_path, "/srv is 97 % full", "/srv is full") == ["/srv is 97 % full", "/srv is full"]
+
+
+def test_other_numbers_are_no_news(tmp_path: Path) -> None:
+    first = "/srv is 96 % full (9 % 5 min ago)"
+    assert told(tmp_path, first, "/srv is 97 % full (10 % 15 min ago)") == [first]
