@@ -7,7 +7,8 @@ corosync 3.1.7 reports them.
 import re
 from collections.abc import Iterator
 
-from standfast.conf.corosync.timers import ping_timers
+from standfast.conf.build import PAIR_JOIN_S
+from standfast.conf.corosync.timers import PONGS, ping_timers
 from standfast.conf.document import Element
 from standfast.conf.findings import Finding, Spot, error, warning
 from standfast.conf.grammar import COROSYNC_TIMER_MS_MIN, INTERFACE_GENERATED, TOTEM_GONE
@@ -101,6 +102,25 @@ def _check_pings(root: Element, interface: Element) -> Iterator[Finding]:
             f"link {link.number} counts as broken after {timers.timeout_ms} ms, and its node is given up after "
             f"{token_ms(root)} ms, so no other link takes over; remove knet_ping_interval and knet_ping_timeout",
         )
+    elif not any(node.elements("altname") for node in nodes_of(root)):
+        yield from _check_meeting(root, interface, link.pong_count or PONGS, timers.interval_ms)
+
+
+def _check_meeting(root: Element, interface: Element, pongs: int, interval_ms: int) -> Iterator[Finding]:
+    """A link is used after so many pongs; a node that comes later listens for a ping first, and may just miss one."""
+    delay_s = number_or(root.first("fence_daemon") or Element(name="fence_daemon"), "post_join_delay", 0)
+    given_s, least_ms = max(PAIR_JOIN_S, delay_s), pongs * interval_ms
+    most_ms = least_ms + 2 * interval_ms
+    if delay_s < 0 or most_ms <= 1000 * given_s:
+        return
+    text = (
+        f"nodes need {least_ms // 1000} to {most_ms // 1000} s to hear each other with {pongs} pings {interval_ms} ms "
+        f"apart, and one is fenced when it is not heard within {given_s} s; remove knet_ping_interval and knet_pong_count"
+    )
+    cman = root.first("cman") or Element(name="cman")
+    starts_alone = read_flag(cman.get("two_node") or "") and not read_flag(cman.get("wait_for_all") or "")
+    is_certain = starts_alone and least_ms > 1000 * given_s
+    yield error(interface.spot, "I94", text) if is_certain else warning(interface.spot, "I93", text)
 
 
 def _token_least_ms(retransmits: int) -> int:

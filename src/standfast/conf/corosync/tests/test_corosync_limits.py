@@ -373,3 +373,22 @@ def test_token_is_refused_exactly_where_corosync_would_retransmit_too_often(
         f'<totem token="{token_ms}" token_retransmits_before_loss_const="{retransmits}" join="30"/>'
     )
     assert (load("f", text.encode()).cluster is None) == (int(token_ms / (retransmits + 0.2)) < 30)
+
+
+@pytest.mark.parametrize(
+    ("interval_ms", "more", "levels"),
+    [
+        (5000, TWO, []),
+        (15_000, TWO, ["warning"]),
+        (30_000, TWO, ["error"]),
+        (30_000, TWO.replace("/>", ' wait_for_all="1"/>'), ["warning"]),
+        (30_000, TWO + '<fence_daemon post_join_delay="120"/>', []),
+        (30_000, TWO + '<fence_daemon post_join_delay="-1"/>', []),
+    ],
+)
+def test_pings_so_rare_that_a_node_is_fenced_before_it_is_heard_are_told(
+    interval_ms: int, more: str, levels: list[str]
+) -> None:
+    text = cluster(f'<totem><interface knet_ping_interval="{interval_ms}"/></totem>{more}', nodes=PAIR)
+    said = load("f", text.encode()).lines
+    assert [line.split(": ")[1] for line in said if "to hear each other" in line] == levels
