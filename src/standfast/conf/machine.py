@@ -37,6 +37,7 @@ class Machine(Struct, frozen=True, kw_only=True):
     refused: Mapping[
         str, str
     ] = {}  # why agents that it has cannot run in this cluster, by type in lower case
+    lacks_drbdadm: bool = False  # the file has a `drbd`, and this machine not the program for it
     without_status: frozenset[str] = frozenset()  # files of `script` resources that know no such action
     unreadable_times: Mapping[
         tuple[str, str], str

@@ -79,6 +79,12 @@ def _check_agents(of_rm: Sequence[Element], machine: Machine) -> Iterator[Findin
         if kind in machine.refused:
             what = f"{element.name} {element.get('name') or ''}: its agent cannot run here, so its service does not start"
             yield warning(element.spot, "I131", f"{what}; {machine.refused[kind]}")
+        if kind == "drbd" and machine.lacks_drbdadm:
+            yield warning(
+                element.spot,
+                "I71",
+                "<drbd>: drbdadm is not installed here, so its service does not start here; run: apt-get install drbd-utils",
+            )
         if kind in machine.shadowed:
             file = machine.shadowed[kind]
             yield warning(

@@ -133,6 +133,8 @@ def see_machine(
             for kind, agent in known_agents.items()
         },
         refused=_refused(Path(OCF_ROOT), text),
+        lacks_drbdadm=any(element.name.lower() == "drbd" for element in of_rm)
+        and shutil.which("drbdadm", path=search_path(environ)) is None,
         without_status=frozenset(_without_status(of_rm)),
         unreadable_times={} if "cron" in others else _unreadable_times(of_rm),
         shadowed=_shadowed(installed),

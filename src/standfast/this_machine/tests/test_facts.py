@@ -1,12 +1,13 @@
 """What is seen of a real machine: what its fence agents say of themselves."""
 
+import shutil
 from pathlib import Path
 
 import pytest
 
 from standfast.cli.config.ccs_agents import list_fence_agents
 from standfast.errors import ConfError
-from standfast.this_machine.facts import load_here
+from standfast.this_machine.facts import SYSTEM_PATH, load_here
 
 DUMMY = Path("/usr/lib/ocf/resource.d/heartbeat/Dummy")
 DISK = next((path for path in sorted(Path("/dev").iterdir()) if path.is_block_device()), None)
@@ -175,3 +176,13 @@ def test_time_that_a_job_cannot_read_is_an_error(attributes: str, told: list[str
         line.partition("error: cron c: ")[2].partition(";")[0] for line in loaded.lines if "[I136]" in line
     ]
     assert found == told
+
+
+@pytest.mark.skipif(shutil.which("drbdadm", path=SYSTEM_PATH) is not None, reason="drbd-utils is installed")
+def test_drbd_without_its_program_is_named_with_the_package(tmp_path: Path) -> None:
+    service = '<rm><service name="s"><drbd name="d" resource="r0"/></service></rm></cluster>'
+    text, environ = CONF.replace("</cluster>", service).encode(), {"PATH": str(tmp_path)}
+    (line,) = (line for line in load_here("f", text, environ).lines if "drbd" in line)
+    assert line.endswith("its service does not start here; run: apt-get install drbd-utils [I71]")
+    (tmp_path / "drbdadm").touch(0o755)
+    assert not any("drbd" in line for line in load_here("f", text, environ).lines)
