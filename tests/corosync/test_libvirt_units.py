@@ -8,6 +8,9 @@ from tests.corosync.booted import eventually, two_machines
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 UNIT = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={}\n"
+WITH_GUEST = (
+    "[Service]\nExecStart=systemd-inhibit --who Libvirt --what shutdown --mode delay sleep infinity\n"
+)
 LIST = "/var/lib/libvirt/libvirt-guests"
 GUESTS = {
     'the "big" guest\'s': "0a0a0a0a-0a0a-0a0a-0a0a-0a0a0a0a0a0a",
@@ -39,3 +42,18 @@ def test_libvirt_is_started_without_the_clusters_guests() -> None:
         said = node.must("journalctl", "--output", "cat", "--unit", "libvirt-guests")
         assert f'guest "{OURS}" is started by the cluster: libvirt-guests leaves it alone\n' in said
         assert f"\ndefault {GUESTS[OTHER]}\n" in said
+
+
+def test_shutdown_does_not_wait_for_the_lock_that_libvirt_holds_while_a_guest_runs() -> None:
+    with two_machines() as (node, _):
+        node.install()
+        node.put("/etc/systemd/system/libvirt-guests.service", WITH_GUEST)
+        node.power_on()
+        eventually("the daemon holds its lock", lambda: "shutdown.awaited" in node.journal())
+        node.must("systemctl", "start", "libvirt-guests")
+        node.must("systemctl", "restart", "standfastd")  # which is no shutdown, and leaves the guests alone
+        eventually(
+            "both hold theirs", lambda: {"Libvirt", "standfastd"} <= set(node.must("systemd-inhibit").split())
+        )
+        node.must("systemctl", "reboot")
+        node.await_end()
