@@ -43,8 +43,6 @@ if [ "$1" = install ]; then
 """,
     "postinst": """\
 [ "$1" = configure ] || exit 0
-if [ -z "$2" ]; then
-{new}fi
 {installed}""",
     "prerm": """\
 [ "$1" = remove ] || exit 0

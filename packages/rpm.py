@@ -39,9 +39,6 @@ cp -a {folder}/. %{{buildroot}}/
 %pre
 [ "$1" -gt 1 ] || exit 0
 {replacing}
-%post
-[ "$1" -eq 1 ] || exit 0
-{new}
 %posttrans
 {installed}
 %preun

@@ -11,7 +11,7 @@ _UNLINK = f"find /usr/share/cluster -maxdepth 1 -lname /{AGENT} -delete"
 _LINKED = [
     kind for kind in RESOURCE_AGENTS if kind in CERTAIN_AGENTS
 ]  # a site may have its own of the others
-_PIECES = ("replacing", "new", "installed", "removing", "removed")
+_PIECES = ("replacing", "installed", "removing", "removed")
 
 
 def pieces(release: str, folder: Path) -> dict[str, str]:

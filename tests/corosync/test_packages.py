@@ -30,6 +30,7 @@ SITE = '<service name="site"><process name="worker" command="/root/worker"/></se
 WORKER = "#!/bin/sh\necho started >>/var/log/worker.starts\nexec sleep infinity\n"
 UNITS = ("standfastd", "standfast-ricci", "standfast-console")
 APT = "/etc/apt/apt.conf.d/99offline"
+HASTY = "[Login]\nInhibitDelayMaxSec=30\n"  # as the package unattended-upgrades has it
 YES = 'APT::Get::Assume-Yes "true";\nAPT::Install-Recommends "false";\n'
 WITH_MANUALS = (
     "path-include /usr/share/man/*\npath-include /usr/share/doc/*\n"  # images of containers leave them out
@@ -144,6 +145,7 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
     with fresh_machines({"/root/first": first, "/root": package}) as machines:
         before = traces(machines[0])
         for machine in machines:
+            machine.write("/etc/systemd/logind.conf.d/unattended.conf", HASTY)
             machine.must("dpkg", "--install", f"/root/first/{first.name}", timeout_s=300)
             machine.write(APT, YES)
             configure(machine, CONF.format(services=SITE))
@@ -162,6 +164,7 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
         assert f"{other.name}: the same" in node.must("standfast", "version")
         assert (starts(machines), owner(other)) == (1, node.name)
         assert node.must("cat", "/etc/default/standfast") == "STANDFAST_WATCHDOG=none\n"
+        eventually("logind has read our setting", lambda: "shutdown.awaited seconds=900" in node.journal())
 
         if has_history:
             later = SITE.replace("<process", '<process kill="0"')

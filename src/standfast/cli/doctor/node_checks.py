@@ -11,6 +11,7 @@ from standfast.cli.doctor.boot_server import BootServer, check_boot_server
 from standfast.cli.doctor.disk_room import check_disks
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.doctor.machine_checks import Surroundings, check_surroundings
+from standfast.cli.doctor.shutdown_delay import short_delay
 from standfast.conf.cures import CURES
 from standfast.conf.fencing.race import has_delay
 from standfast.conf.load import Loaded
@@ -247,12 +248,8 @@ def check_shutdown(facts: Facts) -> Iterator[Finding]:
         what = f"it waits up to {int(wait_s)} s until the services of this node are elsewhere"
         yield Finding(Grade.OK, "shutdown", what)
         return
-    what = f"it waits {int(wait_s)} s for the services of this node, then the rest of the machine ends beside them"
-    restart = "systemctl restart systemd-logind; standfast daemon restart"
-    cure = f"install systemd/logind.conf.d/zz-standfast.conf, then: {restart}"
-    if facts.delay_file:
-        what += f"; {facts.delay_file} says so"
-        cure = f"raise InhibitDelayMaxSec= there, or {cure}"
+    why, cure = short_delay(facts.delay_file)
+    what = f"it waits {int(wait_s)} s for the services of this node, then the rest of the machine ends beside them{why}"
     if not wait_s:
         what = "it does not wait for the services of this node, and ends them with everything else"
         cure = "see to it that systemd-logind runs; the daemon's log has the reason (shutdown.not-awaited)"

@@ -307,6 +307,17 @@ def test_every_fault_comes_with_something_to_do(check: Check) -> None:
     assert all(finding.cure for finding in check(nothing) if finding.grade is not Grade.OK)
 
 
+@pytest.mark.parametrize(
+    ("name", "told"),
+    [("zz-standfast.conf", "logind has not read"), ("zzz-site.conf", "zzz-site.conf says so")],
+)
+def test_setting_for_logind_is_not_to_be_installed_where_that_cannot_help(name: str, told: str) -> None:
+    file = f"/etc/systemd/logind.conf.d/{name}"
+    (found,) = check_shutdown(replace(WELL, report=replace(REPORT, shutdown_wait_s=30.0), delay_file=file))
+    assert (told in found.what, "install" in found.cure) == (True, False)
+    assert found.cure.endswith("systemctl restart systemd-logind; standfast daemon restart")
+
+
 def test_node_alone_needs_nobody_who_fences_it() -> None:
     alone = b'<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes></cluster>'
     assert list(check_fencing(replace(WELL, conf=load("c", alone)))) == []
