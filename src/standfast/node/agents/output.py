@@ -14,6 +14,7 @@ LINE_CHARS_MAX = 500  # of a line that is told on
 FILE_BYTES_MAX = 1024 * 1024  # a longer output file is emptied
 LOOK_S = 1.0  # how often a file's length is looked at while its agent runs
 _READ_BYTES = 64 * 1024
+_OCF_REASON = "ocf-exit-reason:"  # how ocf_exit_reason of resource-agents 4.12 marks its line, for Pacemaker
 
 
 class Output(Protocol):
@@ -114,4 +115,4 @@ class FileOutput:
 def last_line(output: str) -> str:
     """Return the last line that says something, cut to LINE_CHARS_MAX; "" where there is none."""
     found = next((line for line in reversed(output.splitlines()) if line.strip()), "")
-    return one_line(found, LINE_CHARS_MAX)
+    return one_line(found.removeprefix(_OCF_REASON), LINE_CHARS_MAX)

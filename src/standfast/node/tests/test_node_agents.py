@@ -269,6 +269,7 @@ def test_process_that_got_the_number_of_an_agent_is_left_alone(notes: Path) -> N
 
 def test_last_line_is_the_last_one_that_says_something() -> None:
     assert (output.last_line("one\n two \n\n"), output.last_line("\n")) == ("two", "")
+    assert output.last_line("ocf-exit-reason:No such file\n") == "No such file"
 
 
 def test_note_that_an_earlier_daemon_of_the_same_pid_has_left_is_not_written_over(notes: Path) -> None:
