@@ -9,9 +9,10 @@ for agent in @AGENTS@; do # links that no package owns: another one, or an admin
 done
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
-  # logind reads how long a shutdown waits when it starts. Where it has our 15 minutes already, it is left alone.
-  [ "$(busctl --auto-start=no get-property org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager \
-    InhibitDelayMaxUSec 2>/dev/null)" = "t 900000000" ] || systemctl try-restart systemd-logind.service || true
+  # logind reads how long a shutdown waits when it starts. Where it has our 15 minutes already, or more, it is left alone.
+  waits=$(busctl --auto-start=no get-property org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager \
+    InhibitDelayMaxUSec 2>/dev/null) || waits=0
+  [ "${waits#t }" -ge 900000000 ] 2>/dev/null || systemctl try-restart systemd-logind.service || true
 fi
 if [ "$(readlink /usr/local/bin/standfastd)" = /opt/standfast/bin/standfastd ]; then
   echo 'standfast: the one in /opt/standfast is still in use; see "From /opt/standfast to the package" in /usr/share/doc/standfast/running.md' >&2

@@ -91,12 +91,17 @@ def test_last_daemon_has_quorum_as_long_as_the_device_votes_though_corosync_has_
 
 def test_who_expects_other_votes_beside_a_device_is_told_what_corosync_expects() -> None:
     with town_by_hand(2) as town:
-        one, _ = town.start(arranged(town, 2, "<cman/>", DEVICE), 2)
+        one, two = town.start(arranged(town, 2, "<cman/>", DEVICE), 2)
         same, fewer = (one.run("cman_tool", "expected", "-e", votes) for votes in ("3", "2"))
         assert (same.returncode, same.stderr, fewer.returncode) == (0, "", 0)
         assert fewer.stderr == (
             "cman_tool: beside the quorum device corosync goes on expecting 3 votes; where corosync-qdevice "
             "is stopped, no fewer than 3: those of the members and of the device\n"
+        )
+        town.lab.kill(two.name)
+        eventually(
+            lambda: "no fewer than 2" in one.run("cman_tool", "expected", "-e", "2").stderr,
+            what="one member's vote and the device's",
         )
 
 

@@ -117,10 +117,7 @@ def _check_meeting(root: Element, interface: Element, pongs: int, interval_ms: i
         f"nodes need {least_ms // 1000} to {most_ms // 1000} s to hear each other with {pongs} pings {interval_ms} ms "
         f"apart, and one is fenced when it is not heard within {given_s} s; remove knet_ping_interval and knet_pong_count"
     )
-    cman = root.first("cman") or Element(name="cman")
-    starts_alone = read_flag(cman.get("two_node") or "") and not read_flag(cman.get("wait_for_all") or "")
-    is_certain = starts_alone and least_ms > 1000 * given_s
-    yield error(interface.spot, "I94", text) if is_certain else warning(interface.spot, "I93", text)
+    yield warning(interface.spot, "I93", text)  # no error: a cluster that runs may have such a file
 
 
 def _token_least_ms(retransmits: int) -> int:

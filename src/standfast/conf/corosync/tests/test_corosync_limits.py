@@ -380,8 +380,7 @@ def test_token_is_refused_exactly_where_corosync_would_retransmit_too_often(
     [
         (5000, TWO, []),
         (15_000, TWO, ["warning"]),
-        (30_000, TWO, ["error"]),
-        (30_000, TWO.replace("/>", ' wait_for_all="1"/>'), ["warning"]),
+        (30_000, TWO, ["warning"]),
         (30_000, TWO + '<fence_daemon post_join_delay="120"/>', []),
         (30_000, TWO + '<fence_daemon post_join_delay="-1"/>', []),
     ],
