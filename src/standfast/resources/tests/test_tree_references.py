@@ -108,3 +108,13 @@ def test_twice_the_references_cost_twice_as_much() -> None:
 def test_name_goes_before_an_earlier_resource_with_that_unique_value() -> None:
     resources = '<script name="first" file="/x"/><script name="/x" file="/y"/>'
     assert children_of(tree_of('<service name="s"><script ref="/x"/></service>', resources)) == ["script:/x"]
+
+
+def test_resources_of_one_type_keep_their_own_actions() -> None:
+    resources = "".join(
+        f'<clusterfs name="c{n}" device="/dev/c{n}" mountpoint="/c{n}"><action name="start" timeout="{s}"/></clusterfs>'
+        for n, s in enumerate((9, 70, 9))
+    )
+    references = "".join(f'<clusterfs ref="c{n}"/>' for n in range(3))
+    root = tree_of(f'<service name="s">{references}</service>', resources)
+    assert [node.actions[0].timeout_s for node in root.children] == [9, 70, 9]
