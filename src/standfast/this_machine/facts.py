@@ -39,6 +39,7 @@ from standfast.this_machine.agent_descriptions import (
     resource_agents_of_others,
     types_in,
 )
+from standfast.this_machine.disks import disk_number, file_status
 from standfast.this_machine.host_lookup import addresses_of
 
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
@@ -217,7 +218,7 @@ def _without_status(of_rm: Sequence[Element]) -> Iterator[str]:
     """Yield the init scripts of services that no check can ask; one on a disk that is not here is not judged."""
     scripts = (element for element in of_rm if element.name.lower() == "script")
     for file in {(script.get("file") or "").strip() for script in scripts}:
-        status = _file_status(file) if file.startswith("/") else None
+        status = file_status(file) if file.startswith("/") else None
         if status and stat.S_ISREG(status.st_mode) and knows_status(beginning(Path(file))) is False:
             yield file
 
@@ -280,23 +281,7 @@ def _named_agents(root: Element) -> tuple[str, ...]:
 def _disks(of_rm: Sequence[Element]) -> Mapping[str, str]:
     """What the devices of the file are here; those that this machine has not, such as disks of other nodes, are left out."""
     named = (text_of(element, "device") for element in of_rm if element.get("device"))
-    return {text: number for text in named if text and (number := _disk(text))}
-
-
-def _disk(text: str) -> str:
-    """Return the number of a block device, "" where there is none. No disk is read for it."""
-    tag, equals, value = text.partition("=")
-    folder = {"LABEL": "label", "UUID": "uuid", "PARTLABEL": "partlabel", "PARTUUID": "partuuid"}.get(tag)
-    status = _file_status(str(Path(f"/dev/disk/by-{folder}", value)) if equals and folder else f"/{text}")
-    return str(status.st_rdev) if status and stat.S_ISBLK(status.st_mode) else ""
-
-
-def _file_status(path: str) -> os.stat_result | None:
-    """Return what the kernel knows of a file, None where it shows none."""
-    try:
-        return os.stat(path.rstrip("/"))  # noqa: PTH116 - a Path costs five times as much, for each of thousands
-    except (OSError, ValueError):
-        return None
+    return {text: number for text in named if text and (number := disk_number(text))}
 
 
 def _is_unfit(agent: str, environ: Mapping[str, str]) -> bool:

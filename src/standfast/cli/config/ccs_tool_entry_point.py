@@ -27,13 +27,13 @@ def run() -> int:
 
         try:
             early = propose_early(sys.argv[2], os.environ)
-            versions = None if early is None or early.findings is None else early.versions()
+            versions = None if early is None or early.is_long else early.versions()
+            findings = None if early is None or versions is None else early.find()
         except KeyboardInterrupt:
-            sys.stderr.writelines(f"{line}\n" for line in (early and early.findings) or ())
             sys.stderr.write(INTERRUPTED)
             raise
-        if early is not None and versions is not None:
-            return _tell(early.findings or [], *versions)
+        if versions is not None and findings is not None:
+            return _tell(findings, *versions)
     from standfast.cli.config.ccs_tool import run as run_ccs_tool
 
     status = run_ccs_tool(early)

@@ -1,10 +1,11 @@
 """A cluster.conf is on its way to the daemon before the command that proposes it is loaded, which takes longer than the
 cluster needs for it.
 
-The daemon, which has all checks loaded, is asked for what they find on this machine. Where it cannot tell, or anything is
-amiss, the command does all that it would do without: it checks the file, says what it finds, and takes the answer that is
-there by then. What the command refuses the cluster does not take either. The exception are disks, which two resources may
-know by different names: only a look at this machine tells, and a file that names any waits for that.
+When the cluster has taken it, the daemon, which has all checks loaded, is asked what they find on this machine; earlier they
+would take its processor from the update. Where it cannot tell, or anything is amiss, the command does all that it would do
+without: it checks the file, says what it finds, and takes the answer that is there by then.
+What the command refuses the cluster does not take either. The exceptions are two names of one disk, and the times of jobs:
+only a look at this machine tells, and a file that may have such a fault waits for that.
 Loads little, as clustat does.
 """
 
@@ -25,7 +26,7 @@ from standfast.errors import StandfastError
 
 TYPE_CHECKING = False  # type checkers know this name; the module typing takes 2 ms to load
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
 STATUS_S_MAX = 5.0  # longest wait for the daemon's status
 UPDATE_S_MAX = 120.0  # longest wait for all members to have a new configuration
@@ -40,16 +41,21 @@ class EarlyProposal:
     """What was sent, and what the daemon says to it; each answer is taken once."""
 
     def __init__(
-        self, document: str, status: bytes, answers: Iterator[bytes], findings: list[str] | None
+        self, document: str, status: bytes, answers: Iterator[bytes], find: Callable[[], list[str] | None]
     ) -> None:
         """`status` is the daemon's answer to GetStatus before it got the document.
 
-        `findings` are the warnings about the file; None where the command has to look at it.
+        `find` returns the warnings about the file; None where the command has to look at it.
         """
         self.document = document
-        self.findings = findings
+        self.find = find
         self._status: bytes | None = status
         self._answers: Iterator[bytes] | None = answers
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the command checks it itself in any case, and had better begin."""
+        return len(self.document) > CHECKED_CHARS_MAX
 
     def versions(self) -> tuple[object, object] | None:
         """Wait for the daemon's first word, and return the old and the new version where it says that the file is active.
@@ -98,16 +104,41 @@ def propose_early(path: str, environ: Mapping[str, str]) -> EarlyProposal | None
         known = read_answer(status)
         if not (known.get("quorate") and known.get("synced")):
             return None
-        has_disks = "device" in document.partition("<rm")[2]
-        findings = _findings(path, document, socket_path, is_open=is_open) if has_disks else None
-        if has_disks and findings is None:
+        waits = may_be_refused_here(document)
+        findings = _findings(path, document, socket_path, is_open=is_open) if waits else None
+        if waits and findings is None:
             return None
         answers = send_call(update_line(document), socket_path=socket_path, timeout_s=UPDATE_S_MAX)
     except (OSError, ValueError, StandfastError):
         return None
-    if not has_disks:
-        findings = _findings(path, document, socket_path, is_open=is_open)
-    return EarlyProposal(document, status, answers, findings)
+
+    def find() -> list[str] | None:
+        return findings if waits else _findings(path, document, socket_path, is_open=is_open)
+
+    return EarlyProposal(document, status, answers, find)
+
+
+def may_be_refused_here(document: str) -> bool:
+    """Whether a look at this machine may find an error in a file that the cluster would take; in doubt, it may."""
+    services = document.partition("<rm")[2]
+    if "<cron" in services.lower():
+        return True
+    devices = set()
+    for after in services.split("device")[1:]:
+        between, equals, rest = after.partition("=")
+        if equals and not between.strip():
+            quoted = rest.lstrip()
+            device, quote, _ = quoted[1:].partition(quoted[:1] or '"')
+            if (
+                not quote or "&" in device or not device.isprintable()
+            ):  # XML reads it otherwise than it stands there
+                return True
+            devices.add(device.strip(" "))
+    if len(devices) < 2:
+        return False
+    from standfast.this_machine.disks import disk_number
+
+    return len({disk_number(device) or device for device in devices}) < len(devices)
 
 
 def update_line(document: str) -> bytes:

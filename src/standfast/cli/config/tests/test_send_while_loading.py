@@ -2,6 +2,7 @@
 
 import os
 import signal
+import stat
 import subprocess
 import sys
 import tempfile
@@ -12,8 +13,14 @@ from pathlib import Path
 import pytest
 
 from standfast.cli.config import send_while_loading
-from standfast.cli.config.send_while_loading import check_line, propose_early, update_line
+from standfast.cli.config.send_while_loading import (
+    check_line,
+    may_be_refused_here,
+    propose_early,
+    update_line,
+)
 from standfast.cli.tests.daemon_double import STATUS, Reply, serving
+from standfast.this_machine.facts import load_here
 from standfast.wire.config import (
     CHECKED_CHARS_MAX,
     CheckConfig,
@@ -30,6 +37,7 @@ CONF = """<cluster name="VMCluster" config_version="{version}"><clusternodes>
 <rm>{services}</rm></cluster>
 """
 DISK = '<service name="db"><fs name="db" device="/dev/sdb1" mountpoint="/srv"/></service>'
+JOB = '<service name="job"><cron name="job" schedule="61 * * * *" command="/bin/true"/></service>'
 FINE = ConfigChecked(valid=True, secrets=False, findings=("new.conf:1:1: warning: as the daemon says",))
 UNKNOWN = Failure(code="bad-call", text="a daemon of an earlier release knows no such call")
 COMMAND = (sys.executable, "-c", "import sys; from standfast.cli.start import ccs_tool; sys.exit(ccs_tool())")
@@ -137,15 +145,14 @@ def test_interrupted_command_says_that_the_update_goes_on(prefix: Path) -> None:
     assert (command.returncode, said.count("interrupted; where it had begun, the update goes on")) == (130, 1)
 
 
-@pytest.mark.parametrize("checked", [FINE, UNKNOWN])
-def test_file_is_proposed_once_and_its_answer_is_told(prefix: Path, checked: ConfigChecked | Failure) -> None:
-    daemon = Daemon(Progress("votes change"), Updated(old=5, new=6), checked=checked)
+def test_file_is_proposed_once_and_its_answer_is_told(prefix: Path) -> None:
+    daemon = Daemon(Progress("votes change"), Updated(old=5, new=6))
     path = written(prefix)
     done = update(prefix, path, daemon)
     assert (done.returncode, "vapp1 cannot be fenced" in done.stderr) == (0, True)
     assert done.stdout == "votes change\nConfig file updated from version 5 to 6\n\nUpdate complete.\n"
     text = Path(path).read_text()
-    assert daemon.calls == [GetStatus(), UpdateConfig(text), CheckConfig(text, path)]
+    assert daemon.calls == [GetStatus(), UpdateConfig(text)]
 
 
 def test_what_the_daemon_refuses_is_told_as_ever(prefix: Path) -> None:
@@ -153,7 +160,7 @@ def test_what_the_daemon_refuses_is_told_as_ever(prefix: Path) -> None:
     done = update(prefix, written(prefix), daemon)
     assert done.returncode == 1
     assert "\nWarning:: Simultaneous update requests detected.\n" in done.stderr
-    assert len(daemon.calls) == 3
+    assert len(daemon.calls) == 2
 
 
 def test_file_that_the_command_refuses_and_an_older_daemon_took_is_said_to_be_in_force(prefix: Path) -> None:
@@ -164,19 +171,62 @@ def test_file_that_the_command_refuses_and_an_older_daemon_took_is_said_to_be_in
     assert "the cluster runs with this file all the same" in done.stderr
 
 
-def test_file_with_disks_is_proposed_after_the_daemon_s_checks(prefix: Path) -> None:
+@pytest.mark.parametrize(
+    ("services", "calls"), [(DISK, [UpdateConfig, CheckConfig]), (JOB, [CheckConfig, UpdateConfig])]
+)
+def test_file_waits_for_the_checks_only_where_this_machine_may_refuse_it(
+    prefix: Path, services: str, calls: list[type]
+) -> None:
     daemon = Daemon(Updated(old=5, new=6), checked=FINE)
-    assert update(prefix, written(prefix, services=DISK), daemon).stdout == DONE
-    assert [type(call) for call in daemon.calls] == [GetStatus, CheckConfig, UpdateConfig]
+    assert update(prefix, written(prefix, services=services), daemon).stdout == DONE
+    assert [type(call) for call in daemon.calls] == [GetStatus, *calls]
+
+
+def test_job_that_could_never_start_is_not_proposed(prefix: Path) -> None:
+    daemon = Daemon(Updated(old=5, new=6))
+    done = update(prefix, written(prefix, services=JOB), daemon)
+    assert (done.returncode, "[I136]" in done.stderr) == (1, True)
+    assert UpdateConfig not in map(type, daemon.calls)
+
+
+@pytest.mark.parametrize(
+    ("second", "is_the_same"),
+    [
+        ('device="{}/b"', False),
+        ('device="{}/none"', False),
+        ('device="{}/link"', True),
+        ("device\n= ' {}/link '", True),
+        ('device="{}&#47;link"', True),
+        ('device="{}/link\t"', True),
+        ('device="{}/device-link"', True),
+    ],
+)
+def test_second_name_of_a_disk_is_seen_however_it_is_written(
+    tmp_path: Path, second: str, is_the_same: bool
+) -> None:
+    try:
+        for minor, name in enumerate("ab"):
+            os.mknod(tmp_path / name, stat.S_IFBLK, os.makedev(240, minor))
+    except PermissionError:
+        pytest.skip("making a device's file takes root")
+    (tmp_path / "link").symlink_to("a")
+    (tmp_path / "device-link").symlink_to("a")
+    services = "".join(
+        f'<service name="{name}"><fs name="{name}" mountpoint="/{name}" {device.format(tmp_path)}/></service>'
+        for name, device in (("a", 'device="{}/a"'), ("b", second))
+    )
+    text = CONF.format(version=6, services=services)
+    assert may_be_refused_here(text) is is_the_same
+    assert (load_here("f", text.encode(), {}).cluster is None) is is_the_same
 
 
 @pytest.mark.parametrize("checked", [ConfigChecked(valid=False, secrets=False, findings=()), UNKNOWN])
-def test_file_with_disks_that_has_not_passed_them_waits_for_the_command(
+def test_such_a_file_that_has_not_passed_them_waits_for_the_command(
     prefix: Path, checked: ConfigChecked | Failure
 ) -> None:
     daemon = Daemon(Updated(old=5, new=6), checked=checked)
     with serving(prefix / "run/standfast/control.sock", daemon):
-        assert propose_early(written(prefix, services=DISK), {"STANDFAST_PREFIX": str(prefix)}) is None
+        assert propose_early(written(prefix, services=JOB), {"STANDFAST_PREFIX": str(prefix)}) is None
     assert [type(call) for call in daemon.calls] == [GetStatus, CheckConfig]
 
 
