@@ -21,6 +21,7 @@ FIELDS_SINCE: dict[int, frozenset[str]] = {
             "surroundings",
             "packed",
             "tour",
+            "checked_by",
         }
     ),
 }

@@ -72,6 +72,7 @@ class ConfigRequest(Struct, frozen=True, tag=True, kw_only=True):
 
     `plan`: it is taken only while the cluster stands as this plan has found it (plan_staleness.py); "" for no plan.
     `brought`: no operator did, the node `asked_by` started with it (brought_config.py).
+    `checked_by`: the release that has checked every part of it, so that no other node of that one can find an error.
     """
 
     id: str
@@ -80,6 +81,7 @@ class ConfigRequest(Struct, frozen=True, tag=True, kw_only=True):
     cluster: Cluster
     plan: str = ""
     brought: bool = False
+    checked_by: str = ""
 
 
 class HaltRequest(Struct, frozen=True, tag=True, kw_only=True):

@@ -22,6 +22,11 @@ class Loaded(Struct, frozen=True):
     document: Document | None
     lines: tuple[str, ...]
 
+    @property
+    def lacks_agents(self) -> bool:
+        """Whether it names what the machine has no agent for; what is wrong with such a resource is not found."""
+        return any(finding.code == "I71" for finding in self.findings)
+
 
 def load(name: str, data: bytes, agents: Agents = None, machine: Machine = UNSEEN) -> Loaded:
     """Read and check a file; never raises. `name` is the file's name for the sentences.

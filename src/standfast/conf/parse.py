@@ -94,15 +94,52 @@ def read_settings(text: str) -> Element | None:
 
     Its places are not those of the text.
     """
-    try:
-        root = etree.fromstring(text[begin_of(text) :].encode(), _parser())
-    except etree.XMLSyntaxError:
+    root = _root(text)
+    if root is None:
         return None
     for rm in root.findall("rm"):
         rm.clear()  # lxml takes long to move what it removes
         root.remove(rm)
     document = read(etree.tostring(root, encoding="utf-8"))
     return None if isinstance(document, Finding) else document.root
+
+
+class Outline:
+    """An element of a cluster.conf in force, without its place; what is inside is read when somebody asks."""
+
+    def __init__(self, node: etree._Element) -> None:
+        self._node = node
+        self.name = str(node.tag)
+
+    @property
+    def attributes(self) -> Arguments:
+        """In document order."""
+        return cast("Arguments", tuple(self._node.items()))  # lxml gives bytes to Python 2 only
+
+    def get(self, name: str) -> str | None:
+        """The attribute's value, None where it is not written."""
+        return self._node.get(name)
+
+    def elements(self) -> tuple["Outline", ...]:
+        """The child elements, in document order."""
+        return tuple(map(Outline, filter(_is_element, self._node)))
+
+    def written(self) -> bytes:
+        """It with all that is inside, as XML; quick also for thousands of elements."""
+        return etree.tostring(self._node, with_tail=False)
+
+
+def read_outline(text: str) -> Outline | None:
+    """Return the root of a cluster.conf that has passed `read`, in a sixth of the time; None where it is no XML."""
+    root = _root(text)
+    return None if root is None else Outline(root)
+
+
+def _root(text: str) -> etree._Element | None:
+    try:
+        return etree.fromstring(text[begin_of(text) :].encode(), _parser())
+    except etree.XMLSyntaxError:
+        return None
 
 
 def _parser() -> etree.XMLParser:

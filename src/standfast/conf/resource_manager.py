@@ -167,6 +167,7 @@ def service_name(group: Element) -> str:
     return group.get("name") or group.get("ref") or ""
 
 
+@lru_cache(maxsize=256)  # thousands of services have the same few
 def read_time_s(text: str) -> int | None:
     """Return the seconds of a time such as "90" or "5m"; None for anything else."""
     word = text.strip(BLANKS)

@@ -1,8 +1,18 @@
 """Leaving the event loop time for its other work where much comes at once, and to sleep where nothing does."""
 
 import asyncio
+from collections.abc import Callable
+from typing import TypeVar
 
 BREATH_S = 0.02  # longest time that one kind of work keeps the loop for itself
+SHORT_CHARS = 64 * 1024  # one pass over such a text takes no longer than handing it to a thread
+
+T = TypeVar("T")
+
+
+async def aside_if_long(text: str, one_pass: Callable[[], T]) -> T:
+    """Do what takes as long as the text is: for megabytes in a thread, since the others wait for a sign of life."""
+    return one_pass() if len(text) <= SHORT_CHARS else await asyncio.to_thread(one_pass)
 
 
 def until_next_s(period_s: float) -> float:

@@ -36,7 +36,8 @@ class ResourceType:
         self._defaults = {
             p.name: p.default for p in parameters if p.inherit is None and p.default is not None
         }
-        self._heirs = tuple((p.name, p.inherit) for p in parameters if p.inherit is not None)
+        self._heirs = tuple((p.name, *_source(p.inherit)) for p in parameters if p.inherit is not None)
+        self._order = tuple((p.name, p.default) for p in parameters)
         self._levels: dict[str, tuple[int, ChildType]] = {}
         for level in agent.children:
             self._levels.setdefault(level.type.lower(), (len(self._levels), level))
@@ -45,23 +46,24 @@ class ResourceType:
     def own_values(self, element: ResourceElement) -> dict[str, str]:
         """Return what is written, and the defaults of what is neither written nor inherited."""
         values = self._defaults | dict(element.attributes)
-        return {p.name: values[p.name] for p in self.agent.parameters if p.name in values}
+        return {name: values[name] for name, _ in self._order if name in values}
 
     def inherited_values(self, own: Mapping[str, str], ancestors: tuple[Ancestor, ...]) -> dict[str, str]:
         """Return what a resource with these values of its own takes from those above it."""
-        return {
-            name: value
-            for name, inherit in self._heirs
-            if name not in own and (value := _look_up(inherit, ancestors)) is not None
-        }
+        found = {}
+        for name, kind, attribute in self._heirs:
+            for ancestor in () if name in own else reversed(ancestors):
+                if kind is None or ancestor.type == kind:
+                    if attribute in ancestor.values:
+                        found[name] = ancestor.values[attribute]
+                    break
+        return found
 
     def values(self, own: dict[str, str], inherited: dict[str, str]) -> dict[str, str]:
         """Return all that the agent is told, in the order of its metadata."""
         given = inherited | own
         return {
-            p.name: value
-            for p in self.agent.parameters
-            if (value := given.get(p.name, p.default)) is not None
+            name: value for name, default in self._order if (value := given.get(name, default)) is not None
         }
 
     def unique_values(self, own: Mapping[str, str]) -> list[tuple[str, str, str]]:
@@ -85,12 +87,7 @@ class ResourceType:
             yield child, level
 
 
-def _look_up(inherit: str, ancestors: tuple[Ancestor, ...]) -> str | None:
-    """Return the value that `attribute` or `type%attribute` names."""
+def _source(inherit: str) -> tuple[str | None, str]:
+    """Return the type of the nearest resource above that `type%attribute` names, None for the parent, and the attribute."""
     kind, percent, attribute = inherit.rpartition("%")
-    nearest_first = reversed(ancestors)
-    if percent:
-        owner = next((ancestor for ancestor in nearest_first if ancestor.type == kind.lower()), None)
-    else:
-        owner = next(nearest_first, None)
-    return None if owner is None else owner.values.get(attribute)
+    return kind.lower() if percent else None, attribute

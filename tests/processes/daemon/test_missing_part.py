@@ -7,7 +7,7 @@ from tests.processes.daemon.town import eventually, town
 
 from standfast.cli.ledger import why
 from standfast.ids import ServiceName
-from standfast.wire.config import Updated
+from standfast.wire.config import Updated, UpdateRejected
 from standfast.wire.control import OperateService
 from standfast.wire.operations import Operation
 
@@ -58,3 +58,20 @@ def test_running_service_goes_on_where_a_new_file_adds_what_cannot_be_loaded() -
         assert MISSING in event.text
         found = owner.service("web")
         assert (owner.pid_of("web"), found and found.state) == (pid, "started")
+
+
+def test_node_with_an_agent_finds_the_error_that_the_proposing_one_cannot() -> None:
+    with town("vapp1", "vapp2") as cluster:
+        agents = cluster.folder / "agents"
+        agents.mkdir()
+        (agents / "sapdatabase").write_text(LAMP.replace("lamp", "SAPDatabase").replace('"name"', '"SID"'))
+        (agents / "sapdatabase").chmod(0o755)
+        cluster.start(cluster.conf())
+        first, second = cluster.nodes
+        second.end()
+        second.start("--agents", str(agents))
+        cluster.wait_online(second)
+        refused = update(first, cluster.conf('<service name="sap"><SAPDatabase/></service>', version=2))
+        assert isinstance(refused, UpdateRejected)
+        assert "vapp2: it is not valid here" in refused.findings[0]
+        assert "SAPDatabase without SID" in refused.findings[0]

@@ -5,12 +5,16 @@ Pure. The order of elements, comments and layout make no difference.
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from typing import TypeVar
 
 from standfast.conf.document import Document, Element
+from standfast.conf.parse import Outline
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
 
 _NAMES = ("name", "address", "ref", "addr", "linknumber", "subsys", "domain", "interval")
 """Attributes that tell elements of one kind apart, the first that is written."""
+
+_Part = TypeVar("_Part", Element, Outline)
 
 
 def changes(old: Document, new: Document) -> tuple[str, ...]:
@@ -18,7 +22,14 @@ def changes(old: Document, new: Document) -> tuple[str, ...]:
     return tuple(_compare(old.root, new.root, ""))
 
 
-def _compare(old: Element, new: Element, place: str) -> Iterator[str]:
+def outline_changes(old: Outline, new: Outline) -> Iterator[str]:
+    """Yield the same lines; of a long file only what differs is read, and only as far as somebody asks."""
+    return _compare(old, new, "")
+
+
+def _compare(old: _Part, new: _Part, place: str) -> Iterator[str]:
+    if _is_written_alike(old, new):
+        return
     yield from _attributes(old, new, place)
     before, after = _children(old), _children(new)
     for name, element in after.items():
@@ -32,7 +43,11 @@ def _compare(old: Element, new: Element, place: str) -> Iterator[str]:
             yield f"{place}{name} is removed"
 
 
-def _attributes(old: Element, new: Element, place: str) -> Iterator[str]:
+def _is_written_alike(old: Element | Outline, new: Element | Outline) -> bool:
+    return isinstance(old, Outline) and isinstance(new, Outline) and old.written() == new.written()
+
+
+def _attributes(old: Element | Outline, new: Element | Outline, place: str) -> Iterator[str]:
     before, after = dict(old.attributes), dict(new.attributes)
     where = f"{place.rstrip('/')}: " if place else ""
     for name in dict.fromkeys((*before, *after)):
@@ -41,15 +56,15 @@ def _attributes(old: Element, new: Element, place: str) -> Iterator[str]:
             yield f"{where}{name} {_shown(new, name, was)} becomes {_shown(new, name, now)}"
 
 
-def _shown(element: Element, name: str, value: str | None) -> str:
+def _shown(element: Element | Outline, name: str, value: str | None) -> str:
     if value is None:
         return "(not set)"
     return HIDDEN if is_secret(name, element.name) else f'"{redact_value(value)}"'
 
 
-def _children(element: Element) -> Mapping[str, Element]:
+def _children(element: _Part) -> Mapping[str, _Part]:
     """The child elements by what a person calls them; those of one name are numbered."""
-    found: dict[str, Element] = {}
+    found: dict[str, _Part] = {}
     seen: Counter[str] = Counter()
     for child in element.elements():
         key = next((value for name in _NAMES if (value := child.get(name)) is not None), None)

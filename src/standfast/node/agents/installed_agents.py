@@ -59,6 +59,12 @@ def _with_ours(found: Agents) -> Agents:
     )
 
 
+def unknown_ocf_agents(agents: Agents, document: str) -> list[tuple[str, str]]:
+    """Return provider and name of the OCF agents that a cluster.conf names, as far as they are not among these."""
+    named = named_agents(document)
+    return [one for one in named if f"{OCF_PREFIX}{one[0]}.{one[1]}".lower() not in agents.programs]
+
+
 def with_ocf_agents(
     agents: Agents, document: str, inquiry: Inquiry | None = None, root: Path = Path(OCF_ROOT)
 ) -> Agents:
@@ -69,8 +75,7 @@ def with_ocf_agents(
     metadata, programs = dict(agents.metadata), dict(agents.programs)
     named = [
         (provider, name, root / "resource.d" / provider / name)
-        for provider, name in named_agents(document)
-        if f"{OCF_PREFIX}{provider}.{name}".lower() not in programs
+        for provider, name in unknown_ocf_agents(agents, document)
     ]
     asked = [one for one in named if _is_candidate(one[2])]
     told = (inquiry or Inquiry()).ask([file for _, _, file in asked], root=root) if asked else []

@@ -5,8 +5,9 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from standfast.conf.load import Loaded, load
-from standfast.node.agents.installed_agents import Agents, find_agents, with_ocf_agents
+from standfast.node.agents.installed_agents import Agents, find_agents, unknown_ocf_agents, with_ocf_agents
 from standfast.node.agents.metadata_query import Inquiry
+from standfast.node.event_loop_yielding import aside_if_long
 
 
 class Newcomers:
@@ -36,10 +37,18 @@ class Newcomers:
         await self.learn(document)
         return await asyncio.to_thread(load, "cluster.conf", document.encode(), self._agents.metadata)
 
+    async def take_unread(self, document: str) -> None:
+        """Be ready for a cluster.conf that needs no check here."""
+        self._proposal = None
+        await self.learn(document)
+
     async def learn(self, document: str) -> None:
         """Find the agents that a configuration names and this daemon does not know yet."""
         known = self._agents
-        self._take(await asyncio.to_thread(lambda: with_ocf_agents(known, document, Inquiry(self._notes))))
+        if await aside_if_long(document, lambda: unknown_ocf_agents(known, document)):
+            self._take(
+                await asyncio.to_thread(lambda: with_ocf_agents(known, document, Inquiry(self._notes)))
+            )
 
     async def look_again(self, document: str) -> None:
         """Look once more for those that a service lacks."""

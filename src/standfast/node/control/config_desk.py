@@ -21,6 +21,7 @@ from standfast.node.control.config_plan import make_plan
 from standfast.node.control.control_socket import Reply
 from standfast.node.control.operator_requests import Ask
 from standfast.node.corosync.live_reload import Follower, as_all_read_it
+from standfast.node.event_loop_yielding import aside_if_long
 from standfast.resources.resource import Forest
 from standfast.wire.config import (
     Changes,
@@ -107,7 +108,13 @@ class ConfigDesk:
             return
         cluster = as_all_read_it(cluster, loaded.document, self._participant().session.state)
         request = ConfigRequest(
-            id="", asked_by=self._me, document=document, cluster=cluster, plan=plan, brought=brought
+            id="",
+            asked_by=self._me,
+            document=document,
+            cluster=cluster,
+            plan=plan,
+            brought=brought,
+            checked_by="" if loaded.lacks_agents else self._participant().session.me.release,
         )
         if (text := await self._objection_to_length(request)) is not None:
             reply(UpdateRejected(reason="invalid", findings=(text,)))
@@ -202,8 +209,8 @@ class ConfigDesk:
         ask(lambda number: replace(request, id=number), settle)
 
     async def _objection_to_length(self, request: ConfigRequest | HaltRequest) -> str | None:
-        """Ask a thread, since megabytes take a while to compress, and the others wait for a sign of life."""
-        return await asyncio.to_thread(too_long, request, spoken(self._participant().session))
+        protocol = spoken(self._participant().session)
+        return await aside_if_long(request.document, lambda: too_long(request, protocol))
 
     def _objection(self, new: Cluster) -> UpdateRejected | None:
         session = self._participant().session

@@ -37,12 +37,12 @@ from standfast.cluster.participant_events import (
     Event,
 )
 from standfast.cluster.replica import spoken
-from standfast.conf.load import Loaded
 from standfast.engine.contract import Engine
 from standfast.fencing.domain import CancelAttempt, StartAttempt
+from standfast.node.agents.newcomers import Newcomers
 from standfast.node.control.desk import Desk
-from standfast.node.corosync.live_reload import Follower, as_all_read_it
-from standfast.node.daemon.config_preparation import answer_by_s, prepare_activation
+from standfast.node.corosync.live_reload import Follower
+from standfast.node.daemon.config_preparation import answer_by_s, prepare_activation, read_proposed
 from standfast.node.daemon.end_reason import Ending, Killed, Left, Refused, Restarting
 from standfast.node.daemon.sender import Sender
 from standfast.node.fencing.attempts import Attempts
@@ -91,9 +91,8 @@ class Actions:
         tell: Callable[[Event], None],
         end: Callable[[Ending], None],
         prepare: Callable[[], Awaitable[None]],
-        read: Callable[[str], Awaitable[Loaded]],
+        newcomers: Newcomers,
     ) -> None:
-        """`read` reads and checks a cluster.conf by what this node has."""
         self._place = place
         self._nodename = nodename
         self._participant = participant
@@ -110,7 +109,7 @@ class Actions:
         self._end = end
         self._unwritten = Streak()  # of tries to write cluster.conf
         self._prepare = prepare
-        self._read = read
+        self._newcomers = newcomers
 
     def perform(self, effect: Effect) -> None:
         """Begin one thing."""
@@ -190,12 +189,11 @@ class Actions:
     async def _stage_config(self, request: str, document: str) -> None:
         """Check a proposed configuration by what this node has, and put it beside the active one."""
         path, until_s = self._place.cluster_conf, answer_by_s(self._participant().session.state)
-        loaded = await self._read(document)
-        if loaded.cluster is None:
-            text = f"it is not valid here: {'; '.join(loaded.lines[:3])}"
+        cluster = await read_proposed(self._participant().session, request, document, self._newcomers)
+        if isinstance(cluster, str):
+            text = cluster
         else:  # both files wait for the disk together
             staged = self._tasks.create_task(asyncio.to_thread(stage_config, path, document, self._nodename))
-            cluster = as_all_read_it(loaded.cluster, loaded.document, self._participant().session.state)
             unfit = "" if self._follower is None else await self._follower.propose(cluster)
             unstaged = await staged
             text = unfit or unstaged

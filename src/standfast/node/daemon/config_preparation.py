@@ -7,8 +7,12 @@ others fence its node.
 import asyncio
 from contextlib import suppress
 
+from standfast.cluster.replica import Session
 from standfast.cluster.staging import proposed
 from standfast.cluster.state import ClusterState, ConfigRequest
+from standfast.conf.model import Cluster
+from standfast.node.agents.newcomers import Newcomers
+from standfast.node.corosync.live_reload import as_all_read_it
 from standfast.node.ledger.bookkeeper import changes_in_words
 from standfast.node.services.trees import Definitions
 from standfast.services.restart_needed import definitions
@@ -20,6 +24,22 @@ def answer_by_s(state: ClusterState | None) -> float:
     """Return the loop's time until which a staging that begins now may be prepared."""
     left_ms = 0 if state is None or state.staging is None else state.staging.deadline_ms - state.now_ms
     return asyncio.get_running_loop().time() + left_ms / 1000 - MARGIN_S
+
+
+async def read_proposed(session: Session, request_id: str, document: str, agents: Newcomers) -> Cluster | str:
+    """Return a proposed configuration, or why this node cannot take it.
+
+    The checks ask nothing of a machine but which agents it has. So where a node with all of them has found no error, no
+    other one of its release will, and none looks.
+    """
+    request = None if session.state is None else proposed(session.state, request_id)
+    if isinstance(request, ConfigRequest) and session.me.release and request.checked_by == session.me.release:
+        await agents.take_unread(document)
+        return request.cluster
+    loaded = await agents.read(document)
+    if loaded.cluster is None:
+        return f"it is not valid here: {'; '.join(loaded.lines[:3])}"
+    return as_all_read_it(loaded.cluster, loaded.document, session.state)
 
 
 async def prepare_activation(

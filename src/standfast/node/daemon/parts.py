@@ -241,7 +241,7 @@ class Daemon:
             tell=self._owner.take,
             end=self._end,
             prepare=self._prepare,
-            read=self._newcomers.read,
+            newcomers=self._newcomers,
         )
 
         def perform(effect: Effect) -> None:

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Sequence
 from functools import lru_cache
+from itertools import islice
 
 from msgspec.structs import replace
 
@@ -13,9 +14,8 @@ from standfast.cluster.participant_events import Delivered, Event
 from standfast.cluster.replica import Identity
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.timers import Lateness, lateness
-from standfast.conf.document import Document
-from standfast.conf.edit.diff import changes
-from standfast.conf.parse import read
+from standfast.conf.edit.diff import outline_changes
+from standfast.conf.parse import read_outline
 from standfast.decoding import one_line
 from standfast.node.files.ledger import Ledger
 from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine
@@ -114,10 +114,11 @@ def _with_changes(
     ]
 
 
-@lru_cache(maxsize=1)  # it is asked ahead, in a thread: long files take seconds
+@lru_cache(maxsize=1)  # it is asked ahead, in a thread: long files take a while
 def changes_in_words(old: str, new: str) -> str:
     """Return on one line what differs between two cluster.conf; "" where one cannot be read."""
-    before, after = read(old.encode()), read(new.encode())
-    if not (isinstance(before, Document) and isinstance(after, Document)):
+    before, after = read_outline(old), read_outline(new)
+    if before is None or after is None:
         return ""
-    return one_line("; ".join(changes(before, after)) or "nothing but the version", TEXT_CHARS_MAX)
+    first = islice(outline_changes(before, after), TEXT_CHARS_MAX)  # more than there is room for
+    return one_line("; ".join(first) or "nothing but the version", TEXT_CHARS_MAX)

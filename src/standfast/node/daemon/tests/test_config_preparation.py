@@ -2,23 +2,28 @@
 
 import asyncio
 import cProfile
+from pathlib import Path
 
+import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.activation import activate, exchanged
 from standfast.cluster.proposal import ActivateConfig
+from standfast.cluster.replica import Session
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.cluster_story import ClusterStory
-from standfast.node.daemon.config_preparation import answer_by_s, prepare_activation
+from standfast.node.agents.installed_agents import Agents
+from standfast.node.agents.newcomers import Newcomers
+from standfast.node.daemon.config_preparation import answer_by_s, prepare_activation, read_proposed
 from standfast.node.ledger.bookkeeper import changes_in_words
 from standfast.node.services.trees import Definitions
 from standfast.resources.builtin import BUILTIN_AGENTS
 
-LONG = {"build_trees", "_definition", "read"}  # functions whose time grows with the file
+LONG = {"build_trees", "_definition", "read_outline"}  # functions whose time grows with the file
 
 
-def staged() -> ClusterState:
-    """A cluster whose members all have a proposed configuration."""
+def proposing() -> Session:
+    """A node of a cluster in which a configuration is proposed."""
     story = ClusterStory()
     for command in (
         "nodes 1 2",
@@ -28,7 +33,12 @@ def staged() -> ClusterState:
         "update by=1 version=2 add=mail has=10.0.0.1",
     ):
         story.tell(command)
-    state = story.world.machines[1].daemon.session.state
+    return story.world.machines[1].daemon.session
+
+
+def staged() -> ClusterState:
+    """A cluster whose members all have a proposed configuration."""
+    state = proposing().state
     return replace(state, staging=replace(state.staging, waiting=()))
 
 
@@ -65,3 +75,19 @@ def test_trees_are_built_anew_where_an_agent_has_come_since() -> None:
     agents["ip"] = BUILTIN_AGENTS["ip"]
     trees.use(cluster)
     assert trees.missing() == {}
+
+
+@pytest.mark.parametrize(
+    ("own", "checked_by", "is_read"), [("2", "2", False), ("2", "1", True), ("2", "", True), ("", "", True)]
+)
+def test_file_is_checked_again_unless_this_release_has_checked_all_of_it(
+    tmp_path: Path, own: str, checked_by: str, is_read: bool
+) -> None:
+    session = proposing()
+    request = replace(session.state.requests[0], checked_by=checked_by)
+    session = replace(
+        session, me=replace(session.me, release=own), state=replace(session.state, requests=(request,))
+    )
+    agents = Newcomers(Agents(metadata={}, programs={}), (), tmp_path / "notes", lambda: None)
+    found = asyncio.run(read_proposed(session, request.id, "no XML", agents))
+    assert "it is not valid here" in found if is_read else found is request.cluster
