@@ -7,6 +7,7 @@ daemon finds them by their pid files.
 
 import contextlib
 import gc
+import math
 import os
 import selectors
 import signal
@@ -49,6 +50,7 @@ _FENCE_AGENTS: dict[str, FenceMain] = {
     "fence_manual": fence_manual.main,
     "fence_watchdog": fence_watchdog.main,
 }
+GATHER_S = 0.1  # how long the daemon need not hear of checks that go well, while others run
 LOAD_ALL_AFTER_S = 10.0  # from then on, those agents are loaded that nobody asked for yet
 _KEPT_SIGNALS = {
     signal.SIGKILL,
@@ -68,6 +70,7 @@ class _Run(Struct, frozen=True):
 
     id: int
     pid_file: str
+    is_check: bool
 
 
 class _ProtocolError(Exception):
@@ -81,6 +84,7 @@ class _Server:
         self._daemon = daemon
         self._runs: dict[int, _Run] = {}  # by pid
         self._answers: deque[bytes] = deque()
+        self._flush_s = math.inf  # when answers that are gathered have to go
         self._unloaded = deque(RESOURCE_AGENTS)
         self._selector = selectors.DefaultSelector()
         self._wakeup, self._wakeup_source = socket.socketpair()
@@ -95,8 +99,11 @@ class _Server:
         """Serve until the daemon closes its end."""
         load_all_s = monotonic() + LOAD_ALL_AFTER_S
         while True:
-            ready = self._selector.select(max(0.0, load_all_s - monotonic()) if self._unloaded else None)
-            if not ready:
+            until_s = min(self._flush_s, load_all_s if self._unloaded else math.inf)
+            ready = self._selector.select(None if until_s == math.inf else max(0.0, until_s - monotonic()))
+            if monotonic() >= self._flush_s:
+                self._flush()
+            elif not ready and self._unloaded:
                 self._load_another()
             for key, events in ready:
                 if key.fileobj is self._wakeup:
@@ -138,7 +145,8 @@ class _Server:
                 raise _ProtocolError(f"a request cannot be read: {error}") from None
             match request:
                 case RunAgent():
-                    self._answer(self._begin(request, descriptors))
+                    answer = self._begin(request, descriptors)
+                    self._answer(answer, may_wait=isinstance(answer, Started) and request.operation in CHECKS)
                 case SignalAgent(id=id, signal=number):
                     self._signal(id, number)
         finally:
@@ -169,7 +177,7 @@ class _Server:
             return Refused(request.id, f"cannot make a process: {error.strerror}", is_short=True)
         if pid == 0:
             _become_agent(request, call, descriptors)
-        self._runs[pid] = _Run(request.id, request.pid_file)
+        self._runs[pid] = _Run(request.id, request.pid_file, request.operation in CHECKS)
         return Started(request.id, pid)
 
     def _signal(self, id_: int, number: int) -> None:
@@ -200,15 +208,23 @@ class _Server:
                 with contextlib.suppress(OSError):
                     Path(run.pid_file).unlink()
             code = os.waitstatus_to_exitcode(status)
-            self._answer(Exited(id=run.id, signal=-code) if code < 0 else Exited(id=run.id, status=code))
+            exited = Exited(id=run.id, signal=-code) if code < 0 else Exited(id=run.id, status=code)
+            self._answer(exited, may_wait=run.is_check and code == 0 and self._has_other_checks())
 
-    def _answer(self, answer: Answer) -> None:
+    def _has_other_checks(self) -> bool:
+        return any(run.is_check for run in self._runs.values())
+
+    def _answer(self, answer: Answer, *, may_wait: bool) -> None:
+        """A daemon that is woken for each of many checks by itself takes twice the processor time."""
         self._answers.append(encode_answer(answer))
-        self._flush()
+        if may_wait:
+            self._flush_s = min(self._flush_s, monotonic() + GATHER_S)
+        else:
+            self._flush()
 
     def _flush(self) -> None:
         """Send what the daemon takes; the rest waits until it reads."""
-        events = selectors.EVENT_READ
+        events, self._flush_s = selectors.EVENT_READ, math.inf
         while self._answers:
             try:
                 self._daemon.send(self._answers[0])

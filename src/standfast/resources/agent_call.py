@@ -61,7 +61,10 @@ class MigrateOutcome(StrEnum):
 
 def find_action(node: ResourceNode, operation: AgentOperation, depth: int = 0) -> Action | None:
     """Return the agent's declaration of the operation; None: it is not run, and counts as a success."""
-    return next((a for a in node.actions if a.name == operation and a.depth == depth), None)
+    for action in node.actions:  # no generator: this is asked several times in each check
+        if action.name == operation and action.depth == depth:
+            return action
+    return None
 
 
 def time_limit_s(node: ResourceNode, operation: AgentOperation, depth: int = 0) -> int:

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from tests.contract.agents.fork_server import ForkServer, environment, fork_server
 from tests.contract.agents.network import eventually
 
@@ -316,3 +317,18 @@ def test_agent_whose_files_are_gone_is_refused(tmp_path: Path) -> None:
         assert isinstance(answer, Refused)
         assert "install it anew" in answer.text
         assert server.run(RunAgent(id=3, agent="service", operation="start"))[1].status == 0
+
+
+@pytest.mark.parametrize("status", [0, 3], ids=["well", "failed"])
+def test_end_of_a_check_is_told_while_another_one_hangs(
+    server: ForkServer, tmp_path: Path, status: int
+) -> None:
+    outputs = [
+        server.send(replace(run, operation="status"))
+        for run in (hanging_run(tmp_path), run_of(tmp_path, f"exit {status}", 2))
+    ]
+    answers = [server.answer() for _ in range(3)]
+    assert [(type(answer), answer.id) for answer in answers] == [(Started, 1), (Started, 2), (Exited, 2)]
+    assert (answers[2].status == 0) is (status == 0)
+    for output in outputs:
+        os.close(output)

@@ -119,13 +119,11 @@ class Agency:
         try:
             process = self._begin(order, note, given, output)
         except OSError as failure:
-            output.begun()
             output.finish()
             remove_file(note)
             return _not_run(order, failure)
         finally:
             os.close(given)
-        output.begun()
         timed_out, given_up, is_gone = await self._attend(process, order.limit_ms, give_up)
         if not is_gone:
             text = f"{output.finish().rstrip()}\n{self.hung.add(order.record, process, note)}".lstrip()

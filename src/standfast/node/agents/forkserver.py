@@ -11,7 +11,7 @@ import subprocess
 import sys
 from collections import deque
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from standfast.decoding import UnreadableError
@@ -232,11 +232,12 @@ def _noted_pid(pid_file: str) -> int | None:
 def _copies_of(descriptors: Sequence[int]) -> list[int]:
     """Return descriptors of our own. Raises OSError, and leaves none behind, where there is no room for all."""
     copies: list[int] = []
-    with ExitStack() as undo:
+    try:
         for descriptor in descriptors:
-            copies.append(os.dup(descriptor))
-            undo.callback(os.close, copies[-1])
-        undo.pop_all()
+            copies.append(os.dup(descriptor))  # noqa: PERF401 - those before a failure are closed
+    except OSError:
+        _close_all(copies)
+        raise
     return copies
 
 

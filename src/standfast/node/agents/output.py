@@ -22,17 +22,16 @@ class Output(Protocol):
 
     writable: int
 
-    def begun(self) -> None:
-        """The agent has its own copy of the descriptor."""
-        ...
-
     def finish(self) -> str:
         """The agent has ended: return the end of what it wrote, and free everything."""
         ...
 
 
 class PipeOutput:
-    """A pipe that is read continuously; for agents that leave nothing running."""
+    """A pipe that is read continuously; for agents that leave nothing running.
+
+    Both ends stay open here: else the daemon would be woken for the pipe's end, just before it is for the agent's.
+    """
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -41,15 +40,12 @@ class PipeOutput:
         self._kept = bytearray()
         self._loop.add_reader(self._readable, self._read)
 
-    def begun(self) -> None:
-        """Close our end."""
-        os.close(self.writable)
-
     def finish(self) -> str:
         """Take what is there and close; something that still writes gets an error, as the agent's callers do not read on."""
+        os.close(self.writable)
+        self._loop.remove_reader(self._readable)
         while self._read():
             pass
-        self._loop.remove_reader(self._readable)
         os.close(self._readable)
         return self._kept.decode(errors="replace")
 
@@ -60,7 +56,6 @@ class PipeOutput:
         except BlockingIOError:
             return False
         if not piece:
-            self._loop.remove_reader(self._readable)
             return False
         self._kept += piece
         if len(self._kept) > 2 * OUTPUT_BYTES_MAX:
@@ -83,9 +78,6 @@ class FileOutput:
         if self._begin > FILE_BYTES_MAX:
             self._empty()
         self._look = self._loop.call_later(LOOK_S, self._bound)
-
-    def begun(self) -> None:
-        """Keep ours, to read it at the end."""
 
     def finish(self) -> str:
         """Return what was written since the agent began, or the end of it."""

@@ -3,7 +3,6 @@
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import AsyncExitStack
 from pathlib import Path
 
 from msgspec import Struct, structs
@@ -200,13 +199,15 @@ class Walker:
         """Run one agent; None where the walk was given up before."""
         node = find_resource(errand.root, call.key)
         assert node is not None, f"{call.key} is not in the tree"
-        async with AsyncExitStack() as stack:
-            if node.shared and call.operation is not AgentOperation.STATUS:
-                key = (node.type, node.name)
-                if not await self._held(key, errand.give_up):
-                    return None
-                stack.callback(self._release, key)
+        if not node.shared or call.operation is AgentOperation.STATUS:
             return await self._persist(errand, node, call)
+        key = (node.type, node.name)
+        if not await self._held(key, errand.give_up):
+            return None
+        try:
+            return await self._persist(errand, node, call)
+        finally:
+            self._release(key)
 
     async def _persist(self, errand: Errand, node: ResourceNode, call: RunAgent) -> Outcome | None:
         """Run it once more where its end says nothing of the resource; for how long is limited."""
