@@ -24,7 +24,7 @@ from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.state import ClusterState, Member, MemberStatus, OperatorRequest
 from standfast.fencing.domain import StartAttempt
 from standfast.ids import NodeId, ServiceName
-from standfast.services.coordinator_decisions import AT_ONCE_MAX
+from standfast.services.coordinator_decisions import AT_ONCE
 from standfast.services.proposal import Evaluated, ServiceFact, Start
 from standfast.services.record import ServiceState, arrival
 from standfast.services.sorted_records import part_of, with_part
@@ -234,7 +234,7 @@ def _service_of_fact(told: Observation) -> ServiceName | None:
 
 def _may_go_on(proposals: tuple[Proposal, ...]) -> bool:
     """Whether a decision was full, and no node has anything to tell of it before agents have ended."""
-    return len(proposals) >= AT_ONCE_MAX and all(isinstance(one, Start | Evaluated) for one in proposals)
+    return len(proposals) >= AT_ONCE and all(isinstance(one, Start | Evaluated) for one in proposals)
 
 
 def _is_online(member: Member) -> bool:

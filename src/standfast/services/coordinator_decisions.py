@@ -43,7 +43,10 @@ from standfast.wire.operations import Code
 
 _first_retry_ms = earliest(attrgetter("retry_at_ms"))  # asked for in each step
 
-AT_ONCE_MAX = 50  # services of one decision: all nodes take it in at once, and can do nothing else meanwhile
+AT_ONCE = 50  # services of one decision: all nodes take it in at once, and can do nothing else meanwhile
+DECISIONS_MAX = (
+    20  # for all services; of thousands each takes more, since each decision copies all their records
+)
 
 
 def decide(situation: Situation) -> tuple[ServiceProposal, ...]:
@@ -59,6 +62,7 @@ def decide(situation: Situation) -> tuple[ServiceProposal, ...]:
         return ()
     proposals: list[ServiceProposal] = []
     records, services = situation.around.places.records, situation.around.services
+    at_once = max(AT_ONCE, len(records) // DECISIONS_MAX)
     asked = {request.service for request in situation.requests if request.service in records}
     for name in _in_turn(situation.overview, asked):
         record, service = records[name], services.get(name)
@@ -82,7 +86,7 @@ def decide(situation: Situation) -> tuple[ServiceProposal, ...]:
             proposals.append(proposal)
             if isinstance(proposal, Start | Migrate):
                 situation = _with_place(situation, proposal)
-        if len(proposals) == AT_ONCE_MAX:
+        if len(proposals) == at_once:
             break
     proposals.extend(answer_unknown(situation.requests, records))
     return tuple(proposals)

@@ -96,7 +96,7 @@ def test_decisions_in_a_row_place_many_services_as_single_ones_do(
     few: Cluster, online: set[NodeId], seed: int
 ) -> None:
     chance = Random(seed)
-    names = [ServiceName(f"service:s{number}") for number in range(4 * coordinator_decisions.AT_ONCE_MAX)]
+    names = [ServiceName(f"service:s{number}") for number in range(4 * coordinator_decisions.AT_ONCE)]
     services = tuple(
         replace(
             chance.choice(few.rm.services),

@@ -70,9 +70,7 @@ def situation(around: Neighbourhood) -> Situation:
 
 
 def test_hundreds_of_services_go_where_the_slow_twin_puts_them() -> None:
-    names = [
-        ServiceName(f"service:{number:03}") for number in range(2 * coordinator_decisions.AT_ONCE_MAX + 20)
-    ]
+    names = [ServiceName(f"service:{number:03}") for number in range(2 * coordinator_decisions.AT_ONCE + 20)]
     members = tuple(DomainMember(name=NAMES[n], priority=1 + n % 2) for n in NODES[:4])
     around = Neighbourhood(
         online=NODES[1:],
@@ -99,6 +97,19 @@ def test_hundreds_of_services_go_where_the_slow_twin_puts_them() -> None:
         )
         now = replace(now, around=replace(now.around, records=tuple(r for r in records if r is not None)))
     assert found == dict(slow.starts(around))
+
+
+def test_thousands_of_services_take_no_more_decisions_than_a_thousand() -> None:
+    names = [ServiceName(f"service:{number:04}") for number in range(4000)]
+    around = Neighbourhood(
+        online=NODES,
+        names=NAMES,
+        domains={},
+        services={name: Service(name=name, element=ResourceElement(type="service")) for name in names},
+        records=tuple(ServiceRecord(name=name, generation=1) for name in names),
+    )
+    steps = coordinator_decisions.decide(situation(around))
+    assert [step.service for step in steps] == names[:200]
 
 
 @given(clusters())
