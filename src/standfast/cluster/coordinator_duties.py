@@ -49,7 +49,7 @@ def _coordinate(session: Session, local_ms: int, wall_s: int) -> tuple[Session, 
     )
     entries: list[Entry] = []
     if not session.deciding:
-        services = look(state, now_ms, session.services)
+        services = look(state, now_ms, session.services) if has_begun(session) else session.services
         session = replace(session, services=services)
         proposals = policy.decide(state, seen, session.me.nodeid, now_ms, services)
         if proposals:
@@ -63,7 +63,7 @@ def _coordinate(session: Session, local_ms: int, wall_s: int) -> tuple[Session, 
             )
             entries.append(decision)
             session = replace(session, deciding=True)
-    if has_begun(session):
+    if has_begun(session) and session.synced != view.members:
         joiners = tuple(j for j in policy.joiners(state, seen) if j.incarnation not in session.snapshots)
         if joiners:
             entries.append(

@@ -54,7 +54,6 @@ from standfast.cluster.reconcile import Permission, reconcile
 from standfast.cluster.replica import (
     Identity,
     Session,
-    ballot_of,
     coordinator,
     has_begun,
     is_last,
@@ -66,7 +65,7 @@ from standfast.cluster.state_change_text import Change, changes, warnings
 from standfast.cluster.view_opening import OPEN_WAIT_MS
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
-from standfast.membership.quorum import in_force
+from standfast.membership.quorum import Ballot, in_force
 from standfast.membership.votes import VoteTable, vote_table
 
 GAP_MS = 5_000  # how long a node bears that the engine has not yet lowered the quorum, which the log has
@@ -113,7 +112,7 @@ def step(
     """Take one event in and return what is to be done. `local_ms` is this node's own steady clock."""
     if node.ended:
         return node, ()
-    before, provisional = node.session.state, node.session.provisional
+    before, ballot = node.session.state, _ballot(node.session)
     node, effects = _take(node, event, local_ms, wall_s)
     if node.inherited is None and node.session.state is not None:
         inherited = frozenset(nodeid for nodeid, _ in node.session.state.estranged)
@@ -122,13 +121,14 @@ def step(
     told, had_quorum = quorum_news(node.session, node.had_quorum)
     more: list[Effect] = [*effects, *told, *news]
     turns = last_transitions({} if before is None else node.turns, news, wall_s)
-    node = replace(node, session=replace(node.session, notes=()), turns=turns, had_quorum=had_quorum)
+    if news or had_quorum is not node.had_quorum or turns is not node.turns:
+        node = replace(node, session=replace(node.session, notes=()), turns=turns, had_quorum=had_quorum)
     if node.session.refused:
         return replace(node, ended=True), (*more, Quit(text=node.session.refused))
     if node.session.killed:
         _, answered = pending_requests.answers(node.own_work, node.session)
         return replace(node, ended=True), (*more, *answered, Die(because=node.session.killed))
-    if node.session.state is not before or node.session.provisional is not provisional:
+    if _ballot(node.session) is not ballot:
         node, counted = _count_votes(node)
         more.extend(counted)
     node, followed = _lead(node, local_ms, wall_s)
@@ -286,13 +286,14 @@ def _quorum_seen(node: Participant, seen: QuorumSeen, local_ms: int) -> tuple[Pa
     return _without_quorum(node, local_ms)
 
 
+def _ballot(session: Session) -> Ballot | None:
+    return session.provisional if session.state is None else session.state.ballot
+
+
 def _count_votes(node: Participant) -> tuple[Participant, list[Effect]]:
     """Tell the engine what quorum is judged by, where that has changed."""
-    session = node.session
-    if session.state is None and session.provisional is None:
-        return node, []
-    table = in_force(ballot_of(session))
-    if table == node.told:
+    ballot = _ballot(node.session)
+    if ballot is None or (table := in_force(ballot)) == node.told:
         return node, []
     return replace(node, told=table), [UseVotes(table=table)]
 
@@ -324,6 +325,8 @@ def _news(before: ClusterState | None, session: Session) -> list[Effect]:
     """What is to be told, and used, of a state that has changed."""
     after = session.state
     effects: list[Effect] = []
+    if after is before and not session.notes:
+        return effects
     if after is not None and (before is None or before.config is not after.config):
         effects.append(UseConfig(cluster=after.config, document=after.document))
     return [*effects, *map(_note, changes(before, session))]

@@ -183,9 +183,9 @@ def _take_part(  # noqa: PLR0917
 ) -> Wanted:
     due: list[ServiceTask] = []
     facts: list[Fact] = []
-    may_begin = allowed.may_act and is_kept(state)
     protocol = min(state.protocol, allowed.spoken)
     unsettled = services.unsettled()
+    may_begin = bool(unsettled) and allowed.may_act and is_kept(state)
     for record, work in unsettled:
         is_migrating = record is not None and arrival(record) is not None  # as it may from a node that leaves
         wanted = reconcile_service(

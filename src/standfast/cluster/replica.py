@@ -152,8 +152,9 @@ def greeting(session: Session) -> Hello:
 
 def spoken(session: Session) -> int:
     """Return the highest version of the protocol that everybody in the view speaks; 1 while somebody has not said it."""
-    told = {hello.nodeid: hello.protocol for hello in session.hellos}
-    return min([told.get(nodeid, 1) for nodeid in session.view.members], default=1) if session.view else 1
+    members = () if session.view is None else session.view.members
+    told = [hello.protocol for hello in session.hellos if hello.nodeid in members]  # one of each at most
+    return min(told) if told and len(told) == len(members) else 1
 
 
 def place_in_snapshot(at: Session | Unfolded, state: ClusterState, joiners: tuple[Joiner, ...]) -> int:

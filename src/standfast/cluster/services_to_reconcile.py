@@ -30,10 +30,12 @@ class Comparison(Struct, frozen=True, kw_only=True):
 
     def unsettled(self) -> list[tuple[ServiceRecord | None, ServiceWork]]:
         """Return the services that are worth a look, by name, each with what the cluster knows of it."""
-        return [self.open[name] for name in sorted(self.open)]
+        return [self.open[name] for name in sorted(self.open)] if self.open else []
 
     def strangers(self) -> list[ServiceName]:
         """Return what is stopped here and has no record any more."""
+        if not self.open:
+            return []
         return sorted(
             [w.name for record, w in self.open.values() if record is None and w.phase is Phase.STOPPED]
         )
