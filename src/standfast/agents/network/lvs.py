@@ -6,7 +6,6 @@ Source: ipvsadm(8).
 
 import socket
 from collections.abc import Mapping
-from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address
 from typing import TextIO
 
@@ -135,6 +134,8 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
         raise OperationError(Exit.NOT_RUNNING, f"there is no virtual server {virtual[1]}")
     if virtual[0] != _PROTOCOLS["tcp"]:
         return  # a datagram need not be answered
+    from concurrent.futures import ThreadPoolExecutor  # only here: it brings logging, which slows every fork
+
     with ThreadPoolExecutor(min(len(servers), 16)) as pool:
         answers = tuple(pool.map(_answers, servers))
     for server, answered in zip(servers, answers, strict=True):

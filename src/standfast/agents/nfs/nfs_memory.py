@@ -5,7 +5,6 @@ itself remembers of its clients.
 """
 
 import os
-import secrets
 from pathlib import Path
 
 from msgspec import Struct, json, structs
@@ -29,7 +28,7 @@ def recall(folder: Path) -> Memory:
     try:
         return from_json((folder / NAME).read_bytes(), Memory, bytes_max=REPORT_BYTES_MAX)
     except (FileNotFoundError, UnreadableError):
-        memory = Memory(identity=secrets.token_hex(16))
+        memory = Memory(identity=os.urandom(16).hex())
         _keep(folder, memory)
         return memory
 
