@@ -4,6 +4,10 @@ import gc
 import sys
 from importlib import import_module
 
+NEW_OBJECTS_MAX = (
+    10_000  # between two searches for garbage; Python's 700 cost a tenth of the time for a long cluster.conf
+)
+
 
 def run() -> int:
     """Run the daemon as a program."""
@@ -12,6 +16,7 @@ def run() -> int:
     from standfast.node.daemon import program
 
     gc.freeze()
+    gc.set_threshold(NEW_OBJECTS_MAX)
     gc.enable()
     return program.run()
 
