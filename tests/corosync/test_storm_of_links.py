@@ -154,7 +154,12 @@ def test_links_on_which_answers_take_a_tenth_of_a_second_carry_the_cluster(trio:
     trio.audit(explained=lost(owner), possible=(*lost(*trio.others(owner)), SAID))
 
 
-def test_one_of_two_links_breaks_and_nobody_is_missed() -> None:
+def links_told(town: Town) -> list[str]:
+    """What `standfast status` says of links."""
+    return re.findall(r"vapp\d: link .*? is down", town.node("vapp1").run(["standfast", "status"]).stdout)
+
+
+def test_one_of_two_links_breaks_and_that_is_told_and_nobody_is_missed() -> None:
     with storm_town(2, altnames=True, start=False, totem=QUICK_PINGS) as town:
         for name, address in (("vapp1", "10.1.5.201"), ("vapp2", "10.1.5.202")):
             town.shell(
@@ -174,11 +179,18 @@ def test_one_of_two_links_breaks_and_nobody_is_missed() -> None:
             town.drop_input(name, "ip saddr 10.1.4.201-10.1.4.202 udp dport 5405-5410")
         for number in (1, 2):
             town.logs(f"link: host: {number} link: 0 is down")
-        assert (town.audit(), town.view(owner)) == (owner, view)
+        eventually(lambda: len(links_told(town)) == 2, what="a word of the link that is down")
+        assert links_told(town) == ["vapp1: link 0 to vapp2 is down", "vapp2: link 0 to vapp1 is down"]
+        assert (town.audit(explained=("link.down",)), town.view(owner)) == (owner, view)
         for name in town.names:
             town.drop_nothing(name)
         town.logs("link: 0 is up")
-        assert (town.audit(), town.view(owner)) == (owner, view)
+        eventually(lambda: not links_told(town), what="the end of that word")
+        assert [line.event for line in town.history(owner) if line.event.startswith("link.")] == [
+            "link.down",
+            "link.up",
+        ]
+        assert (town.audit(explained=("link.down",)), town.view(owner)) == (owner, view)
         assert town.silences(since_ms) == ()
 
 

@@ -30,6 +30,8 @@ _SAID = {
     "quorum.lost": "{subject} lost quorum, and stopped its services: {text}",
     "quorum.regained": "{subject} has quorum again",
     "links.lost": "{subject} lost a link: {text}",
+    "link.down": "{subject}: {text}",
+    "link.up": "{subject}: {text}",
     "services.locked": "the services were locked: none starts",
     "services.unlocked": "the services were unlocked",
     "daemon.started": "the daemon of {subject} started",

@@ -11,6 +11,7 @@ from standfast.node.corosync.corosync_process import CONF
 from standfast.node.corosync.knet_links import Earshot
 from standfast.node.corosync.live_corosync_conf import CorosyncFile
 from standfast.node.corosync.live_reload import Follower
+from standfast.node.corosync.redundant_links import RedundantLinks
 from standfast.node.daemon.end_reason import Ending, GaveWay
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.ledger.lost_links import LINKS_LOST
@@ -43,6 +44,11 @@ class CorosyncCare:
             participant=participant,
             refresh=self._refresh,
             note=lambda event, text: history.add(event, me.name, text),
+        )
+        self.links = RedundantLinks(
+            me.nodeid,
+            lambda: participant().session.config,
+            lambda event, text: history.add(event, me.name, text),
         )
         self._earshot = Earshot(
             me.nodeid,

@@ -25,6 +25,7 @@ LEVELS = {
     "state.diverged": logging.ERROR,
     "epoch.not-kept": logging.ERROR,
     "member.lost": logging.WARNING,
+    "link.down": logging.WARNING,
     "member.away": logging.WARNING,
     "quorum.lost": logging.WARNING,
     "fence.victim": logging.WARNING,

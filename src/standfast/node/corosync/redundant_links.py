@@ -1,0 +1,71 @@
+"""A link that is down while another one carries the cluster: nothing else shows it, and the next fault has a node fenced.
+
+Source: cmap_keys(7), stats.knet.*.
+"""
+
+from collections.abc import Callable, Collection, Iterator
+
+from standfast.conf.corosync.ports import link_ports
+from standfast.conf.model import Cluster
+from standfast.engine.corosync.blocking import in_thread
+from standfast.engine.corosync.corosync_library import CorosyncError
+from standfast.engine.corosync.corosync_settings import link_figures
+from standfast.errors import StandfastError
+from standfast.ids import NodeId
+
+CALL_S_MAX = 5.0
+
+Link = tuple[NodeId, int]
+"""The node at its other end, and its number."""
+
+
+class RedundantLinks:
+    """Looks at this node's links whenever it is asked; their state has no event."""
+
+    def __init__(
+        self, nodeid: NodeId, cluster: Callable[[], Cluster], note: Callable[[str, str], None]
+    ) -> None:
+        """`note` takes an event's name and a sentence."""
+        self._nodeid = nodeid
+        self._cluster = cluster
+        self._note = note
+        self._suspects: frozenset[Link] = frozenset()
+        self._told: dict[Link, str] = {}  # with the name of the node
+
+    async def alarms(self) -> tuple[str, ...]:
+        """Return a sentence for each link that is down now, as it was at the last look: they come up one by one."""
+        cluster = self._cluster()
+        names = {node.nodeid: node.name for node in cluster.nodes if node.nodeid != self._nodeid}
+        figures = await _figures(names, len(link_ports(cluster)))
+        if figures is not None:
+            up = {link for link, (is_connected, *_) in figures.items() if is_connected}
+            heard = {nodeid for nodeid, _ in up}
+            down = frozenset(link for link in figures if link not in up and link[0] in heard)
+            self._follow({link: names[link[0]] for link in down & self._suspects}, up)
+            self._suspects = down
+        return tuple(_sentences(self._told))
+
+    def _follow(self, down: dict[Link, str], up: Collection[Link]) -> None:
+        for text in _sentences({link: name for link, name in down.items() if link not in self._told}):
+            self._note("link.down", text)
+        for link, name in self._told.items():
+            if link in up:
+                self._note("link.up", f"link {link[1]} to {name} works again")
+        self._told = down
+
+
+async def _figures(others: Collection[NodeId], links: int) -> dict[Link, tuple[int, ...]] | None:
+    """Return None where corosync does not answer, which the engine tells. One link alone is not looked at."""
+    try:
+        return await in_thread(lambda: link_figures(others, links), CALL_S_MAX) if links > 1 else {}
+    except (StandfastError, CorosyncError, TimeoutError):
+        return None
+
+
+def _sentences(down: dict[Link, str]) -> Iterator[str]:
+    for number in sorted({number for _, number in down}):
+        names = ", ".join(sorted(name for link, name in down.items() if link[1] == number))
+        yield (
+            f"link {number} to {names} is down, and another one carries the cluster; mend its cable, switch or firewall "
+            "before that fails, too; see: corosync-cfgtool -s"
+        )
