@@ -173,7 +173,8 @@ def _syntax_finding(bad: etree.XMLSyntaxError, text: str, begin: Spot) -> Findin
 def _document(root: etree._Element, text: str, lines: Lines) -> Document | Finding:
     places = find_places(text, lines)
     is_plain = places.deepest <= DEPTH_MAX and not _FOREIGN.search(text)
-    if is_plain and all(place.head.count("=") <= ATTRIBUTES_MAX for place in places.elements):
+    long_heads = [place.head for place in places.elements if len(place.head) > ATTRIBUTES_MAX]
+    if is_plain and all(head.count("=") <= ATTRIBUTES_MAX for head in long_heads):
         return _Reading(text, lines, places).document(root)
     tags = tuple(
         filter(_is_element, root.iter())

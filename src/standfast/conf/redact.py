@@ -128,7 +128,8 @@ def hide_secrets(text: str, arguments: Arguments, element: str) -> str:
 def redact_findings(findings: Iterable[Finding], document: Document) -> tuple[Finding, ...]:
     """Return the findings with every secret of the document hidden where their words quote it."""
     findings = tuple(findings)
-    hidden = secrets_of(document) if findings else frozenset[str]()
+    quotes = any('"' in finding.text or "'" in finding.text for finding in findings)
+    hidden = secrets_of(document) if quotes else frozenset[str]()
     return tuple(structs.replace(finding, text=_hide(finding.text, hidden)) for finding in findings)
 
 

@@ -74,26 +74,27 @@ def find_places(text: str, lines: Lines) -> Places:
     """Return where every element, comment and instruction of a well-formed text stands."""
     elements: list[Place | None] = []
     others: list[Place] = []
-    opened: list[tuple[int, int, str]] = []  # index in `elements`, where the start tag begins, and its text
-    deepest = 0
+    opened: list[
+        tuple[int, Spot, int, int, str]
+    ] = []  # index in `elements`, and all that the start tag tells
+    deepest, line, starts = 0, 0, (*lines.starts, len(text) + 1)
     for token in _TOKEN.finditer(text):
         kind, (start, end) = token.lastgroup, token.span()
+        if kind == "closing":
+            index, spot, begin, head_end, head = opened.pop()
+            elements[index] = Place(spot, begin, head_end, start, end, head)
+            continue
+        while starts[line] <= start:
+            line += 1
+        spot, head = Spot(line, start - starts[line - 1] + 1), token[0]
         if kind == "opening":
-            head = token[0]
             if len(opened) >= deepest:
                 deepest = len(opened) + 1
-            if head.endswith("/>"):
-                elements.append(_place(head, start, lines, end, end))
+            if head[-2] == "/":
+                elements.append(Place(spot, start, end, end, end, head))
             else:
-                opened.append((len(elements), start, head))
+                opened.append((len(elements), spot, start, end, head))
                 elements.append(None)
-        elif kind == "closing":
-            index, begin, head = opened.pop()
-            elements[index] = _place(head, begin, lines, start, end)
-        elif kind != "cdata" and not _DECLARATION.match(token[0]):
-            others.append(Place(spot=lines.at(start), start=start, head_end=end, tail=end, end=end))
+        elif kind != "cdata" and not _DECLARATION.match(head):
+            others.append(Place(spot=spot, start=start, head_end=end, tail=end, end=end))
     return Places(tuple(filter(None, elements)), tuple(others), deepest)
-
-
-def _place(head: str, start: int, lines: Lines, tail: int, end: int) -> Place:
-    return Place(lines.at(start), start, start + len(head), tail, end, head)

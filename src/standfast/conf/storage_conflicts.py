@@ -15,6 +15,7 @@ from standfast.conf.resource_manager import GROUPS, find_shared, index_shared, s
 
 _MOUNTS = ("fs", "clusterfs", "netfs", "bind-mount")
 _DISKS = ("fs", "clusterfs")
+_SLASHES = re.compile("//+")
 _KINDS = frozenset({"lvm", *_MOUNTS, *_DISKS})
 
 
@@ -104,7 +105,7 @@ def _check_points(uses: tuple[_Use, ...]) -> Iterator[Finding]:
         point = _text(use.element, "mountpoint") if use.kind in _MOUNTS else ""
         if not point:
             continue
-        other = first.setdefault(re.sub("/+", "/", f"{point}/"), use)
+        other = first.setdefault(_SLASHES.sub("/", f"{point}/"), use)
         if other.element is use.element or (
             use.kind == other.kind and point == _text(other.element, "mountpoint")
         ):

@@ -39,23 +39,27 @@ def typeset_sign(rows: Sequence[str], spot: Spot) -> Finding | None:
     return None
 
 
-def check_unseen(root: Element) -> Iterator[Finding]:
-    """Yield the names of machines with a blank in them, and all values with a sign that no screen shows."""
+def check_unseen(root: Element, text: str) -> Iterator[Finding]:
+    """Yield the names of machines with a blank in them, and all values with a sign that no screen shows.
+
+    `text` is the file, where there is one: in ASCII only a reference such as &#160; can write such a sign.
+    """
     names = [one for node in nodes_of(root) for one in (node, *node.elements("altname"))]
     for element in names:
-        text = element.get("name") or ""
-        sign = next((sign for sign in text if sign in BLANKS or _is_unseen(sign)), None)
+        host = element.get("name") or ""
+        sign = next((sign for sign in host if sign in BLANKS or _is_unseen(sign)), None)
         if sign is not None:
             place = (
                 "at its end"
-                if text.endswith(sign)
+                if host.endswith(sign)
                 else "at its beginning"
-                if text.startswith(sign)
+                if host.startswith(sign)
                 else "in it"
             )
-            what = f"{element.name} name {text!a} has {called(sign)} {place}, and no machine is called so; remove it"
+            what = f"{element.name} name {host!a} has {called(sign)} {place}, and no machine is called so; remove it"
             yield error(element.at("name"), "I121", what)
-    for section in root.elements():
+    is_plain = bool(text) and text.isascii() and "&#" not in text
+    for section in () if is_plain else root.elements():
         for element in walk(section):
             for key, value in element.attributes:
                 sign = None if value.isascii() else next(filter(_is_unseen, value), None)

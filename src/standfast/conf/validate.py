@@ -60,7 +60,7 @@ def validate(document: Document, agents: Agents = None, machine: Machine = UNSEE
             None, (fatal(root.spot, "I04", f"root element is <{root.name}>, expected <{ROOT_NAME}>"),)
         )
     root, twice = join_sections(root)
-    findings = redact_findings(_in_order((*twice, *_check(root, agents, machine))), document)
+    findings = redact_findings(_in_order((*twice, *_check(root, document.text, agents, machine))), document)
     return Verdict(None if refused(findings) else build_cluster(root), findings)
 
 
@@ -77,13 +77,13 @@ def only_services(document: Document, verdict: Verdict) -> Verdict:
     return Verdict(None if refused(findings) else build_services(root), findings)
 
 
-def _check(root: Element, agents: Agents, machine: Machine) -> Iterator[Finding]:
+def _check(root: Element, text: str, agents: Agents, machine: Machine) -> Iterator[Finding]:
     everything, of_rm = walk(root), all_of_rm(root)
     resources = without_actions(of_rm)
     yield from check_cluster(root)
     yield from check_shape(root, everything)
     yield from check_nodes(root)
-    yield from check_unseen(root)
+    yield from check_unseen(root, text)
     yield from check_cman(root)
     yield from check_transport(root)
     yield from check_timers(root)

@@ -142,8 +142,9 @@ def test_blank_in_a_node_s_name_is_named(name: str, sign: str, place: str) -> No
     assert lines(cluster(names=(name, "b", "c"))) == [f"f:2:28: error: {what} [I121]"]
 
 
-def test_sign_that_nobody_sees_is_told_in_any_value_but_a_password() -> None:
-    assert lines(service('<ip address="10.1.4.150\u200b"/>'))[0].endswith(
+@pytest.mark.parametrize("sign", ["\u200b", "&#x200b;"])
+def test_sign_that_nobody_sees_is_told_in_any_value_but_a_password(sign: str) -> None:
+    assert lines(service(f'<ip address="10.1.4.150{sign}"/>'))[0].endswith(
         "ip/@address has a zero width space (U+200B) in it, which no screen shows; write it anew [I121]"
     )
     secret = cluster().replace('agent="fence_lab"', 'agent="fence_lab" passwd="a\u00a0b"')
