@@ -40,6 +40,7 @@ def test_node_whose_machine_is_on_and_late_is_not_fenced() -> None:
         town.lab.operate_daemon("vapp1", DaemonAction.START)
         town.lab.operate_daemon("vapp2", DaemonAction.START)
         town.logs("fence.waits subject=vapp3")
+        eventually(lambda: "s to join" in town.node("vapp2").run(["standfast", "status"]).stdout)
         town.lab.operate_daemon("vapp3", DaemonAction.START)
         town.audit()
         assert "fence.agent-done" not in town.log()

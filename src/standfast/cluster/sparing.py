@@ -1,6 +1,6 @@
 """How long victims are spared, since they may come back by themselves.
 
-Pure; part of `apply`.
+Pure; mostly part of `apply`.
 """
 
 from collections.abc import Callable
@@ -8,8 +8,16 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from standfast.cluster.state import ClusterState
-from standfast.conf.model import FenceDaemon
+from standfast.conf.build import PAIR_JOIN_S
+from standfast.conf.model import Cluster, FenceDaemon
 from standfast.fencing.domain import Victim, hold_until_ms
+
+
+def time_to_start_s(victim: Victim, config: Cluster) -> int:
+    """Return how long the first attempt waits for a victim that was never seen, while its machine answers; else 0."""
+    if victim.incarnation is not None or victim.attempts > 1:
+        return 0
+    return max(0, PAIR_JOIN_S - (config.fence_daemon.post_join_delay_s or 0))
 
 
 def others_may_follow(state: ClusterState, now_ms: int) -> ClusterState:

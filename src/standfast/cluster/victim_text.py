@@ -4,6 +4,7 @@ Pure.
 """
 
 from standfast.cluster.membership import waiting_for
+from standfast.cluster.sparing import time_to_start_s
 from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import Victim
 from standfast.fencing.requested_fencing import under_way
@@ -28,7 +29,11 @@ def victim_text(victim: Victim, state: ClusterState, time_s: int, *, is_decided:
         return f"{name} could not be fenced in {counted}: {victim.last_failure}{waits}; {way_out(name)}"
     if victim.attempt is not None:
         by = state.name_of(victim.attempt.by)
-        return f"{name} is being fenced by {by}, attempt {victim.attempt.number}: {why}"
+        given_s = time_to_start_s(victim, state.config)
+        late = (
+            f"; as long as its machine answers on the network, it has {given_s} s to join" if given_s else ""
+        )
+        return f"{name} is being fenced by {by}, attempt {victim.attempt.number}: {why}{late}"
     if victim.hold_until_ms is None:
         cure = f"start it, or, if it is off, run: fence_ack_manual {name}"
         return f"{name} is spared until it comes back: {why}; {cure}"

@@ -7,8 +7,8 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
+from standfast.cluster.sparing import time_to_start_s
 from standfast.cluster.state import ClusterState
-from standfast.conf.build import PAIR_JOIN_S
 from standfast.conf.corosync.ports import link_ports
 from standfast.conf.model import Cluster
 from standfast.engine.corosync.blocking import in_thread
@@ -32,10 +32,9 @@ async def let_start(
     `where` names the file with the cluster's nodes in messages, `note` adds to the history.
     """
     victim = None if state is None else state.fence.victim(nodeid)
-    if state is None or victim is None or victim.incarnation is not None or victim.attempts > 1:
+    if state is None or victim is None:
         return
-    loop = asyncio.get_running_loop()
-    given_s = PAIR_JOIN_S - (state.config.fence_daemon.post_join_delay_s or 0)
+    loop, given_s = asyncio.get_running_loop(), time_to_start_s(victim, state.config)
     until, is_told = loop.time() + given_s, False
     while not give_up.done() and loop.time() < until and await _is_on(state.config, nodeid, where):
         if not is_told:
