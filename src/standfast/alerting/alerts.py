@@ -94,4 +94,5 @@ def watch(
 
 def key_of(cluster: str, problem: Problem) -> Key:
     """Return what a problem of the cluster with this id is known by."""
-    return f"{cluster}\n{problem.severity.name}\n{problem.place.page}\n{problem.place.name}"
+    key = f"{cluster}\n{problem.severity.name}\n{problem.place.page}\n{problem.place.name}"
+    return f"{key}\n{problem.about}" if problem.about else key

@@ -31,3 +31,4 @@ class Problem(Struct, frozen=True, kw_only=True):
     place: Place
     cure: tuple[str, ...] = ()  # the command that mends it, if one does
     cure_node: str = ""  # where it has to be run; "": on any node
+    about: str = ""  # what tells it from other problems at its place

@@ -24,7 +24,10 @@ def problems_in(status: Status, fencing: FenceReport | None) -> list[Problem]:
         *_services(status),
         *_nodes(status),
         *_fencing(status, fencing),
-        *(Problem(severity=Severity.DANGER, text=text, place=Place("nodes")) for text in status.worries),
+        *(
+            Problem(severity=Severity.DANGER, text=text, place=Place("nodes"), about=text.partition(": ")[0])
+            for text in status.worries
+        ),
     ]
 
 

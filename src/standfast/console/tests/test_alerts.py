@@ -8,9 +8,12 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.alerting.alerts import Alert, News, watch
 from standfast.alerting.problem import Place, Problem, Severity
+from standfast.alerting.status_problems import problems_in
+from standfast.cli.tests.daemon_double import STATUS
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.refusals import RequestError
 from standfast.console.store.database import Database
@@ -44,6 +47,20 @@ def test_problem_is_told_once_though_its_words_change_and_again_when_it_is_over(
     later = (Severity.DOWN, "web", "web has failed for 12 s")
     steps = ((0, votus(FAILED)), (12, votus(later)), (60, votus(FAILED)), (65, votus()), (80, votus()))
     assert told(*steps) == [(12, "web has failed for 12 s", False), (80, "web has failed", True)]
+
+
+def test_worry_that_stands_for_days_hides_no_other() -> None:
+    def worried(*worries: str) -> ClusterPicture:
+        problems = problems_in(replace(STATUS, worries=worries), None)
+        return replace(votus(), problems=tuple(one for one in problems if one.text in worries))
+
+    releases, disk = "the nodes run different releases: 1 on a; 2 on b", "a: /var is full"
+    steps = (
+        (0, worried(releases)),
+        (20, worried(releases)),
+        *((at, worried(releases, disk)) for at in (40, 60)),
+    )
+    assert told(*steps) == [(20, releases, False), (60, disk, False)]
 
 
 def test_short_problem_is_not_told() -> None:
