@@ -1,8 +1,9 @@
-"""A link that is down while another one carries the cluster: nothing else shows it, and the next fault has a node fenced.
+"""A link that is down while another one carries the cluster: `clustat` shows nothing, and the next fault has a node fenced.
 
 Source: cmap_keys(7), stats.knet.*.
 """
 
+import asyncio
 from collections.abc import Callable, Collection, Iterator
 
 from standfast.conf.corosync.ports import link_ports
@@ -12,7 +13,9 @@ from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import link_figures
 from standfast.errors import StandfastError
 from standfast.ids import NodeId
+from standfast.node.event_loop_yielding import until_next_s
 
+LOOK_S = 10.0  # between two looks: the links' state has no event
 CALL_S_MAX = 5.0
 
 Link = tuple[NodeId, int]
@@ -20,7 +23,7 @@ Link = tuple[NodeId, int]
 
 
 class RedundantLinks:
-    """Looks at this node's links whenever it is asked; their state has no event."""
+    """Looks at this node's links. Mails about them are `standfast alerts`' own business."""
 
     def __init__(
         self, nodeid: NodeId, cluster: Callable[[], Cluster], note: Callable[[str, str], None]
@@ -32,8 +35,19 @@ class RedundantLinks:
         self._suspects: frozenset[Link] = frozenset()
         self._told: dict[Link, str] = {}  # with the name of the node
 
-    async def alarms(self) -> tuple[str, ...]:
-        """Return a sentence for each link that is down now, as it was at the last look: they come up one by one."""
+    @property
+    def complaints(self) -> tuple[str, ...]:
+        """A sentence for each link that is down."""
+        return tuple(_sentences(self._told))
+
+    async def run(self) -> None:
+        """Look again and again; never ends."""
+        while True:
+            await self.look()
+            await asyncio.sleep(until_next_s(LOOK_S))
+
+    async def look(self) -> None:
+        """Note the links that are down now, as they were at the last look: at a start they come up one by one."""
         cluster = self._cluster()
         names = {node.nodeid: node.name for node in cluster.nodes if node.nodeid != self._nodeid}
         figures = await _figures(names, len(link_ports(cluster)))
@@ -43,7 +57,6 @@ class RedundantLinks:
             down = frozenset(link for link in figures if link not in up and link[0] in heard)
             self._follow({link: names[link[0]] for link in down & self._suspects}, up)
             self._suspects = down
-        return tuple(_sentences(self._told))
 
     def _follow(self, down: dict[Link, str], up: Collection[Link]) -> None:
         for text in _sentences({link: name for link, name in down.items() if link not in self._told}):
@@ -58,7 +71,13 @@ async def _figures(others: Collection[NodeId], links: int) -> dict[Link, tuple[i
     """Return None where corosync does not answer, which the engine tells. One link alone is not looked at."""
     try:
         return await in_thread(lambda: link_figures(others, links), CALL_S_MAX) if links > 1 else {}
-    except (StandfastError, CorosyncError, TimeoutError):
+    except (
+        StandfastError,
+        CorosyncError,
+        TimeoutError,
+        RuntimeError,
+        MemoryError,
+    ):  # the last two: no thread
         return None
 
 

@@ -45,7 +45,7 @@ class CorosyncCare:
             refresh=self._refresh,
             note=lambda event, text: history.add(event, me.name, text),
         )
-        self.links = RedundantLinks(
+        self._links = RedundantLinks(
             me.nodeid,
             lambda: participant().session.config,
             lambda event, text: history.add(event, me.name, text),
@@ -65,10 +65,11 @@ class CorosyncCare:
         """Look after it from now on."""
         tasks.create_task(self.follower.run())
         tasks.create_task(self._earshot.run())
+        tasks.create_task(self._links.run())
 
     def complaints(self) -> tuple[str, ...]:
         """What is not as it should be, for a person."""
-        return self.follower.complaint, self._earshot.complaint
+        return self.follower.complaint, self._earshot.complaint, *self._links.complaints
 
     async def vouch(self) -> None:
         """An operator expects no other nodes than those that are there: corosync waits for none any more."""

@@ -254,8 +254,7 @@ class Daemon:
         await self._control.start()
         self._links.start()
         warnings = self._workshop.walker.resource_warnings
-        links = None if self._care is None else self._care.links
-        watches = RemarkWatch(setup.place.prefix, warnings, self._owner.take, links), Surveyor(self._owner)
+        watches = RemarkWatch(setup.place.prefix, warnings, self._owner.take), Surveyor(self._owner)
         runs = [part.run() for part in (self._last_word, self._scripts, *watches, self._fencing)]
         for work in (*runs, self._talk(self._hearing), self._talk(self._sender)):
             self._tasks.create_task(work)

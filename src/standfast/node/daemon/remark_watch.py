@@ -1,15 +1,14 @@
-"""What this node tells the others for operators: disks that fill up, a root or a link that is away, what agents warn of."""
+"""What this node tells the others for operators: disks that fill up, a root that is away, what agents warn of."""
 
 import asyncio
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 
 from standfast.cluster.participant_events import Event, Noticed
 from standfast.cluster.remarks import Remark
 from standfast.decoding import one_line
 from standfast.disk_room import Disk, see_disks
 from standfast.ids import ServiceName
-from standfast.node.corosync.redundant_links import RedundantLinks
 from standfast.node.daemon.shared_root_watch import SharedRootWatch, own_mounts
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.node.stall_detection import clock_ms
@@ -24,18 +23,11 @@ CHARS_MAX = 300  # of one
 class RemarkWatch:
     """Looks again and again."""
 
-    def __init__(
-        self,
-        prefix: str,
-        warnings: ResourceWarnings,
-        tell: Callable[[Event], None],
-        links: RedundantLinks | None = None,
-    ) -> None:
-        """`prefix` is where this node's files are; `links`: on corosync."""
+    def __init__(self, prefix: str, warnings: ResourceWarnings, tell: Callable[[Event], None]) -> None:
+        """`prefix` is where this node's files are."""
         self._paths = paths_under(prefix)
         self._warnings = warnings
         self._tell = tell
-        self._links = links
         self._root = SharedRootWatch(own_mounts())
         self._told: tuple[frozenset[tuple[str, str]], int] | None = None
 
@@ -43,16 +35,14 @@ class RemarkWatch:
         """Tell what is news, until cancelled."""
         while True:
             disks = await asyncio.to_thread(see_disks, self._paths)
-            down = () if self._links is None else await self._links.alarms()
-            self.look([disk for disk in disks if disk.is_scarce], down)
+            self.look([disk for disk in disks if disk.is_scarce])
             await asyncio.sleep(EVERY_S)
 
-    def look(self, disks: list[Disk], links: Sequence[str] = ()) -> None:
-        """Tell what is news now; `disks` are those of the node's own that have little room, `links` say which are down."""
+    def look(self, disks: list[Disk]) -> None:
+        """Tell what is news now; `disks` are those of the node's own that have little room."""
         services = self._warnings.remarks()
         now_ms = clock_ms()
-        alarms = [one_line(alarm, CHARS_MAX) for alarm in links]
-        alarms += filter(None, [self._root.alarm(now_ms)])
+        alarms = [alarm] if (alarm := self._root.alarm(now_ms)) else []
         subjects = frozenset(
             {
                 *((disk.mount_point, str(disk.is_full)) for disk in disks),
