@@ -297,12 +297,12 @@ def test_agents_are_loaded_before_an_upgrade_replaces_them(tmp_path: Path) -> No
     shutil.copytree(installed, tmp_path / "standfast", ignore=shutil.ignore_patterns("tests", "__pycache__"))
     with fork_server(["env", f"PYTHONPATH={tmp_path}"]) as server:
         maps = Path(f"/proc/{server.process.pid}/maps")
-        # nfsclient needs this library, and is loaded after lvs.
-        assert eventually(lambda: "_hashlib" in maps.read_text(), within_s=LOAD_ALL_AFTER_S + 60)
+        # cron needs this library, and is loaded after clusterfs.
+        assert eventually(lambda: "_zoneinfo" in maps.read_text(), within_s=LOAD_ALL_AFTER_S + 60)
         (tmp_path / "standfast/agents").rename(
             tmp_path / "replaced"
         )  # at once: the server may still write there
-        _, exited, output = server.run(RunAgent(id=1, agent="lvs", operation="meta-data"))
+        _, exited, output = server.run(RunAgent(id=1, agent="clusterfs", operation="meta-data"))
     assert (exited.status, output[:6]) == (0, "<?xml ")
 
 
@@ -319,16 +319,23 @@ def test_agent_whose_files_are_gone_is_refused(tmp_path: Path) -> None:
         assert server.run(RunAgent(id=3, agent="service", operation="start"))[1].status == 0
 
 
-@pytest.mark.parametrize("status", [0, 3], ids=["well", "failed"])
-def test_end_of_a_check_is_told_while_another_one_hangs(
-    server: ForkServer, tmp_path: Path, status: int
-) -> None:
-    outputs = [
-        server.send(replace(run, operation="status"))
-        for run in (hanging_run(tmp_path), run_of(tmp_path, f"exit {status}", 2))
-    ]
-    answers = [server.answer() for _ in range(3)]
-    assert [(type(answer), answer.id) for answer in answers] == [(Started, 1), (Started, 2), (Exited, 2)]
-    assert (answers[2].status == 0) is (status == 0)
-    for output in outputs:
-        os.close(output)
+def begin_checks(server: ForkServer, *runs: RunAgent) -> None:
+    for run in runs:
+        os.close(server.send(replace(run, operation="status")))
+
+
+def test_end_of_a_check_is_told_while_another_one_hangs(server: ForkServer, tmp_path: Path) -> None:
+    begin_checks(server, hanging_run(tmp_path), run_of(tmp_path, "exit 0", 2))
+    assert [server.answer() for _ in range(3)][-1] == Exited(id=2, status=0)
+
+
+def test_checks_that_go_well_are_gathered_until_one_fails(tmp_path: Path) -> None:
+    patient = "import standfast.agents.fork_server as server; server.GATHER_S = 3600; server.run()"
+    pid_file, done = tmp_path / "pid", tmp_path / "done"
+    with fork_server((sys.executable, "-c", patient)) as server:
+        begin_checks(server, hanging_run(tmp_path), run_of(tmp_path, f"touch {done}", 2, str(pid_file)))
+        assert eventually(lambda: done.exists() and not pid_file.exists())
+        is_told = bool(select.select([server.daemon], [], [], 0)[0])
+        begin_checks(server, run_of(tmp_path, "exit 1", 3))
+        ends = [answer for answer in [server.answer() for _ in range(5)] if isinstance(answer, Exited)]
+        assert (is_told, ends) == (False, [Exited(id=2, status=0), Exited(id=3, status=1)])

@@ -7,7 +7,7 @@ from collections import deque
 from standfast.resources.agent_call import AgentOperation
 from standfast.wire.agent_calls import RUNS_MAX
 
-_DESCRIPTORS = 8  # of the daemon's, for each agent: four while it starts, and as many for all else
+_DESCRIPTORS = 8  # of the daemon's, for each agent: five while it starts, and the rest for all else
 _STOP, _OTHER, _CHECK = range(3)  # ranks
 
 
