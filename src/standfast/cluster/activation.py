@@ -32,7 +32,7 @@ from standfast.wire.operations import Code
 
 
 def activate(state: ClusterState, proposal: ActivateConfig) -> ClusterState:
-    """Take a proposed configuration, unless a member has not checked it, or the plan that it is bound to is outdated."""
+    """Take a proposed configuration, unless a member has not got it, or the plan that it is bound to is outdated."""
     request = next((r for r in state.requests if r.id == proposal.request), None)
     if (
         not isinstance(request, ConfigRequest)

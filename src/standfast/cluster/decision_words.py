@@ -168,7 +168,7 @@ def _of_cluster(
         case BeginEpoch(synced=synced):
             return f"it goes on with {_names(synced, state)}"
         case BeginStaging():
-            return "every member checks the new configuration"
+            return "every member is to take the new configuration"
         case ActivateConfig():
             return "the new configuration is in force"
         case RejectConfig(reason=reason):

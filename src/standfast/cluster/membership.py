@@ -11,7 +11,15 @@ from standfast.cluster import staging
 from standfast.cluster.entry import Inventory, Joiner
 from standfast.cluster.proposal import BeginEpoch, DeclareVictim
 from standfast.cluster.sparing import others_may_follow
-from standfast.cluster.state import GRACE_MS, NEWS_SINCE, Boot, ClusterState, Member, MemberStatus
+from standfast.cluster.state import (
+    GRACE_MS,
+    NEWS_SINCE,
+    Boot,
+    ClusterState,
+    Member,
+    MemberStatus,
+    without_news,
+)
 from standfast.fencing import domain as fencing
 from standfast.fencing.finished import remove_victim
 from standfast.fencing.requested_fencing import cut_of, with_heard, without_done
@@ -176,7 +184,7 @@ def admit(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState:
     protocol = min(m.protocol for m in members)
     if protocol < NEWS_SINCE:  # an earlier release drops them, and hands the state on without them
         members = tuple(replace(m, remarks=(), surroundings="") for m in members)
-        state = replace(state, relapses=(), rollout=None, fence=replace(state.fence, device_failures=()))
+        state = without_news(state)
     distribution = state.distribution
     if distribution is not None and nodeid not in distribution.waiting:
         distribution = replace(distribution, waiting=tuple(sorted((*distribution.waiting, nodeid))))

@@ -43,7 +43,7 @@ class Evict(Struct, frozen=True, tag=True, kw_only=True):
 
 
 class BeginStaging(Struct, frozen=True, tag=True, kw_only=True):
-    """Every member is to check the configuration of this request, and to put it on its disk beside the active one."""
+    """Every member is to put the configuration of this request on its disk beside the active one."""
 
     request: str
     because: str

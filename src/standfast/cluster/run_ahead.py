@@ -233,7 +233,7 @@ def _service_of_fact(told: Observation) -> ServiceName | None:
 
 
 def _may_go_on(proposals: tuple[Proposal, ...]) -> bool:
-    """Whether a decision was full, and no node has anything to tell of it before agents have ended."""
+    """Whether a decision may have been full, and no node has anything to tell of it before agents have ended."""
     return len(proposals) >= AT_ONCE and all(isinstance(one, Start | Evaluated) for one in proposals)
 
 

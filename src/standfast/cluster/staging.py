@@ -1,5 +1,5 @@
-"""How a new configuration comes in: every member checks it and puts it on its disk beside the active one; then it is
-taken at one place of the log, or nowhere.
+"""How a new configuration comes in: every member puts it on its disk beside the active one, unless it refuses it; then
+it is taken at one place of the log, or nowhere.
 
 Pure.
 """
@@ -20,7 +20,7 @@ WRITE_MS_MAX = (
 
 
 def begin(state: ClusterState, proposal: BeginStaging) -> ClusterState:
-    """Ask every member to check the configuration and to put it beside the active one; one at a time."""
+    """Ask every member to put the configuration beside the active one; one at a time."""
     request = proposed(state, proposal.request)
     if (
         request is None

@@ -7,6 +7,7 @@ from enum import StrEnum
 from hashlib import blake2b
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from standfast.cluster.epoch import Epoch
 from standfast.cluster.releases import encoded
@@ -72,7 +73,7 @@ class ConfigRequest(Struct, frozen=True, tag=True, kw_only=True):
 
     `plan`: it is taken only while the cluster stands as this plan has found it (plan_staleness.py); "" for no plan.
     `brought`: no operator did, the node `asked_by` started with it (brought_config.py).
-    `checked_by`: the release that has checked every part of it, so that no other node of that one can find an error.
+    `checked_by`: the program that has checked every part of it, so that no node with the same can find an error.
     """
 
     id: str
@@ -226,7 +227,7 @@ class Outcome(Struct, frozen=True, kw_only=True):
 
 
 class Staging(Struct, frozen=True, kw_only=True):
-    """A proposed configuration is checked by `waiting` and put on their disks, beside the active one.
+    """A proposed configuration is put on the disks of `waiting`, beside the active one.
 
     `failures` are those of them that cannot take it. After `deadline_ms` of cluster time nobody is waited for.
     """
@@ -341,6 +342,13 @@ def is_kept(state: ClusterState) -> bool:
     fencing of the other half takes this place.
     """
     return is_majority(state.ballot, state.kept)
+
+
+def without_news(state: ClusterState) -> ClusterState:
+    """Return the state without what is kept only from NEWS_SINCE on, beside what members have of that."""
+    requests = tuple(replace(r, checked_by="") if isinstance(r, ConfigRequest) else r for r in state.requests)
+    fence = replace(state.fence, device_failures=())
+    return replace(state, requests=requests, relapses=(), rollout=None, fence=fence)
 
 
 def digest(state: ClusterState) -> str:

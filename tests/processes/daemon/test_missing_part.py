@@ -1,5 +1,7 @@
 """A service whose file names something that a node cannot load: it starts whole or not at all, and what runs goes on."""
 
+from pathlib import Path
+
 import pytest
 from tests.processes.daemon.test_daemon_config import update
 from tests.processes.daemon.test_daemon_why import told
@@ -20,6 +22,7 @@ cat <<END
 <actions><action name="start"/><action name="stop"/></actions></resource-agent>
 END
 """
+SAP = '<service name="sap"><SAPDatabase/></service>'
 MISSING = 'there is no agent for "lamp"'
 
 
@@ -60,18 +63,31 @@ def test_running_service_goes_on_where_a_new_file_adds_what_cannot_be_loaded() -
         assert (owner.pid_of("web"), found and found.state) == (pid, "started")
 
 
+def install_sap(agents: Path) -> None:
+    (agents / "sapdatabase").write_text(LAMP.replace("lamp", "SAPDatabase").replace('"name"', '"SID"'))
+    (agents / "sapdatabase").chmod(0o755)
+
+
+def test_agent_that_was_installed_meanwhile_counts_for_a_new_file(tmp_path: Path) -> None:
+    with town("vapp1") as cluster:
+        cluster.start(cluster.conf(), "--agents", str(tmp_path))
+        install_sap(tmp_path)
+        refused = update(cluster.nodes[0], cluster.conf(SAP, version=2))
+        assert isinstance(refused, UpdateRejected)
+        assert "SAPDatabase without SID" in "".join(refused.findings)
+
+
 def test_node_with_an_agent_finds_the_error_that_the_proposing_one_cannot() -> None:
     with town("vapp1", "vapp2") as cluster:
         agents = cluster.folder / "agents"
         agents.mkdir()
-        (agents / "sapdatabase").write_text(LAMP.replace("lamp", "SAPDatabase").replace('"name"', '"SID"'))
-        (agents / "sapdatabase").chmod(0o755)
+        install_sap(agents)
         cluster.start(cluster.conf())
         first, second = cluster.nodes
         second.end()
         second.start("--agents", str(agents))
         cluster.wait_online(second)
-        refused = update(first, cluster.conf('<service name="sap"><SAPDatabase/></service>', version=2))
+        refused = update(first, cluster.conf(SAP, version=2))
         assert isinstance(refused, UpdateRejected)
         assert "vapp2: it is not valid here" in refused.findings[0]
         assert "SAPDatabase without SID" in refused.findings[0]

@@ -5,6 +5,8 @@ import json
 import msgspec
 from msgspec.structs import replace
 
+from standfast.cluster.entry import Joiner
+from standfast.cluster.membership import admit
 from standfast.cluster.releases import FIELDS_SINCE, KINDS_SINCE, encoded
 from standfast.cluster.replica import checkpoint_for_all, fingerprinted
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, digest
@@ -76,3 +78,10 @@ def test_fingerprint_with_later_fields_is_not_sent_while_an_earlier_release_come
     hellos = (*session.hellos[:-1], replace(session.hellos[-1], protocol=1))
     assert checkpoint_for_all(session).index == 64
     assert checkpoint_for_all(replace(session, hellos=hellos)) is None
+
+
+def test_who_has_checked_a_file_is_forgotten_when_an_earlier_release_comes_in():
+    state = state_after("stage 2 by hand", "update by=1 version=2 add=mail")
+    state = replace(state, requests=(replace(state.requests[0], checked_by="0.2"),))
+    joiner = Joiner(nodeid=3, incarnation="later", boot_id="later", protocol=1)
+    assert admit(state, joiner, state.now_ms).requests[0].checked_by == ""

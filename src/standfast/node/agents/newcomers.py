@@ -1,6 +1,7 @@
 """Resource agents that a running daemon learns of: installed meanwhile, or first named by a new configuration."""
 
 import asyncio
+import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -8,6 +9,11 @@ from standfast.conf.load import Loaded, load
 from standfast.node.agents.installed_agents import Agents, find_agents, unknown_ocf_agents, with_ocf_agents
 from standfast.node.agents.metadata_query import Inquiry
 from standfast.node.event_loop_yielding import aside_if_long
+
+
+def checker_of(release: str) -> str:
+    """Return what the checks of a cluster.conf depend on, beside agents: each Python knows other characters."""
+    return release and f"{release} on Python {sys.version_info.major}.{sys.version_info.minor}"
 
 
 class Newcomers:
@@ -25,7 +31,12 @@ class Newcomers:
 
     async def read_proposal(self, document: str) -> Loaded:
         """Read and check a cluster.conf by the agents of this node, which may have to take it in a moment."""
-        loaded = await self.read(document)
+        loaded, known = await self.read(document), len(self._agents.programs)
+        if (
+            loaded.lacks_agents
+        ):  # with one that was installed meanwhile, the next daemon might refuse the file
+            await self.look_again(document)
+            loaded = loaded if len(self._agents.programs) == known else await self.read(document)
         self._proposal = (document, loaded)
         return loaded
 

@@ -10,12 +10,13 @@ from standfast.cluster.entry import Request
 from standfast.cluster.packed_entries import PACKED_SINCE, bytes_max, pack
 from standfast.cluster.participant import Participant, permission
 from standfast.cluster.replica import spoken
-from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
+from standfast.cluster.state import NEWS_SINCE, ConfigRequest, HaltRequest, Outcome
 from standfast.conf.corosync.reload import announcements, needs_corosync, refusals
 from standfast.conf.load import Loaded
 from standfast.conf.model import Cluster
 from standfast.conf.update import check_update, not_newer_lines
 from standfast.ids import NodeId
+from standfast.node.agents.newcomers import checker_of
 from standfast.node.control.config_check import ConfigCheck
 from standfast.node.control.config_plan import make_plan
 from standfast.node.control.control_socket import Reply
@@ -106,7 +107,11 @@ class ConfigDesk:
         if rejection is not None:
             reply(rejection)
             return
-        cluster = as_all_read_it(cluster, loaded.document, self._participant().session.state)
+        session = self._participant().session
+        cluster = as_all_read_it(cluster, loaded.document, session.state)
+        is_for_all = (
+            not loaded.lacks_agents and session.state is not None and session.state.protocol >= NEWS_SINCE
+        )
         request = ConfigRequest(
             id="",
             asked_by=self._me,
@@ -114,7 +119,7 @@ class ConfigDesk:
             cluster=cluster,
             plan=plan,
             brought=brought,
-            checked_by="" if loaded.lacks_agents else self._participant().session.me.release,
+            checked_by=checker_of(session.me.release) if is_for_all else "",
         )
         if (text := await self._objection_to_length(request)) is not None:
             reply(UpdateRejected(reason="invalid", findings=(text,)))

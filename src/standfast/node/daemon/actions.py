@@ -187,7 +187,7 @@ class Actions:
         self._history.add("log.too-long", self._nodename, f"{text}; {cure}")
 
     async def _stage_config(self, request: str, document: str) -> None:
-        """Check a proposed configuration by what this node has, and put it beside the active one."""
+        """Put a proposed configuration beside the active one, unless it is not valid here."""
         path, until_s = self._place.cluster_conf, answer_by_s(self._participant().session.state)
         cluster = await read_proposed(self._participant().session, request, document, self._newcomers)
         if isinstance(cluster, str):

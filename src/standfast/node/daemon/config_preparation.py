@@ -11,7 +11,7 @@ from standfast.cluster.replica import Session
 from standfast.cluster.staging import proposed
 from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.conf.model import Cluster
-from standfast.node.agents.newcomers import Newcomers
+from standfast.node.agents.newcomers import Newcomers, checker_of
 from standfast.node.corosync.live_reload import as_all_read_it
 from standfast.node.ledger.bookkeeper import changes_in_words
 from standfast.node.services.trees import Definitions
@@ -30,10 +30,11 @@ async def read_proposed(session: Session, request_id: str, document: str, agents
     """Return a proposed configuration, or why this node cannot take it.
 
     The checks ask nothing of a machine but which agents it has. So where a node with all of them has found no error, no
-    other one of its release will, and none looks.
+    other one of its release and its Python will, and none looks.
     """
     request = None if session.state is None else proposed(session.state, request_id)
-    if isinstance(request, ConfigRequest) and session.me.release and request.checked_by == session.me.release:
+    checker = checker_of(session.me.release)
+    if isinstance(request, ConfigRequest) and checker and request.checked_by == checker:
         await agents.take_unread(document)
         return request.cluster
     loaded = await agents.read(document)

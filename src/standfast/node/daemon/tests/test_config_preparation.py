@@ -13,7 +13,7 @@ from standfast.cluster.replica import Session
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.node.agents.installed_agents import Agents
-from standfast.node.agents.newcomers import Newcomers
+from standfast.node.agents.newcomers import Newcomers, checker_of
 from standfast.node.daemon.config_preparation import answer_by_s, prepare_activation, read_proposed
 from standfast.node.ledger.bookkeeper import changes_in_words
 from standfast.node.services.trees import Definitions
@@ -84,7 +84,7 @@ def test_file_is_checked_again_unless_this_release_has_checked_all_of_it(
     tmp_path: Path, own: str, checked_by: str, is_read: bool
 ) -> None:
     session = proposing()
-    request = replace(session.state.requests[0], checked_by=checked_by)
+    request = replace(session.state.requests[0], checked_by=checker_of(checked_by))
     session = replace(
         session, me=replace(session.me, release=own), state=replace(session.state, requests=(request,))
     )
