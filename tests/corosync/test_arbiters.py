@@ -11,6 +11,8 @@ import pytest
 from tests.corosync.by_hand import Machine, Town, town_by_hand
 from tests.corosync.waiting import eventually
 
+from standfast.alerting.status_problems import problems_in
+
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 DEVICE = '<quorumd model="net" host="10.1.4.1" algorithm="ffsplit" tls="off"/>'
@@ -71,6 +73,10 @@ def test_one_of_two_nodes_takes_over_with_the_vote_of_the_quorum_device() -> Non
             start_device(machine)
             machine.wait_quorum(3, 2)
         first = wait_owner(one, {one.name, two.name})
+        eventually(
+            lambda: "\nQuorum device votes: 1\nTotal votes: 3\n" in one.run("cman_tool", "status").stdout
+        )
+        assert not [found for found in problems_in(one.view(), None) if "quorum" in found.text]
         survivor = two if first == one.name else one
         town.lab.kill(first)
         wait_owner(survivor, {survivor.name})

@@ -185,6 +185,7 @@ class Election(Struct, frozen=True, kw_only=True):
     managing: bool  # its services are managed
     clients: int = 0  # open connections to the control socket
     multicast: tuple[str, ...] = ()
+    device_votes: int = 0  # of a quorum device that is alive; part of `total_votes`
 
 
 class NodeStatus(Struct, frozen=True, kw_only=True):

@@ -66,6 +66,7 @@ class Cluster:
         "clients",
         "cluster_id",
         "config_version",
+        "device_votes",
         "dirty",
         "expected_votes",
         "generation",
@@ -95,6 +96,7 @@ class Cluster:
         self.leaving = flag_of(election, "leaving")
         self.expected_votes = number_of(election, "expected_votes")
         self.total_votes = number_of(election, "total_votes")
+        self.device_votes = number_of(election, "device_votes") if "device_votes" in election else 0
         self.quorum = number_of(election, "quorum")
         self.two_node = flag_of(election, "two_node")
         self.dirty = flag_of(election, "dirty")

@@ -42,6 +42,7 @@ def render_status(cluster: Cluster) -> str:
         f"Membership state: {state.get(here.state, 'Not-in-Cluster')}",
         f"Nodes: {len(cluster.members)}",
         f"Expected votes: {cluster.expected_votes}",
+        *([f"Quorum device votes: {cluster.device_votes}"] if cluster.device_votes else []),
         f"Total votes: {cluster.total_votes}",
         f"Node votes: {here.votes}",
         f"Quorum: {cluster.quorum} {' ' if cluster.quorate else 'Activity blocked'}",

@@ -94,6 +94,11 @@ class CorosyncEngine:
         return self._token_ms
 
     @property
+    def device_votes(self) -> int:
+        """The votes that a quorum device gives this node's part."""
+        return self._quorum.device_votes
+
+    @property
     def _beat_s(self) -> float:
         return self._token_ms / 1000 / BEATS_PER_TOKEN
 

@@ -24,6 +24,11 @@ class ViewQuorum:
         self._flag = QuorumFlag()
         self._doubt: asyncio.TimerHandle | None = None  # whether quorum is lost is looked at again then
 
+    @property
+    def device_votes(self) -> int:
+        """The votes that a quorum device has cast, as they were counted last."""
+        return 0 if self._counted is None else self._counted.count.device_votes
+
     def begin_view(self) -> None:
         """Wait for the votes of a view that has just begun."""
         self._asked = self._look()

@@ -35,7 +35,7 @@ from standfast.node.control.monitoring_desk import MonitoringDesk
 from standfast.node.control.move_plan import MovePlanner
 from standfast.node.control.naming import find_node
 from standfast.node.control.operator_requests import Requests, Settle
-from standfast.node.control.own_notes import with_notes, with_remarks
+from standfast.node.control.own_notes import with_device_votes, with_notes, with_remarks
 from standfast.node.control.peer_credentials import Rights
 from standfast.node.control.rollout_desk import RolloutDesk
 from standfast.node.control.status_watch import StatusWatch
@@ -180,6 +180,7 @@ class Desk:
         found = status(self._participant(), int(time.time()), addresses=addresses, clients=clients)
         if (self._leaves_alone or self._requests.has_ended) and found.election is not None:
             found = replace(found, election=replace(found.election, leaving=True))
+        found = with_device_votes(found, self._around.device_votes())
         return with_notes(with_remarks(found, self._around.remarks()), self._around.complaints())
 
     def _other_places(self, service: ServiceName) -> Answer:

@@ -15,6 +15,10 @@ class Surroundings(Protocol):
         """The addresses of the nodes, as far as they are known."""
         ...
 
+    def device_votes(self) -> int:
+        """The votes that a quorum device gives this node's part."""
+        ...
+
     def clients(self) -> int:
         """How many connections to the control socket are open."""
         ...

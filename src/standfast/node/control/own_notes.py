@@ -19,6 +19,14 @@ def with_remarks(found: Status, remarks: Mapping[ServiceName, str]) -> Status:
     return replace(found, services=services)
 
 
+def with_device_votes(found: Status, votes: int) -> Status:
+    """Return the status with the votes of a quorum device, which only the engine knows."""
+    if found.election is None:
+        return found
+    total = found.election.total_votes + votes
+    return replace(found, election=replace(found.election, total_votes=total, device_votes=votes))
+
+
 def with_notes(found: Status, notes: Sequence[str]) -> Status:
     """Return the status with these notes, as far as there are any, at this node's own line."""
     if not any(notes):

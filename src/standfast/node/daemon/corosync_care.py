@@ -67,6 +67,10 @@ class CorosyncCare:
         tasks.create_task(self._earshot.run())
         tasks.create_task(self._links.run())
 
+    def device_votes(self) -> int:
+        """The votes that a quorum device gives this node's part."""
+        return self._engine.device_votes
+
     def complaints(self) -> tuple[str, ...]:
         """What is not as it should be, for a person."""
         return self.follower.complaint, self._earshot.complaint, *self._links.complaints

@@ -282,6 +282,10 @@ class Daemon:
         """The addresses of the nodes, as far as they are known."""
         return self._addresses.known
 
+    def device_votes(self) -> int:
+        """The votes that a quorum device gives this node's part."""
+        return 0 if self._care is None else self._care.device_votes()
+
     def clients(self) -> int:
         """How many connections to the control socket are open."""
         return self._control.clients

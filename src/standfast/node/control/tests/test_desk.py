@@ -61,6 +61,9 @@ class Around:
     def clients(self) -> int:
         return 0
 
+    def device_votes(self) -> int:
+        return 0
+
     def complaints(self) -> tuple[str, ...]:
         return ("", "no other node is heard")
 
