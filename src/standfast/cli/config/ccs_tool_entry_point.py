@@ -21,14 +21,14 @@ INTERRUPTED = (
 
 def run() -> int:
     """Run ccs_tool."""
-    early = None
+    early = versions = findings = None
     if len(sys.argv) == 3 and sys.argv[1] == "update" and not sys.argv[2].startswith("-"):
         from standfast.cli.config.send_while_loading import propose_early
 
         try:
             early = propose_early(sys.argv[2], os.environ)
-            versions = None if early is None or early.is_long else early.versions()
-            findings = None if early is None or versions is None else early.find()
+            if early is not None and early.find is not None and (versions := early.versions()) is not None:
+                findings = early.find()
         except KeyboardInterrupt:
             sys.stderr.write(INTERRUPTED)
             raise

@@ -1,9 +1,10 @@
 """A cluster.conf is on its way to the daemon before the command that proposes it is loaded, which takes longer than the
 cluster needs for it.
 
-When the cluster has taken it, the daemon, which has all checks loaded, is asked what they find on this machine; earlier they
-would take its processor from the update. Where it cannot tell, or anything is amiss, the command does all that it would do
-without: it checks the file, says what it finds, and takes the answer that is there by then.
+The daemon, which has all checks loaded, is asked what they find on this machine: of a short file afterwards, so that they
+take no processor from the update; of a longer one meanwhile, since afterwards its services start. Where it cannot tell, or
+anything is amiss, the command does all that it would do without: it checks the file, says what it finds, and takes the
+answer that is there by then.
 What the command refuses the cluster does not take either. The exceptions are two names of one disk, and the times of jobs:
 only a look at this machine tells, and a file that may have such a fault waits for that.
 Loads little, as clustat does.
@@ -34,6 +35,7 @@ CHECK_S_MAX = 5.0  # longest wait for what the daemon's checks find
 CHECKED_CHARS_MAX = (
     256 * 1024
 )  # as wire.config has it; a longer file takes longer to check than the command to load
+SHORT_CHARS = 4096  # a dozen services
 OTHERS_MAY = 0o137  # what a file with secrets must not allow
 
 
@@ -41,21 +43,20 @@ class EarlyProposal:
     """What was sent, and what the daemon says to it; each answer is taken once."""
 
     def __init__(
-        self, document: str, status: bytes, answers: Iterator[bytes], find: Callable[[], list[str] | None]
+        self,
+        document: str,
+        status: bytes,
+        answers: Iterator[bytes],
+        find: Callable[[], list[str] | None] | None,
     ) -> None:
         """`status` is the daemon's answer to GetStatus before it got the document.
 
-        `find` returns the warnings about the file; None where the command has to look at it.
+        `find` returns the warnings about the file; it is None, or returns that, where the command has to look at the file.
         """
         self.document = document
         self.find = find
         self._status: bytes | None = status
         self._answers: Iterator[bytes] | None = answers
-
-    @property
-    def is_long(self) -> bool:
-        """Whether the command checks it itself in any case, and had better begin."""
-        return len(self.document) > CHECKED_CHARS_MAX
 
     def versions(self) -> tuple[object, object] | None:
         """Wait for the daemon's first word, and return the old and the new version where it says that the file is active.
@@ -111,11 +112,13 @@ def propose_early(path: str, environ: Mapping[str, str]) -> EarlyProposal | None
         answers = send_call(update_line(document), socket_path=socket_path, timeout_s=UPDATE_S_MAX)
     except (OSError, ValueError, StandfastError):
         return None
-
-    def find() -> list[str] | None:
-        return findings if waits else _findings(path, document, socket_path, is_open=is_open)
-
-    return EarlyProposal(document, status, answers, find)
+    if not waits and len(document) <= SHORT_CHARS:
+        return EarlyProposal(
+            document, status, answers, lambda: _findings(path, document, socket_path, is_open=is_open)
+        )
+    if not waits:
+        findings = _findings(path, document, socket_path, is_open=is_open)
+    return EarlyProposal(document, status, answers, None if findings is None else lambda: findings)
 
 
 def may_be_refused_here(document: str) -> bool:

@@ -182,6 +182,17 @@ def test_file_waits_for_the_checks_only_where_this_machine_may_refuse_it(
     assert [type(call) for call in daemon.calls] == [GetStatus, *calls]
 
 
+@pytest.mark.parametrize(("blanks", "is_meanwhile"), [(0, False), (send_while_loading.SHORT_CHARS, True)])
+def test_longer_file_is_checked_while_the_cluster_takes_it(
+    prefix: Path, blanks: int, is_meanwhile: bool
+) -> None:
+    daemon = Daemon(Updated(old=5, new=6), checked=FINE)
+    with serving(prefix / "run/standfast/control.sock", daemon):
+        early = propose_early(written(prefix, services=" " * blanks), {"STANDFAST_PREFIX": str(prefix)})
+        assert (CheckConfig in map(type, daemon.calls)) is is_meanwhile
+        assert (early.versions(), early.find()) == ((5, 6), list(FINE.findings))
+
+
 def test_job_that_could_never_start_is_not_proposed(prefix: Path) -> None:
     daemon = Daemon(Updated(old=5, new=6))
     done = update(prefix, written(prefix, services=JOB), daemon)
