@@ -44,9 +44,7 @@ from standfast.wire.operations import Code
 _first_retry_ms = earliest(attrgetter("retry_at_ms"))  # asked for in each step
 
 AT_ONCE = 50  # services of one decision: all nodes take it in at once, and can do nothing else meanwhile
-DECISIONS_MAX = (
-    20  # for all services; of thousands each takes more, since each decision copies all their records
-)
+DECISIONS_MAX = 20  # for all services: each copies all records, so for thousands each takes more of them
 
 
 def decide(situation: Situation) -> tuple[ServiceProposal, ...]:

@@ -132,10 +132,8 @@ def may_be_refused_here(document: str) -> bool:
         if equals and not between.strip():
             quoted = rest.lstrip()
             device, quote, _ = quoted[1:].partition(quoted[:1] or '"')
-            if (
-                not quote or "&" in device or not device.isprintable()
-            ):  # XML reads it otherwise than it stands there
-                return True
+            if not quote or "&" in device or not device.isprintable():
+                return True  # XML reads it otherwise than it stands there
             devices.add(device.strip(" "))
     if len(devices) < 2:
         return False

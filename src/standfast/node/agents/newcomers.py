@@ -32,9 +32,7 @@ class Newcomers:
     async def read_proposal(self, document: str) -> Loaded:
         """Read and check a cluster.conf by the agents of this node, which may have to take it in a moment."""
         loaded, known = await self.read(document), len(self._agents.programs)
-        if (
-            loaded.lacks_agents
-        ):  # with one that was installed meanwhile, the next daemon might refuse the file
+        if loaded.lacks_agents:  # one may be there by now, and have the next daemon refuse the file
             await self.look_again(document)
             loaded = loaded if len(self._agents.programs) == known else await self.read(document)
         self._proposal = (document, loaded)

@@ -17,6 +17,7 @@ from standfast.node.event_loop_yielding import until_next_s
 
 LOOK_S = 10.0  # between two looks: the links' state has no event
 CALL_S_MAX = 5.0
+_NO_THREAD = (RuntimeError, MemoryError)
 
 Link = tuple[NodeId, int]
 """The node at its other end, and its number."""
@@ -71,13 +72,7 @@ async def _figures(others: Collection[NodeId], links: int) -> dict[Link, tuple[i
     """Return None where corosync does not answer, which the engine tells. One link alone is not looked at."""
     try:
         return await in_thread(lambda: link_figures(others, links), CALL_S_MAX) if links > 1 else {}
-    except (
-        StandfastError,
-        CorosyncError,
-        TimeoutError,
-        RuntimeError,
-        MemoryError,
-    ):  # the last two: no thread
+    except (StandfastError, CorosyncError, TimeoutError, *_NO_THREAD):
         return None
 
 

@@ -4,9 +4,7 @@ import gc
 import sys
 from importlib import import_module
 
-NEW_OBJECTS_MAX = (
-    10_000  # between two searches for garbage; Python's 700 cost a tenth of the time for a long cluster.conf
-)
+NEW_OBJECTS_MAX = 10_000  # between two searches for garbage; Python's 700 slow a long cluster.conf down
 
 
 def run() -> int:
