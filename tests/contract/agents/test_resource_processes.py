@@ -109,8 +109,10 @@ def test_program_that_goes_into_the_background_is_named_and_ended_and_its_group_
 
 def test_suspended_program_fails_its_check_and_ends_in_order_with_its_worker(bench: Bench) -> None:
     saves = '$SIG{TERM} = sub { open S, ">saved"; exit };'
+    # Perl overlooks a signal that comes just before it begins to wait, so the master neither waits long nor asks only once.
+    master = "until (waitpid $w, 1) { kill TERM, $w if $ends; select undef, undef, undef, 0.02 }"
     given = perl(
-        bench, f"$w = fork or do {{ {saves} {TITLED} }}; $SIG{{TERM}} = sub {{ kill TERM, $w }}; wait;"
+        bench, f"$SIG{{TERM}} = sub {{ $ends = 1 }}; $w = fork or do {{ {saves} {TITLED} }}; {master}"
     )
     bench.agent("process", "start", **given)
     leader = os.getpgid(left(bench))
