@@ -26,9 +26,7 @@ REST_MS = 30_000  # virtual time in which a cluster without faults comes to rest
 
 def advance(world: World, ms: int) -> None:
     """Let everything happen for a while."""
-    until_ms = world.time.now_ms + ms
-    while (following := world.time.next_ms()) is not None and following <= until_ms:
-        world.time.advance()
+    assert world.time.advance(world.time.now_ms + ms, at_most=100_000)
 
 
 def known(world: World) -> ClusterState:

@@ -107,9 +107,10 @@ def apply_snapshot(state: ClusterState, snapshot: Snapshot) -> ClusterState:
 def apply_decision(state: ClusterState, decision: Decision, coordinator: NodeId) -> ClusterState:
     """Fold what the coordinator decided, in its order."""
     state = _advance(state, decision.now_ms, decision.wall_s)
-    placings = [proposal for proposal in decision.proposals if isinstance(proposal, Start | Evaluated)]
-    if 1 < len(placings) == len(decision.proposals):
-        return _apply_placings(state, placings)
+    if len(decision.proposals) > 1:
+        placings = [proposal for proposal in decision.proposals if isinstance(proposal, Start | Evaluated)]
+        if len(placings) == len(decision.proposals):
+            return _apply_placings(state, placings)
     for proposal in decision.proposals:
         state = _apply_proposal(state, proposal, coordinator, decision.view_id)
     return state
@@ -139,6 +140,12 @@ def apply_observation(state: ClusterState, observation: Observation, sender: Nod
     state = membership.heard(state, member, last_word(observation.fact))
     fact = observation.fact
     match fact:
+        case EpochKept():
+            if fact.epoch != state.present_epoch or sender in state.kept:
+                return state
+            return replace(state, kept=tuple(sorted((*state.kept, sender))))
+        case Ran() | Changed() | Failed() | Found() | Gone() | Cleared() | Stuck() | Reduced() | Repaired():
+            return _service_fact(state, fact, sender)
         case FenceResult():
             return _fence_result(state, fact, sender)
         case ConfigStaged():
@@ -161,14 +168,8 @@ def apply_observation(state: ClusterState, observation: Observation, sender: Nod
                 if state.protocol < ROLLOUT_SINCE
                 else replace(state, rollout=after_report(state.rollout, fact))
             )
-        case EpochKept():
-            if fact.epoch != state.present_epoch or sender in state.kept:
-                return state
-            return replace(state, kept=tuple(sorted((*state.kept, sender))))
         case Vacant():
             return leaving.vacated(state, sender, observation.incarnation)
-        case Ran() | Changed() | Failed() | Found() | Gone() | Cleared() | Stuck() | Reduced() | Repaired():
-            return _service_fact(state, fact, sender)
         case _:
             assert_never(fact)
 
@@ -189,6 +190,10 @@ def _apply_proposal(
     match proposal:
         case BeginEpoch():
             return membership.begin_epoch(state, proposal, coordinator, view_id)
+        case Start() | Evaluated() | Stop() | Answer() | Settle() | Migrate() | Seek() | Freeze():
+            return _apply_service_proposal(state, proposal)
+        case Repair() | Forget():
+            return _apply_service_proposal(state, proposal)
         case DeclareVictim():
             return membership.declare_victim(state, proposal)
         case Refuse() | Tick():
@@ -239,10 +244,6 @@ def _apply_proposal(
         case SetDrained():
             state = leaving.drain(state, proposal.nodeid, drained=proposal.drained)
             return finish(state, proposal.request, Code.SUCCESS)
-        case Start() | Stop() | Migrate() | Seek() | Settle() | Freeze() | Repair() | Answer():
-            return _apply_service_proposal(state, proposal)
-        case Forget() | Evaluated():
-            return _apply_service_proposal(state, proposal)
         case _:
             assert_never(proposal)
 

@@ -45,7 +45,7 @@ def _coordinate(session: Session, local_ms: int, wall_s: int) -> tuple[Session, 
         members=view.members,
         hosts=view.hosts,
         synced=session.synced,
-        hellos=tuple(h for h in session.hellos if h.cluster == session.me.cluster),
+        hellos=tuple([h for h in session.hellos if h.cluster == session.me.cluster]),
     )
     entries: list[Entry] = []
     if not session.deciding:

@@ -3,6 +3,8 @@
 Pure.
 """
 
+from operator import attrgetter
+
 from msgspec import Struct
 
 from standfast.cluster.configuring import HALTING, distribution_end, next_of_config
@@ -50,6 +52,9 @@ from standfast.services import coordinator_decisions
 from standfast.services.proposal import Answer
 from standfast.wire.operations import Code
 
+_is_leaving = attrgetter("leaving")
+_away_until_ms = attrgetter("away_until_ms")
+
 
 class SeenView(Struct, frozen=True, kw_only=True):
     """What the coordinator sees of the view: who is there, who is synced, and what the others said of themselves."""
@@ -70,13 +75,14 @@ def decide(
     """
     if state.begun_view != seen.view_id:
         return (BeginEpoch(synced=seen.synced, hosts=seen.hosts, because=f"view {seen.view_id}"),)
+    some_leave = any(map(_is_leaving, state.members))
     proposals: list[Proposal] = [
         *_daemons_that_stay_away(state, seen, now_ms),
-        *_newcomers(state, seen),
+        *(() if seen.synced == seen.members else _newcomers(state, seen)),
         *_fencing(state, seen, me, now_ms),
         *_cluster_requests(state, seen, now_ms),
-        *_cancelled_leaves(state),
-        *_removals(state),
+        *(_cancelled_leaves(state) if some_leave else ()),
+        *(_removals(state) if some_leave else ()),
         *distribution_end(state, now_ms),
         *coordinator_decisions.decide((services or look(state, now_ms)).situation),
     ]
@@ -119,11 +125,13 @@ def next_deadline_ms(state: ClusterState) -> int | None:
     deadlines = [
         None if state.staging is None else state.staging.deadline_ms,
         None if state.distribution is None else state.distribution.deadline_ms,
-        fencing.next_deadline_ms(state.fence),
+        fencing.next_deadline_ms(state.fence) if state.fence.victims else None,
         coordinator_decisions.next_deadline_ms(state.services),
-        *[m.away_until_ms for m in state.members if m.status is MemberStatus.AWAY],
     ]
-    return min([d for d in deadlines if d is not None], default=None)
+    if any(map(_away_until_ms, state.members)):
+        deadlines += (m.away_until_ms for m in state.members if m.status is MemberStatus.AWAY)
+    known = [deadline for deadline in deadlines if deadline is not None]
+    return min(known) if known else None
 
 
 def _fencing(state: ClusterState, seen: SeenView, me: NodeId, now_ms: int) -> tuple[Proposal, ...]:
@@ -147,7 +155,7 @@ def _fencing(state: ClusterState, seen: SeenView, me: NodeId, now_ms: int) -> tu
 
 
 def _daemons_that_stay_away(state: ClusterState, seen: SeenView, now_ms: int) -> tuple[DeclareVictim, ...]:
-    if all(m.away_until_ms is None for m in state.members):
+    if not any(map(_away_until_ms, state.members)):
         return ()
     returning = {joiner.nodeid for joiner in joiners(state, seen)}
     return tuple(

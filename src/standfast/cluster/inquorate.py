@@ -22,6 +22,8 @@ def hear(session: Session, sender: NodeId, entry: Entry) -> Session:
     """Take in what an entry, that the session itself was given before, says about votes in a view without decisions."""
     view = session.view
     assert view is not None
+    if not session.pleas and not isinstance(entry, Request):
+        return session
     match entry:
         case Request(view_id=view_id, request=request) if (
             isinstance(request, ExpectedRequest) and view_id == view.view_id and _is_blocked(session)

@@ -5,7 +5,7 @@ Pure.
 
 from collections.abc import Mapping, Sequence
 
-from standfast.cluster.participant_effects import Effect, Note
+from standfast.cluster.state_change_text import Change
 from standfast.services.record import ServiceState
 
 _TURNS = frozenset(
@@ -16,14 +16,14 @@ _TURNS = frozenset(
 )
 
 
-def last_transitions(turns: Mapping[str, int], news: Sequence[Effect], wall_s: int) -> Mapping[str, int]:
+def last_transitions(turns: Mapping[str, int], news: Sequence[Change], wall_s: int) -> Mapping[str, int]:
     """Return when services have changed their state, by `news`, too; `wall_s` is the Unix time of that."""
-    if not news:
-        return turns
-    events = {note.subject: note.event for note in news if isinstance(note, Note)}
-    turned = {subject: wall_s for subject, event in events.items() if event in _TURNS}
-    gone = {subject for subject, event in events.items() if event == "service.forgotten"}
-    if not turned and not gone:
-        return turns
-    turns = {**turns, **turned}
-    return {name: at_s for name, at_s in turns.items() if name not in gone} if gone else turns
+    times: dict[str, int] | None = None  # of thousands: they are copied only where one changes
+    for change in news:
+        if change.event in _TURNS or change.event == "service.forgotten":
+            times = dict(turns) if times is None else times
+            if change.event in _TURNS:
+                times[change.subject] = wall_s
+            else:
+                times.pop(change.subject, None)
+    return turns if times is None else times

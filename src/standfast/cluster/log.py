@@ -80,6 +80,13 @@ def on_message(session: Session, sender: NodeId, entry: Entry, local_ms: int) ->
     view = session.view
     assert view is not None
     match entry:
+        case Observation() | Decision() | Inventory() | Request() | Snapshot():
+            session = _heed(session, entry)
+            if session.state is not None:
+                return _fold(session, sender, entry, local_ms)
+            kept = (*session.backlog, Unfolded(session.position, sender, entry, session.uncounted))
+            session = replace(session, backlog=kept)
+            return _on_snapshot(session, sender, entry, local_ms) if isinstance(entry, Snapshot) else session
         case Hello():
             return take_hello(session, sender, entry)
         case Open():
@@ -91,13 +98,6 @@ def on_message(session: Session, sender: NodeId, entry: Entry, local_ms: int) ->
         case Barrier():
             mine = sender == session.me.nodeid and entry.incarnation == session.me.incarnation
             return replace(session, barrier=max(session.barrier, entry.number)) if mine else session
-        case Snapshot() | Inventory() | Observation() | Request() | Decision():
-            session = _heed(session, entry)
-            if session.state is not None:
-                return _fold(session, sender, entry, local_ms)
-            kept = (*session.backlog, Unfolded(session.position, sender, entry, session.uncounted))
-            session = replace(session, backlog=kept)
-            return _on_snapshot(session, sender, entry, local_ms) if isinstance(entry, Snapshot) else session
         case LedgerAsked() | LedgerPage() | SupportAsked() | SupportPage():
             return session  # of what has happened, not of what is
         case _:
@@ -134,7 +134,7 @@ def _heed(session: Session, entry: Entry) -> Session:
     for proposal in entry.proposals:
         if isinstance(proposal, Kill) and proposal.incarnation == session.me.incarnation:
             session = replace(session, killed=proposal.because)
-        if isinstance(proposal, Refuse | Evict):
+        if isinstance(proposal, (Refuse, Evict)):
             if proposal.incarnation == session.me.incarnation:
                 if isinstance(proposal, Refuse):
                     session = replace(session, refused=proposal.because)
@@ -185,8 +185,8 @@ def _fold(session: Session, sender: NodeId, entry: Entry, local_ms: int) -> Sess
     assert view is not None
     begun = session.opened and state.begun_view == view.view_id
     match entry:
-        case Snapshot() if begun and entry.view_id == view.view_id and sender == coordinator(session):
-            return _admit(session, entry, local_ms)
+        case Observation() if begun:
+            folded = folding.apply_observation(state, entry, sender)
         case Decision() if (
             session.opened and entry.view_id == view.view_id and sender == coordinator(session)
         ):
@@ -196,10 +196,10 @@ def _fold(session: Session, sender: NodeId, entry: Entry, local_ms: int) -> Sess
             session = replace(session, anchor_ms=local_ms, deciding=session.deciding and not mine)
         case Decision() if entry.view_id == view.view_id and sender == session.me.nodeid:
             return replace(session, deciding=False)
+        case Snapshot() if begun and entry.view_id == view.view_id and sender == coordinator(session):
+            return _admit(session, entry, local_ms)
         case Inventory() if begun:
             folded = folding.apply_inventory(state, entry, sender)
-        case Observation() if begun:
-            folded = folding.apply_observation(state, entry, sender)
         case Request() if begun and entry.view_id == view.view_id:
             folded = folding.apply_request(state, entry)
         case _:

@@ -383,7 +383,7 @@ def _others(state: ClusterState, nodeid: NodeId) -> tuple[Member, ...]:
 
 def with_member(state: ClusterState, member: Member) -> ClusterState:
     """Return the state with this record of a member that it has."""
-    return replace(state, members=tuple(member if m.nodeid == member.nodeid else m for m in state.members))
+    return replace(state, members=tuple([member if m.nodeid == member.nodeid else m for m in state.members]))
 
 
 def _without_member(state: ClusterState, nodeid: NodeId) -> ClusterState:

@@ -3,13 +3,12 @@
 Pure. The daemon and the simulator run this same machine; they alone wait, send, start and stop.
 """
 
-from collections.abc import Mapping
-from typing import assert_never
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster import brought_config, inquorate, log, node_work, pending_requests
+from standfast.cluster import brought_config, inquorate, log, node_work, pending_requests, work_events
 from standfast.cluster import decide as policy
 from standfast.cluster.coordinator_duties import lead
 from standfast.cluster.entry import Barrier, Entry, label_of
@@ -30,24 +29,13 @@ from standfast.cluster.participant_effects import (
 )
 from standfast.cluster.participant_events import (
     Asked,
-    AttemptEnded,
-    CheckFailed,
-    ConfigLaidOut,
-    ConfigOffered,
-    ConfigStored,
     Delivered,
-    DevicesChecked,
     EpochStored,
     Event,
-    Noticed,
-    PartStopped,
     QuorumSeen,
-    StockTaken,
-    Surveyed,
     TimePassed,
     Viewed,
     Woke,
-    WorkEnded,
 )
 from standfast.cluster.quorum_news import quorum_news
 from standfast.cluster.reconcile import Permission, reconcile
@@ -66,6 +54,7 @@ from standfast.cluster.view_opening import OPEN_WAIT_MS
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, in_force
+from standfast.membership.view import View
 from standfast.membership.votes import VoteTable, vote_table
 
 GAP_MS = 5_000  # how long a node bears that the engine has not yet lowered the quorum, which the log has
@@ -109,53 +98,45 @@ def create(me: Identity, config: Cluster, document: str) -> Participant:
 def step(
     node: Participant, event: Event, local_ms: int, wall_s: int
 ) -> tuple[Participant, tuple[Effect, ...]]:
-    """Take one event in and return what is to be done. `local_ms` is this node's own steady clock."""
+    """Take one event in and return what is to be done. `local_ms` is this node's own steady clock.
+
+    Each part below adds to the one list of effects.
+    """
     if node.ended:
         return node, ()
     before, ballot = node.session.state, _ballot(node.session)
     node, effects = _take(node, event, local_ms, wall_s)
-    if node.inherited is None and node.session.state is not None:
-        inherited = frozenset(nodeid for nodeid, _ in node.session.state.estranged)
-        node = replace(node, inherited=inherited)
-    news = _news(before, node.session)
-    told, had_quorum = quorum_news(node.session, node.had_quorum)
-    more: list[Effect] = [*effects, *told, *news]
-    turns = last_transitions({} if before is None else node.turns, news, wall_s)
-    if news or had_quorum is not node.had_quorum or turns is not node.turns:
-        node = replace(node, session=replace(node.session, notes=()), turns=turns, had_quorum=had_quorum)
-    if node.session.refused:
-        return replace(node, ended=True), (*more, Quit(text=node.session.refused))
-    if node.session.killed:
-        _, answered = pending_requests.answers(node.own_work, node.session)
-        return replace(node, ended=True), (*more, *answered, Die(because=node.session.killed))
-    if _ballot(node.session) is not ballot:
-        node, counted = _count_votes(node)
-        more.extend(counted)
-    node, followed = _lead(node, local_ms, wall_s)
-    more.extend(followed)
-    node, followed = _act(node)
-    more.extend(followed)
-    return node, tuple(more)
+    session = node.session
+    if session.state is not before or session.notes or session.quorate is not node.had_quorum:
+        node = _tell(node, before, wall_s, effects)
+    if session.refused:
+        return replace(node, ended=True), (*effects, Quit(text=session.refused))
+    if session.killed:
+        _, answered = pending_requests.answers(node.own_work, session)
+        return replace(node, ended=True), (*effects, *answered, Die(because=session.killed))
+    if _ballot(session) is not ballot:
+        node = _count_votes(node, effects)
+    node = _act(_lead(node, local_ms, wall_s, effects), effects)
+    return node, tuple(effects)
 
 
 def next_wake_ms(node: Participant, local_ms: int) -> int | None:
     """Return this node's clock time at which it wants TimePassed, None while only events matter."""
     if node.ended:
         return None
-    times: list[int | None] = []
     session = node.session
+    times = [node.gap_until_ms, *node_work.pauses(node.own_work)]
     if not session.opened and session.view is not None:
         times.append(session.since_ms + OPEN_WAIT_MS)
-    if node.gap_until_ms is not None:
-        times.append(node.gap_until_ms)
     if session.state is not None and coordinator(session) == session.me.nodeid:
         deadline = policy.next_deadline_ms(session.state)
         if deadline is not None:
             times.append(session.anchor_ms + deadline - session.state.now_ms)
-    times += node_work.pauses(node.own_work)
-    # What is already due was looked at in the last step; it waits for an event.
-    ahead = [t for t in times if t is not None and t > local_ms]
-    return min(ahead) if ahead else None
+    first_ms = None
+    for at_ms in times:  # what is already due was looked at in the last step; it waits for an event
+        if at_ms is not None and at_ms > local_ms and (first_ms is None or at_ms < first_ms):
+            first_ms = at_ms
+    return first_ms
 
 
 def permission(node: Participant) -> Permission:
@@ -180,72 +161,17 @@ def permission(node: Participant) -> Permission:
 
 def _take(node: Participant, event: Event, local_ms: int, wall_s: int) -> tuple[Participant, list[Effect]]:
     match event:
-        case Viewed(view=view):
-            session, entries = log.on_view(node.session, view, local_ms)
-            kept = [(n, at_s) for n, at_s in node.arrivals if n in view.members and n not in view.joined]
-            arrivals = tuple(sorted((*kept, *((n, wall_s) for n in view.joined))))
-            node = replace(node, session=session, arrivals=arrivals, gap_until_ms=None)
-            return node, [Send(entry=entry) for entry in entries]
+        case Delivered():
+            return _delivered(node, event, local_ms)
+        case Viewed():
+            return _viewed(node, event.view, local_ms, wall_s)
         case QuorumSeen():
             return _quorum_seen(node, event, local_ms)
-        case Delivered(sender=sender, entry=entry):
-            session = log.on_message(node.session, sender, entry, local_ms)
-            told = () if sender == session.me.nodeid else warnings(node.session.state, entry)
-            node, effects = _after_message(replace(node, session=inquorate.hear(session, sender, entry)))
-            return node, [*map(_note, told), *effects]
+        case EpochStored():
+            return _epoch_stored(node, event, local_ms)
         case Asked():
             own_work, effects = pending_requests.take(node.own_work, node.session, event.request)
             return replace(node, own_work=own_work), effects
-        case WorkEnded():
-            done = node_work.work_ended(
-                node.own_work,
-                event.service,
-                ok=event.ok,
-                text=event.text,
-                took_ms=event.took_ms,
-                runs=event.runs,
-            )
-            return replace(node, own_work=done), []
-        case CheckFailed():
-            failed = node_work.check_failed(node.own_work, event.service, event.text, event.unseen_ms)
-            return replace(node, own_work=failed), []
-        case PartStopped():
-            return replace(
-                node, own_work=node_work.part_stopped(node.own_work, event.service, event.text)
-            ), []
-        case AttemptEnded():
-            ended = node_work.AttemptWork(
-                id=event.id,
-                fenced=event.fenced,
-                text=event.text,
-                runs=event.runs,
-                took_ms=event.took_ms,
-                giving_back=event.giving_back,
-            )
-            return replace(node, own_work=node_work.attempt_ended(node.own_work, ended)), []
-        case DevicesChecked(report=report):
-            return replace(node, own_work=replace(node.own_work, checked=report)), []
-        case Noticed() | Surveyed():
-            return replace(node, own_work=node_work.noticed(node.own_work, event)), []
-        case StockTaken():
-            return replace(
-                node, own_work=node_work.take_stock(node.own_work, event.running, event.broken)
-            ), []
-        case ConfigLaidOut():
-            laid = node_work.config_staged(node.own_work, event.request, ok=event.ok, text=event.text)
-            return replace(node, own_work=laid), []
-        case ConfigOffered():
-            again_ms = local_ms + brought_config.OFFER_AGAIN_MS if event.again else None
-            brought = node.own_work.brought if event.again else None
-            offered = replace(node.own_work, brought=brought, offering=False, offer_again_ms=again_ms)
-            return replace(node, own_work=offered), []
-        case ConfigStored():
-            stored = node_work.config_stored(
-                node.own_work, event.version, ok=event.ok, text=event.text, local_ms=local_ms
-            )
-            return replace(node, own_work=stored), []
-        case EpochStored():
-            return _epoch_stored(node, event, local_ms)
         case Woke():
             number = node.barriers + 1
             barrier = Barrier(number=number, incarnation=node.session.me.incarnation)
@@ -256,16 +182,34 @@ def _take(node: Participant, event: Event, local_ms: int, wall_s: int) -> tuple[
         case TimePassed():
             return _time_passed(node, local_ms)
         case _:
-            assert_never(event)
+            return replace(node, own_work=work_events.after(node.own_work, event, local_ms)), []
 
 
-def _after_message(node: Participant) -> tuple[Participant, list[Effect]]:
-    if node.held and node.session.barrier >= node.held:
+def _viewed(node: Participant, view: View, local_ms: int, wall_s: int) -> tuple[Participant, list[Effect]]:
+    session, entries = log.on_view(node.session, view, local_ms)
+    kept = [(n, at_s) for n, at_s in node.arrivals if n in view.members and n not in view.joined]
+    arrivals = tuple(sorted(kept + [(n, wall_s) for n in view.joined]))
+    return replace(node, session=session, arrivals=arrivals, gap_until_ms=None), _sent(entries)
+
+
+def _delivered(node: Participant, event: Delivered, local_ms: int) -> tuple[Participant, list[Effect]]:
+    sender, entry = event.sender, event.entry
+    session = inquorate.hear(log.on_message(node.session, sender, entry, local_ms), sender, entry)
+    effects: list[Effect] = []
+    if sender != session.me.nodeid and (told := warnings(node.session.state, entry)):
+        effects += map(_note, told)
+    if node.held and session.barrier >= node.held:
         node = replace(node, held=0)
-    me, diverged = node.session.me, node.session.diverged
-    notes = [Note(event="state.diverged", subject=me.name, text=diverged)] if diverged else []
-    session, entries = log.overdue(node.session)
-    return replace(node, session=session), [*notes, *[Send(entry=entry) for entry in entries]]
+    if session.diverged:
+        effects.append(Note(event="state.diverged", subject=session.me.name, text=session.diverged))
+    if session.diverged or session.greet:
+        session, entries = log.overdue(session)
+        effects += _sent(entries)
+    return replace(node, session=session), effects
+
+
+def _sent(entries: Iterable[Entry]) -> list[Effect]:
+    return [Send(entry=entry) for entry in entries]
 
 
 def _quorum_seen(node: Participant, seen: QuorumSeen, local_ms: int) -> tuple[Participant, list[Effect]]:
@@ -290,12 +234,13 @@ def _ballot(session: Session) -> Ballot | None:
     return session.provisional if session.state is None else session.state.ballot
 
 
-def _count_votes(node: Participant) -> tuple[Participant, list[Effect]]:
+def _count_votes(node: Participant, effects: list[Effect]) -> Participant:
     """Tell the engine what quorum is judged by, where that has changed."""
     ballot = _ballot(node.session)
     if ballot is None or (table := in_force(ballot)) == node.told:
-        return node, []
-    return replace(node, told=table), [UseVotes(table=table)]
+        return node
+    effects.append(UseVotes(table=table))
+    return replace(node, told=table)
 
 
 def _without_quorum(node: Participant, local_ms: int) -> tuple[Participant, list[Effect]]:
@@ -321,79 +266,87 @@ def _time_passed(node: Participant, local_ms: int) -> tuple[Participant, list[Ef
     return _without_quorum(node, local_ms)
 
 
-def _news(before: ClusterState | None, session: Session) -> list[Effect]:
-    """What is to be told, and used, of a state that has changed."""
-    after = session.state
-    effects: list[Effect] = []
-    if after is before and not session.notes:
-        return effects
+def _tell(node: Participant, before: ClusterState | None, wall_s: int, effects: list[Effect]) -> Participant:
+    """Add what is to be told, and used, of a state or a quorum that has changed."""
+    session, after = node.session, node.session.state
+    if node.inherited is None and after is not None:
+        node = replace(node, inherited=frozenset(nodeid for nodeid, _ in after.estranged))
+    told, had_quorum = quorum_news(session, node.had_quorum)
+    effects += told
     if after is not None and (before is None or before.config is not after.config):
         effects.append(UseConfig(cluster=after.config, document=after.document))
-    return [*effects, *map(_note, changes(before, session))]
+    turns = {} if before is None else node.turns
+    if news := changes(before, session):
+        effects += map(_note, news)
+        turns = last_transitions(turns, news, wall_s)
+    elif had_quorum is node.had_quorum and turns is node.turns:
+        return node
+    return replace(node, session=replace(session, notes=()), turns=turns, had_quorum=had_quorum)
 
 
 def _note(change: Change) -> Note:
     return Note(event=change.event, subject=change.subject, text=change.text)
 
 
-def _lead(node: Participant, local_ms: int, wall_s: int) -> tuple[Participant, list[Effect]]:
+def _lead(node: Participant, local_ms: int, wall_s: int, effects: list[Effect]) -> Participant:
     """Do the coordinator's part, where this node may and it falls to it."""
     session = node.session
     if session.view is None or session.evicted or node.held:
-        return node, []
-    if (ruling := inquorate.ruling(session, local_ms, wall_s)) is not None:
-        return replace(node, session=replace(session, deciding=True)), [Send(entry=ruling)]
+        return node
+    if session.pleas and (ruling := inquorate.ruling(session, local_ms, wall_s)) is not None:
+        effects.append(Send(entry=ruling))
+        return replace(node, session=replace(session, deciding=True))
     if session.quorate is not True:
-        return node, []
+        return node
+    if coordinator(session) not in (None, session.me.nodeid):
+        return node
     session, entries = lead(session, local_ms, wall_s)
-    return replace(node, session=session), [Send(entry=entry) for entry in entries]
+    if entries:
+        effects += _sent(entries)
+    return node if session is node.session else replace(node, session=session)
 
 
-def _act(node: Participant) -> tuple[Participant, list[Effect]]:
+def _act(node: Participant, effects: list[Effect]) -> Participant:
     """Compare what the state wants of this node with what is done here, and begin or report what is missing."""
-    session, own_work, services = node.session, node.own_work, None
-    own_work = brought_config.weighed(session.state, session.me.nodeid, own_work)
+    session, state, services = node.session, node.session.state, None
+    own_work = brought_config.weighed(state, session.me.nodeid, node.own_work)
     allowed = permission(node)
-    if session.state is not None and allowed.begun:
-        records, me = session.state.services, session.me.nodeid
-        services = compare(records, own_work.services, me, node.services)
-        if strangers := services.strangers():
+    if state is not None and allowed.begun:
+        services = compare(state.services, own_work.services, session.me.nodeid, node.services)
+        if services.open and (strangers := services.strangers()):
             own_work = node_work.without(own_work, strangers)
-            services = compare(records, own_work.services, me)
-    node = replace(node, services=services)
-    wanted = reconcile(session.state, session.me, own_work, allowed, services)
-    effects: list[Effect] = []
+            services = compare(state.services, own_work.services, session.me.nodeid)
+    wanted = reconcile(state, session.me, own_work, allowed, services)
     for task in wanted.tasks:
         own_work = node_work.begun(own_work, task)
         if isinstance(task, TakeInventory):
-            config = session.config if session.state is None else session.state.config
+            config = session.config if state is None else state.config
             own_work = node_work.looked_at(own_work, [service.name for service in config.rm.services])
         effects.append(task)
-    if session.state is not None and allowed.begun:
-        node, reports = _report(node, wanted.entries)
-        effects.extend(reports)
-    own_work, answered = pending_requests.answers(own_work, session)
-    effects.extend(answered)
+    if allowed.begun and (wanted.entries or node.reported):
+        node = _report(node, wanted.entries, effects)
+    if own_work.asked:
+        own_work, answered = pending_requests.answers(own_work, session)
+        effects += answered
     if wanted.restart:
-        effects.extend(pending_requests.end_all(own_work))
-        effects.append(Restart(because=session.evicted))
-        return replace(node, own_work=own_work, ended=True), effects
-    if wanted.leave:
+        effects += (*pending_requests.end_all(own_work), Restart(because=session.evicted))
+    elif wanted.leave:
         effects.append(Leave())
-        return replace(node, own_work=own_work, ended=True), effects
-    return replace(node, own_work=own_work), effects
+    elif own_work is node.own_work and services is node.services:
+        return node
+    return replace(node, own_work=own_work, services=services, ended=wanted.restart or wanted.leave)
 
 
-def _report(node: Participant, entries: tuple[Entry, ...]) -> tuple[Participant, list[Effect]]:
+def _report(node: Participant, entries: tuple[Entry, ...], effects: list[Effect]) -> Participant:
     """Send what is not yet on its way in this view."""
     view = node.session.view
     assert view is not None
-    if not entries and not node.reported and node.reported_in == view.view_id:
-        return node, []
     on_their_way = node.reported if node.reported_in == view.view_id else ()
     labels = {label_of(entry): entry for entry in entries}
     # What is not wanted any more has arrived; forgetting it lets the same report be made again later.
-    still = {label: None for label in on_their_way if label in labels}
-    fresh = [label for label in labels if label not in still]
-    node = replace(node, reported=(*still, *fresh), reported_in=view.view_id)
-    return node, [Send(entry=labels[label]) for label in fresh]
+    reported = dict.fromkeys(filter(labels.__contains__, on_their_way))
+    for label, entry in labels.items():
+        if label not in reported:
+            reported[label] = None
+            effects.append(Send(entry=entry))
+    return replace(node, reported=tuple(reported), reported_in=view.view_id)

@@ -78,6 +78,9 @@ class Wanted(Struct, frozen=True, kw_only=True):
     leave: bool = False
 
 
+_NOTHING = Wanted()
+
+
 def reconcile(
     state: ClusterState | None,
     me: Identity,
@@ -89,11 +92,11 @@ def reconcile(
     if allowed.must_stop:
         return _stop_everything(state, me, own_work, allowed)
     if state is None or not allowed.begun:
-        return Wanted()
+        return _NOTHING
     member = state.member(me.nodeid)
     if member is None or member.incarnation != me.incarnation:
-        return Wanted()
-    requests = _requests(state, own_work)
+        return _NOTHING
+    requests = _requests(state, own_work) if own_work.asked else ()
     services = services or compare(state.services, own_work.services, me.nodeid)
     if member.status is MemberStatus.SYNCED:
         return _introduce(services, me, own_work, requests)
@@ -181,47 +184,13 @@ def _take_part(  # noqa: PLR0917
     requests: tuple[Entry, ...],
     services: Comparison,
 ) -> Wanted:
-    due: list[ServiceTask] = []
+    tasks: list[Task] = []
     facts: list[Fact] = []
     protocol = min(state.protocol, allowed.spoken)
-    unsettled = services.unsettled()
-    may_begin = bool(unsettled) and allowed.may_act and is_kept(state)
-    for record, work in unsettled:
-        is_migrating = record is not None and arrival(record) is not None  # as it may from a node that leaves
-        wanted = reconcile_service(
-            record,
-            work,
-            me.nodeid,
-            may_start=may_begin
-            and (is_migrating or not member.leaving)
-            and not (record is not None and holding(record, state.services)),
-            must_stop="",
-        )
-        if isinstance(wanted, ServiceTask):
-            due.append(wanted)
-        elif wanted is not None and not (_is_whole_again(wanted) and protocol < WHOLE_AGAIN_SINCE):
-            facts.append(wanted)
-    configured = {service.name: service for service in state.config.rm.services} if len(due) > 1 else {}
-    due.sort(key=lambda task: turn(task.service, configured))
-    tasks: list[Task] = [*due]
-    version, document = wanted_file(state)
-    # What kept another version from the disk says nothing of this one: an operator may have made room meanwhile.
-    is_pausing = own_work.write_again_ms is not None and own_work.write_failed == version
-    # A newer file stays on the disk until it is judged, unless somebody waits for another one.
-    is_spared = own_work.brought is not None and state.distribution is None
-    is_written = version == own_work.disk_version or is_pausing or is_spared
-    # Who asks for a change waits until the file is on all disks: it comes first, since many new services keep the node
-    # busy, and a node that is too slow with the file fails the change.
-    is_changing = state.staging is not None or state.distribution is not None
-    puts_off = is_changing and len(services.unseen) > INITIALIZED_AT_ONCE
-    if (
-        services.unseen
-        and not puts_off
-        and not _is_ahead_of_log(unsettled, me.nodeid)
-        and not _lets_go(unsettled, me.nodeid, tasks)
-    ):
-        tasks.extend(_initialize(services))
-    tasks.extend(_attempts(state, me, own_work, allowed))
+    if services.open or services.unseen:
+        tasks, facts = _of_services(state, member, allowed, services)
+    if state.fence.victims or own_work.attempts:
+        tasks.extend(_attempts(state, me, own_work, allowed))
     if own_work.attempts or own_work.fenced:
         facts.extend(_fence_results(state, me, own_work))
     if own_work.checked is not None and own_work.checked not in state.fence.reports:
@@ -237,6 +206,12 @@ def _take_part(  # noqa: PLR0917
         tasks.append(staging)
     if (offer := next_offer(own_work)) is not None and allowed.may_act:
         tasks.append(offer)
+    version, document = wanted_file(state)
+    # What kept another version from the disk says nothing of this one: an operator may have made room meanwhile.
+    is_pausing = own_work.write_again_ms is not None and own_work.write_failed == version
+    # A newer file stays on the disk until it is judged, unless somebody waits for another one.
+    is_spared = own_work.brought is not None and state.distribution is None
+    is_written = version == own_work.disk_version or is_pausing or is_spared
     if not is_written and own_work.writing is None:
         tasks.append(WriteConfig(version=version, document=document))
     if state.distribution is not None and me.nodeid in state.distribution.waiting:
@@ -260,8 +235,52 @@ def _take_part(  # noqa: PLR0917
         else:
             leave = not member.removing or me.nodeid in state.ballot.leaving
             leave = leave and _may_go(state, me, allowed)
+    if not (tasks or facts or requests or leave):
+        return _NOTHING
     entries = (*requests, *[Observation(incarnation=me.incarnation, fact=fact) for fact in facts])
     return Wanted(tasks=tuple(tasks), entries=entries, leave=leave)
+
+
+def _of_services(
+    state: ClusterState, member: Member, allowed: Permission, services: Comparison
+) -> tuple[list[Task], list[Fact]]:
+    """What is to be begun, and to be told, of the services that are worth a look."""
+    me, unsettled = member.nodeid, services.unsettled()
+    due: list[ServiceTask] = []
+    facts: list[Fact] = []
+    protocol = min(state.protocol, allowed.spoken)
+    may_begin = bool(unsettled) and allowed.may_act and is_kept(state)
+    for record, work in unsettled:
+        is_migrating = record is not None and arrival(record) is not None  # as it may from a node that leaves
+        wanted = reconcile_service(
+            record,
+            work,
+            me,
+            may_start=may_begin
+            and (is_migrating or not member.leaving)
+            and not (record is not None and holding(record, state.services)),
+            must_stop="",
+        )
+        if isinstance(wanted, ServiceTask):
+            due.append(wanted)
+        elif wanted is not None and not (_is_whole_again(wanted) and protocol < WHOLE_AGAIN_SINCE):
+            facts.append(wanted)
+    if len(due) > 1:
+        configured = {service.name: service for service in state.config.rm.services}
+        due.sort(key=lambda task: turn(task.service, configured))
+    tasks: list[Task] = [*due]
+    # Who asks for a change waits until the file is on all disks: it comes first, since many new services keep the node
+    # busy, and a node that is too slow with the file fails the change.
+    is_changing = state.staging is not None or state.distribution is not None
+    puts_off = is_changing and len(services.unseen) > INITIALIZED_AT_ONCE
+    if (
+        services.unseen
+        and not puts_off
+        and not _is_ahead_of_log(unsettled, me)
+        and not _lets_go(unsettled, me, tasks)
+    ):
+        tasks.extend(_initialize(services))
+    return tasks, facts
 
 
 def _is_whole_again(fact: Fact) -> bool:
@@ -301,8 +320,6 @@ def _is_awaited(state: ClusterState, me: Identity) -> bool:
 
 
 def _attempts(state: ClusterState, me: Identity, own_work: NodeWork, allowed: Permission) -> tuple[Task, ...]:
-    if not state.fence.victims and not own_work.attempts:
-        return ()
     known = frozenset(a.id for a in own_work.attempts)
     wanted = fencing.reconcile(state.fence, me.nodeid, known)
     return tuple(t for t in wanted if allowed.may_act or isinstance(t, fencing.CancelAttempt))
@@ -326,8 +343,6 @@ def _fence_results(state: ClusterState, me: Identity, own_work: NodeWork) -> Ite
 
 def _requests(state: ClusterState, own_work: NodeWork) -> tuple[Entry, ...]:
     """The operators' requests of this node that the log does not know yet."""
-    if not own_work.asked:
-        return ()
     known = {r.id for r in state.requests} | {o.request for o in state.outcomes}
     if state.distribution is not None:
         known.add(state.distribution.request)

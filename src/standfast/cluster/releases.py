@@ -60,9 +60,9 @@ def is_unknown_to_first(record: Struct) -> bool:
 
 def encoded(part: object, protocol: int) -> bytes:
     """Return the JSON of a part of the state, as a node that speaks this version of the protocol writes it."""
-    later = frozenset(name for version, names in FIELDS_SINCE.items() if version > protocol for name in names)
-    if not later:
+    if protocol >= max(FIELDS_SINCE):
         return json.encode(part, order="deterministic")
+    later = frozenset(name for version, names in FIELDS_SINCE.items() if version > protocol for name in names)
     return json.encode(_without(to_builtins(part, order="deterministic"), later))
 
 

@@ -153,8 +153,13 @@ def greeting(session: Session) -> Hello:
 def spoken(session: Session) -> int:
     """Return the highest version of the protocol that everybody in the view speaks; 1 while somebody has not said it."""
     members = () if session.view is None else session.view.members
-    told = [hello.protocol for hello in session.hellos if hello.nodeid in members]  # one of each at most
-    return min(told) if told and len(told) == len(members) else 1
+    told, lowest = 0, 0
+    for hello in session.hellos:  # one of each at most; no comprehension, since each step asks
+        if hello.nodeid in members:
+            told += 1
+            if told == 1 or hello.protocol < lowest:
+                lowest = hello.protocol
+    return lowest if told and told == len(members) else 1
 
 
 def place_in_snapshot(at: Session | Unfolded, state: ClusterState, joiners: tuple[Joiner, ...]) -> int:

@@ -3,6 +3,9 @@
 Pure. A coordinator decides after each entry of the log, which is about one service of perhaps thousands: it keeps its look.
 """
 
+from itertools import filterfalse
+from operator import attrgetter
+
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -13,6 +16,8 @@ from standfast.services.placement import Neighbourhood, counted
 from standfast.services.proposal import ServiceRequest
 from standfast.services.situation import Situation
 from standfast.services.undecided import prepared
+
+_nodeid = attrgetter("nodeid")
 
 
 class Look(Struct, frozen=True):
@@ -49,32 +54,32 @@ def _neighbourhood(config: Cluster) -> Neighbourhood:
 
 def _situation(state: ClusterState, now_ms: int, around: Neighbourhood) -> Situation:
     """Return the situation, with nothing counted; `around` is any neighbourhood by the same configuration."""
-    online = tuple(
-        m.nodeid
-        for m in state.members
-        if m.status is MemberStatus.ONLINE and state.fence.victim(m.nodeid) is None
-    )
-    drained = {
-        *(d.nodeid for d in state.drained),
-        *(cut.nodeid for cut in state.fence.cuts if cut.drill and is_in_force(cut, now_ms)),
-    }
-    configured = {n.nodeid for n in state.config.nodes}
+    victims = frozenset(map(_nodeid, state.fence.victims))
+    drained = set(map(_nodeid, state.drained))
+    if state.fence.cuts:
+        drained.update(cut.nodeid for cut in state.fence.cuts if cut.drill and is_in_force(cut, now_ms))
     stops = state.halt is not None and state.halt.begun
+    online, leaving, returning = [], [], False
+    for member in state.members:
+        if member.status is not MemberStatus.ONLINE:
+            returning |= member.has_been_online
+        elif member.nodeid not in victims:
+            online.append(member.nodeid)
+        if stops or member.leaving or member.nodeid not in around.names:
+            leaving.append(member.nodeid)
     return Situation(
         around=replace(
             around,
-            online=tuple(nodeid for nodeid in online if nodeid not in drained),
+            online=tuple(filterfalse(drained.__contains__, online)),
             records=state.services,
             drained=(),
             places=None,
         ),
-        requests=tuple(r for r in state.requests if isinstance(r, ServiceRequest)),
-        victims=frozenset(v.nodeid for v in state.fence.victims),
-        leaving=frozenset(
-            m.nodeid for m in state.members if stops or m.leaving or m.nodeid not in configured
-        ),
+        requests=tuple([r for r in state.requests if isinstance(r, ServiceRequest)]),
+        victims=victims,
+        leaving=frozenset(leaving),
         now_ms=now_ms,
         drained=frozenset(drained.intersection(online)),
         locked=state.locked,
-        returning=any(m.has_been_online and m.status is not MemberStatus.ONLINE for m in state.members),
+        returning=returning,
     )

@@ -50,12 +50,11 @@ def compare(
     """Compare each service's record with what this node does; where `last` did, only what has changed since."""
     if last is not None and last.me == me and last.records is records and last.works is works:
         return last
-    new = Comparison(me=me, records=records, works=works)
     if last is not None and last.me == me:
         recorded, worked = followed(last.records, records), followed(last.works, works)
         if recorded is not None and worked is not None and len(recorded) <= FEW + len(records) // 2:
-            return _looked_at(replace(new, open=last.open, unseen=last.unseen), recorded, worked)
-    return _looked_at(new, records, works)
+            return _looked_at(replace(last, records=records, works=works), recorded, worked)
+    return _looked_at(Comparison(me=me, records=records, works=works), records, works)
 
 
 def _looked_at(

@@ -32,13 +32,13 @@ class Change(Struct, frozen=True):
 def changes(before: ClusterState | None, session: Session) -> tuple[Change, ...]:
     """Return what is new since the state `before`, in a fixed order: the session's own, members, fencing, services, file."""
     after, me = session.state, session.me
-    own = [Change("cluster.note", me.name, text) for text in session.notes]
+    own = tuple([Change("cluster.note", me.name, text) for text in session.notes]) if session.notes else ()
     if after is None or after is before:
-        return tuple(own)
+        return own
     if before is None:
         synced = Change("node.synced", after.name_of(me.nodeid), f"synced with epoch {after.epoch}")
         return (*own, synced, *awaited(after))
-    return (*own, *differences(before, after))
+    return own + differences(before, after)
 
 
 def awaited(state: ClusterState) -> tuple[Change, ...]:
@@ -95,8 +95,9 @@ def _halt(after: ClusterState) -> Change:
 
 def _members(before: ClusterState, after: ClusterState) -> list[Change]:
     lines: list[Change] = []
+    earlier = {member.nodeid: member for member in before.members}
     for member in after.members:
-        old = before.member(member.nodeid)
+        old = earlier.pop(member.nodeid, None)
         status = None if old is None or old.incarnation != member.incarnation else old.status
         if status is not member.status:
             event = {
@@ -105,13 +106,12 @@ def _members(before: ClusterState, after: ClusterState) -> list[Change]:
                 MemberStatus.AWAY: "member.away",
             }[member.status]
             lines.append(Change(event, after.name_of(member.nodeid)))
-    for member in before.members:
-        if after.member(member.nodeid) is None:
-            victim = after.fence.victim(member.nodeid)
-            if victim is None:
-                lines.append(Change("member.left", after.name_of(member.nodeid)))
-            else:
-                lines.append(Change("member.lost", after.name_of(member.nodeid), victim.reason))
+    for nodeid in earlier:
+        victim = after.fence.victim(nodeid)
+        if victim is None:
+            lines.append(Change("member.left", after.name_of(nodeid)))
+        else:
+            lines.append(Change("member.lost", after.name_of(nodeid), victim.reason))
     return lines
 
 
@@ -149,6 +149,8 @@ def _fencing(before: ClusterState, after: ClusterState) -> list[Change]:
             lines.append(
                 Change("fence.failed", name, f"attempt {victim.attempts}: {victim.last_failure}{cure}")
             )
+    if before.fence.history is after.fence.history:
+        return lines
     known = {(done.nodeid, done.generation): done for done in before.fence.history}
     for done in after.fence.history:
         earlier = known.get((done.nodeid, done.generation))
@@ -173,7 +175,8 @@ def _spared(victim: Victim, after: ClusterState) -> str:
 
 def _services(before: ClusterState, after: ClusterState) -> list[Change]:
     lines: list[Change] = []
-    for record in changed(before.services, after.services):
+    news = followed(before.services, after.services)
+    for record in changed(before.services, after.services) if news is None else news:
         old = before.service(record.name)
         if old is None or old.state is not record.state or old.owner != record.owner:
             lines.append(Change(f"service.{record.state.value}", record.name, _where(record, after)))
@@ -186,9 +189,11 @@ def _services(before: ClusterState, after: ClusterState) -> list[Change]:
             lines.append(Change(event, record.name, record.because if is_partial else ""))
         elif old.frozen is not record.frozen:
             lines.append(Change("service.frozen" if record.frozen else "service.unfrozen", record.name))
-    is_same = followed(before.services, after.services) is not None
-    gone = [] if is_same else [r for r in before.services if after.service(r.name) is None]
-    return [*lines, *(Change("service.forgotten", record.name) for record in gone)]
+    if news is None:
+        lines += (
+            Change("service.forgotten", r.name) for r in before.services if after.service(r.name) is None
+        )
+    return lines
 
 
 def _where(record: ServiceRecord, state: ClusterState) -> str:

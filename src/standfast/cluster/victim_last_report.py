@@ -34,6 +34,8 @@ from standfast.services.proposal import (
 def last_word(fact: Fact) -> str:
     """Return what the fact says, as a sentence without its full stop."""
     match fact:
+        case EpochKept():
+            return "it had noted who takes part"
         case FenceResult():
             return f"it had {'fenced' if fact.fenced else 'failed to fence'} node {fact.victim}"
         case FenceChecked():
@@ -46,8 +48,6 @@ def last_word(fact: Fact) -> str:
             return "it had told that a link or a mount had changed"
         case RolloutReported():
             return "it had told how far a rollout is"
-        case EpochKept():
-            return "it had noted who takes part"
         case Vacant():
             return "nothing ran on it any more"
         case _:

@@ -3,6 +3,8 @@
 Pure.
 """
 
+from operator import attrgetter
+
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Hello, Joiner, Lineage, Open, Snapshot
@@ -16,22 +18,24 @@ from standfast.membership.quorum import is_majority
 SERVES_SINCE = 2  # the version of the protocol in which a Hello tells it
 OPEN_WAIT_MS = 3_000  # how long a view waits for the Hello of a member that says nothing
 
+_nodeid = attrgetter("nodeid")
+
 
 def take_hello(session: Session, sender: NodeId, hello: Hello) -> Session:
     """Take in what a node says of itself; the last one that was waited for opens the view."""
     assert session.view is not None
     if hello.view_id != session.view.view_id or hello.nodeid != sender:
         return session
-    others = tuple(h for h in session.hellos if h.nodeid != sender)
-    session = replace(session, hellos=tuple(sorted((*others, hello), key=lambda h: h.nodeid)))
+    others = [h for h in session.hellos if h.nodeid != sender]
+    session = replace(session, hellos=tuple(sorted((*others, hello), key=_nodeid)))
     return session if session.opened else try_open(session)
 
 
 def try_open(session: Session) -> Session:
     """Open the view if everybody in it has said Hello."""
     assert session.view is not None
-    heard = {h.nodeid for h in session.hellos}
-    return open_view(session, frozenset(heard)) if heard >= set(session.view.members) else session
+    heard = frozenset(map(_nodeid, session.hellos))
+    return open_view(session, heard) if heard.issuperset(session.view.members) else session
 
 
 def open_view(session: Session, nodes: frozenset[NodeId]) -> Session:
@@ -43,8 +47,9 @@ def open_view(session: Session, nodes: frozenset[NodeId]) -> Session:
         lost = session.state is not None
         session = replace(session, synced=(), state=None, checkpoints=())
         return replace(session, evicted="the cluster began anew without this node") if lost else session
-    sizes = {lineage: sum(1 for _, other in with_state if other == lineage) for _, lineage in with_state}
-    latest = [(nodeid, lineage) for nodeid, lineage in with_state if _is_latest(lineage, heard)]
+    lineages = [lineage for _, lineage in with_state]
+    sizes = {lineage: lineages.count(lineage) for lineage in set(lineages) if _is_latest(lineage, heard)}
+    latest = [(nodeid, lineage) for nodeid, lineage in with_state if lineage in sizes]
     if not latest:
         lost = session.state is not None
         session = replace(session, synced=(), state=None, checkpoints=())
@@ -143,6 +148,8 @@ def _sort_out(session: Session, nodes: frozenset[NodeId]) -> Session:
     More to lose has who has a state, then who has more votes, then who has the lowest node id.
     """
     heard = [h for h in session.hellos if h.nodeid in nodes]
+    if all(h.cluster == session.me.cluster for h in heard):
+        return session
     rank = {
         name: (
             any(h.lineage is not None for h in heard if h.cluster == name),

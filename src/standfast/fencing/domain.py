@@ -194,7 +194,7 @@ def retry_ms(attempts: int) -> int:
 
 def stamp(domain: FenceDomain, now_ms: int) -> FenceDomain:
     """Begin the pauses that waited for cluster time."""
-    if not any(victim.pause_ms for victim in domain.victims):
+    if not needs_stamp(domain):
         return domain
     return replace(
         domain,
@@ -220,7 +220,7 @@ def without_pauses(domain: FenceDomain, now_ms: int) -> FenceDomain:
 
 def needs_stamp(domain: FenceDomain) -> bool:
     """Whether a pause waits for the coordinator's next entry."""
-    return any(victim.pause_ms for victim in domain.victims)
+    return bool(domain.victims) and any(victim.pause_ms for victim in domain.victims)
 
 
 def forget_attempts_by(domain: FenceDomain, nodeid: NodeId) -> FenceDomain:
@@ -299,6 +299,8 @@ def reconcile(
         for victim in domain.victims
         if victim.attempt is not None and victim.attempt.by == me
     }
+    if wanted == running:
+        return ()
     return (
         *(CancelAttempt(nodeid=n, generation=g, number=k) for n, g, k in sorted(running - wanted)),
         *(StartAttempt(nodeid=n, generation=g, number=k) for n, g, k in sorted(wanted - running)),

@@ -72,13 +72,15 @@ class Ballot(Struct, frozen=True, kw_only=True):
     @property
     def expected(self) -> int:
         """Expected votes of the cluster: the most that any member expects."""
-        return max([votes for _, votes in self.expects], default=self.table.expected_votes)
+        return max(dict(self.expects).values()) if self.expects else self.table.expected_votes
 
     @property
     def total(self) -> int:
         """Votes of the present members."""
-        votes = dict(self.table.votes)
-        return sum([votes.get(nodeid, 0) for nodeid, _ in self.expects])
+        votes, total = dict(self.table.votes), 0
+        for nodeid, _ in self.expects:  # no comprehension: this is asked of each view, several times
+            total += votes.get(nodeid, 0)
+        return total
 
     @property
     def quorate(self) -> bool:
@@ -161,8 +163,9 @@ def _with_members(ballot: Ballot, members: tuple[NodeId, ...]) -> Ballot:
     """Only nodes of the configuration vote; one that joins brings the configured expected votes."""
     # Differs from cman, which gives a node that is not in cluster.conf one vote: a stranger must not make us quorate.
     held = dict(ballot.expects)
-    ballot = replace(ballot, leaving=tuple(n for n in ballot.leaving if n in members))
-    voters = {nodeid for nodeid, _ in ballot.table.votes if nodeid not in ballot.leaving}
+    if ballot.leaving:
+        ballot = replace(ballot, leaving=tuple(n for n in ballot.leaving if n in members))
+    voters = dict(ballot.table.votes).keys() - ballot.leaving
     default = ballot.table.expected_votes
     ballot = replace(ballot, present=members)
     return _with_expects(ballot, [(m, held.get(m, default)) for m in members if m in voters])

@@ -81,9 +81,13 @@ def followed(before: tuple[R, ...], after: tuple[R, ...]) -> list[R] | None:
     if before is after:
         return []
     if len(before) == len(after):
-        places = _other_places(before, after)
-        if all(before[at].name == after[at].name for at in places):
-            return [after[at] for at in places]
+        news = []
+        for at in _other_places(before, after):
+            if before[at].name != after[at].name:
+                break
+            news.append(after[at])
+        else:
+            return news
     news = changed(before, after)
     added = sum(find(before, new.name) is None for new in news)
     return news if len(before) + added == len(after) else None

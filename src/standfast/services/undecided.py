@@ -26,9 +26,10 @@ def prepared(situation: Situation, last: Situation | None = None) -> Situation:
     `last` was prepared before: where the same services are configured, only what has changed since is looked at.
     """
     around = situation.around
-    staying = tuple(nodeid for nodeid in around.online if nodeid not in situation.leaving)
-    around = replace(around, online=staying, drained=tuple(sorted(situation.drained)))
-    situation = replace(situation, going=situation.leaving.intersection(situation.around.online))
+    if situation.leaving or situation.drained or situation.going or around.drained:
+        staying = tuple(nodeid for nodeid in around.online if nodeid not in situation.leaving)
+        around = replace(around, online=staying, drained=tuple(sorted(situation.drained)))
+        situation = replace(situation, going=situation.leaving.intersection(situation.around.online))
     new = None if last is None else _news(last.around, around)
     if last is None or last.overview is None or new is None:
         situation = replace(situation, around=counted(around))

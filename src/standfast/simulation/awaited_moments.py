@@ -56,8 +56,6 @@ class Aims:
 
     def see_effect(self, effect: Effect, actor: NodeId, state: ClusterState | None) -> None:
         """A daemon sends something, or begins something."""
-        if not self.armed:
-            return
         for thing, subject in _things(effect, actor, state):
             moment = _MOMENTS.get(type(thing).__name__)
             if moment is not None:

@@ -61,6 +61,8 @@ class DaemonTasks:
     def begin(self, machine: Machine, daemon: Daemon, task: Task) -> None:
         """Begin what a daemon wants done on its machine, or end it."""
         match task:
+            case KeepEpoch():
+                self._disks.keep(machine, daemon, task.epoch)
             case StartService():
                 self._agents.operate(machine, daemon, task.service, start=True)
             case ChangeService():
@@ -100,8 +102,6 @@ class DaemonTasks:
                 state = daemon.participant.session.state
                 assert state is not None
                 self._disks.write(machine, daemon, state.config)
-            case KeepEpoch():
-                self._disks.keep(machine, daemon, task.epoch)
             case _:
                 assert_never(task)
 

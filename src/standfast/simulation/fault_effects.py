@@ -23,7 +23,8 @@ KNOCK_MS = 3_000  # how often somebody starts the daemon of a machine that does 
 def strike(world: World, fault: Fault) -> None:
     """Let a fault happen."""
     world.counts[f"faults: {type(fault).__name__}"] += 1
-    world.time.say(f"FAULT {fault}")
+    if world.time.keep_log:
+        world.time.say(f"FAULT {fault}")
     machines, later = world.machines, world.time.call_in
     match fault:
         case faults.Crash():

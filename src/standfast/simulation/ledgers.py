@@ -55,8 +55,6 @@ class Ledgers:
         self, before: Participant, event: Event, after: Participant, effects: Iterable[Effect], now_ms: int
     ) -> None:
         """A daemon took an event in."""
-        if not self.is_kept:
-            return
         me = after.session.me
         life = self._lives.get(me.nodeid)
         if life is None or life.me.incarnation != me.incarnation:

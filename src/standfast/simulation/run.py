@@ -36,6 +36,7 @@ ALONE_MS = (
 LOOK_MS = 1_000
 ADMIN_MS = 7_000  # how often somebody starts daemons and machines that are off, after the faults
 STEPS_MAX = 300_000  # a run that takes more steps goes in circles
+AT_ONCE = 1_000  # things that happen between two looks at that
 
 
 class Kind(StrEnum):
@@ -107,7 +108,7 @@ def run_world(world: World) -> Result:
         seed=world.scenario.seed,
         violations=(*broken, *violations),
         virtual_ms=world.time.now_ms,
-        counts=dict(world.counts),
+        counts={**world.counts, "steps": world.steps},
         log=tuple(world.time.log),
     )
 
@@ -228,12 +229,9 @@ def _synced_state(machine: Machine) -> ClusterState | None:
 
 def _advance_until(world: World, until_ms: int) -> bool:
     """Let everything happen up to a time; False when it goes in circles."""
-    time = world.time
-    while (following := time.next_ms()) is not None and following <= until_ms:
-        time.advance()
-        if world.counts["steps"] > STEPS_MAX:
+    while not world.time.advance(until_ms, AT_ONCE):
+        if world.steps > STEPS_MAX:
             return False
-    time.now_ms = max(time.now_ms, until_ms)
     return True
 
 

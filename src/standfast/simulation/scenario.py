@@ -165,6 +165,8 @@ _BLOWS = {
     faults.Blow.RELOCATE: 1,
 }
 
+_OPERATIONS, _MOMENTS = tuple(Operation), tuple(faults.Moment)
+
 
 def _draw(rng: Random, kind: type[Fault], ids: list[NodeId], services: int) -> Fault:
     node = rng.choice(ids)
@@ -185,7 +187,7 @@ def _draw(rng: Random, kind: type[Fault], ids: list[NodeId], services: int) -> F
         faults.FencingFails: faults.FencingFails(
             ms, rng.choice((0, 50, 100)), rng.choice((0, 50)), rng.choice((0, 0, 50))
         ),
-        faults.Ask: faults.Ask(node, rng.choice(list(Operation)), service, rng.choice([None, *ids])),
+        faults.Ask: faults.Ask(node, rng.choice(_OPERATIONS), service, rng.choice([None, *ids])),
         faults.AskOverride: faults.AskOverride(node),
         faults.AskVotes: faults.AskVotes(
             node, rng.choice(("expected", "votes", "remove", "kill")), rng.randint(0, 4), rng.choice(ids), ms
@@ -202,7 +204,7 @@ def _draw(rng: Random, kind: type[Fault], ids: list[NodeId], services: int) -> F
         faults.SecondDaemon: faults.SecondDaemon(node),
         faults.Corrupt: faults.Corrupt(node),
         faults.Aimed: faults.Aimed(
-            rng.choice(list(faults.Moment)),
+            rng.choice(_MOMENTS),
             rng.choice((0, 0, 0, 1, 3)),
             rng.choice((faults.Whom.ACTOR, faults.Whom.ACTOR, faults.Whom.SUBJECT, faults.Whom.OTHER)),
             rng.choice((0, 1, 3, 10, 25, 60, 300)),

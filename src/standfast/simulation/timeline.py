@@ -18,20 +18,22 @@ class Timeline:
     def call_at(self, at_ms: int, act: Callable[[], None]) -> None:
         """Let something happen at a virtual time."""
         self._order += 1
-        heappush(self._queue, (max(at_ms, self.now_ms), self._order, act))
+        heappush(self._queue, (at_ms if at_ms > self.now_ms else self.now_ms, self._order, act))  # noqa: FURB136
 
     def call_in(self, ms: int, act: Callable[[], None]) -> None:
         """Let something happen in `ms`."""
         self.call_at(self.now_ms + ms, act)
 
-    def advance(self) -> None:
-        """Let the next thing happen."""
-        self.now_ms, _, act = heappop(self._queue)
-        act()
-
-    def next_ms(self) -> int | None:
-        """When the next thing happens, None when there is none."""
-        return self._queue[0][0] if self._queue else None
+    def advance(self, until_ms: int, at_most: int) -> bool:
+        """Let everything happen up to a time; False when that is more than `at_most` things."""
+        queue = self._queue
+        for _ in range(at_most):
+            if not queue or queue[0][0] > until_ms:
+                self.now_ms = max(self.now_ms, until_ms)
+                return True
+            self.now_ms, _, act = heappop(queue)
+            act()
+        return False
 
     def say(self, text: str) -> None:
         """Note what happens, where somebody wants to read it."""

@@ -4,7 +4,7 @@ Nothing here knows what is right: it only does what it is told, and remembers wh
 """
 
 from collections import Counter
-from functools import lru_cache, partial
+from functools import cache, lru_cache, partial
 from typing import assert_never
 
 from standfast.cluster.entry import Entry, decode, encode
@@ -69,12 +69,13 @@ class World:
         self.chronicle: list[steps.Step] = []
         self.ledgers = Ledgers(self.chronicle)
         self.counts: Counter[str] = Counter()
+        self.steps = 0  # of all daemons
         self._rng = dice(scenario.seed, "machines")
         ids = tuple(NodeId(n) for n in range(1, scenario.nodes + 1))
         versions = scenario.first_versions or tuple(1 for _ in ids)
+        file = cache(partial(first_cluster, scenario))
         self.machines = {
-            n: Machine(n, first_cluster(scenario, versions[n - 1]), clock_ms=self._rng.randint(0, 10_000_000))
-            for n in ids
+            n: Machine(n, file(versions[n - 1]), clock_ms=self._rng.randint(0, 10_000_000)) for n in ids
         }
         self.stranger = stranger(scenario)
         self.network = SimNetwork(
@@ -98,7 +99,7 @@ class World:
         )
         self.devices = DeviceAgents(*told, sockets=self.sockets, feed=self.feed)
         self.disks = Disks(self.time, self.chronicle, seed=scenario.seed, feed=self.feed)
-        copy = first_cluster(scenario, scenario.copy_version)
+        copy = file(scenario.copy_version)
         self.boot_server = BootServer(self.time, self.chronicle, copy, scenario.copy_late_ms)
         for nodeid in scenario.diskless:
             self.machines[nodeid].diskless = self.machines[nodeid].blank = True
@@ -205,10 +206,7 @@ class World:
             boot_id=machine.boot_id,
             epoch_seen=machine.epoch_seen,
         )
-
-        def deliver(event: EngineEvent) -> None:
-            self._deliver(machine, me.incarnation, event)
-
+        deliver = partial(self._deliver, machine, me.incarnation)
         try:
             port = self.network.attach(machine.nodeid, machine.name, vote_table(machine.disk), deliver)
         except RefusedError:
@@ -264,16 +262,17 @@ class World:
         if daemon is None or daemon.incarnation != incarnation:
             return
         match event:
-            case View():
-                self.time.say(f"{machine.name} view {event.view_id} {event.members} hosts {event.hosts}")
-                self.counts["views"] += 1
-                self._feed(machine, daemon, Viewed(event))
             case Message():
                 state = daemon.participant.session.state
                 if state is not None and self.network.is_beside(event):
                     point = (state.epoch, state.begun_view, state.index + 1)
                     self.chronicle.append(steps.Parted(self.time.now_ms, machine.nodeid, point))
                 self._feed(machine, daemon, Delivered(event.sender, _decode(event.payload)))
+            case View():
+                if self.time.keep_log:
+                    self.time.say(f"{machine.name} view {event.view_id} {event.members} hosts {event.hosts}")
+                self.counts["views"] += 1
+                self._feed(machine, daemon, Viewed(event))
             case Quorum():
                 self._feed(machine, daemon, QuorumSeen(event.view_id, event.quorate, event.attainable))
             case Notice():
@@ -285,11 +284,12 @@ class World:
         local_ms = machine.local_ms(self.time.now_ms)
         wall_ms = 1_000_000_000 + self.time.now_ms
         node, effects = machine.core.step(daemon.participant, event, local_ms, wall_ms // 1000)
-        self.ledgers.note(daemon.participant, event, node, effects, self.time.now_ms)
+        if self.ledgers.is_kept:
+            self.ledgers.note(daemon.participant, event, node, effects, self.time.now_ms)
         daemon.participant = node
         if self.tape is not None:
             self.tape.note(node, event, local_ms, wall_ms)
-        self.counts["steps"] += 1
+        self.steps += 1
         state = node.session.state
         before = self._judged.get(machine.nodeid)
         if state is not None and before is not state:
@@ -301,14 +301,12 @@ class World:
             if machine.daemon is not daemon:
                 return
             self._act(machine, daemon, effect)
-        self._arm(machine, daemon)
-
-    def _arm(self, machine: Machine, daemon: Daemon) -> None:
-        local = machine.core.next_wake_ms(daemon.participant, machine.local_ms(self.time.now_ms))
-        if local is None:
+        if (wake_ms := machine.core.next_wake_ms(daemon.participant, local_ms)) is None:
             daemon.wake_at = None
-            return
-        at_ms = max(self.time.now_ms + 1, machine.virtual_ms(local))
+        else:
+            self._arm(machine, daemon, max(self.time.now_ms + 1, machine.virtual_ms(wake_ms)))
+
+    def _arm(self, machine: Machine, daemon: Daemon, at_ms: int) -> None:
         if daemon.wake_at == at_ms:
             return
         daemon.wake_at = at_ms
@@ -321,8 +319,16 @@ class World:
         self.time.call_at(at_ms, wake)
 
     def _act(self, machine: Machine, daemon: Daemon, effect: Effect) -> None:
-        self.aims.see_effect(effect, machine.nodeid, daemon.participant.session.state)
+        if self.aims.armed:
+            self.aims.see_effect(effect, machine.nodeid, daemon.participant.session.state)
         match effect:
+            case Note():
+                if effect.event in OWN_NOTES:
+                    self.counts[f"notes: {effect.event}"] += 1
+                if effect.event == "state.diverged":
+                    self.chronicle.append(steps.Diverged(self.time.now_ms, machine.nodeid))
+                if self.time.keep_log:
+                    self.time.say(f"{machine.name} {effect.event} {effect.subject} {effect.text}")
             case Send():
                 self._send(machine, daemon, effect.entry)
             case UseConfig():
@@ -340,12 +346,6 @@ class World:
                 told = self.operators.answer(machine, effect.outcome)
                 if told is not None:
                     self.time.call_in(1, partial(self.feed, machine, daemon.incarnation, told))
-            case Note():
-                if effect.event in OWN_NOTES:
-                    self.counts[f"notes: {effect.event}"] += 1
-                if effect.event == "state.diverged":
-                    self.chronicle.append(steps.Diverged(self.time.now_ms, machine.nodeid))
-                self.time.say(f"{machine.name} {effect.event} {effect.subject} {effect.text}")
             case Quit():
                 self.counts["daemons: refused"] += 1
                 outnumbered = is_outnumbered(daemon, self.machines.values(), self.votes)

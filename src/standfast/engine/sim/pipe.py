@@ -18,7 +18,10 @@ class Pipe(Generic[T]):
         call_at: Callable[[int, Callable[[], None]], None],
         now_ms: Callable[[], int],
     ) -> None:
-        """`deliver` gets each thing; `latency_ms` says how long the next one takes."""
+        """`deliver` gets each thing; `latency_ms` says how long the next one takes.
+
+        `call_at` takes a time that is over for now.
+        """
         self._deliver = deliver
         self._latency_ms = latency_ms
         self._call_at = call_at
@@ -36,7 +39,8 @@ class Pipe(Generic[T]):
         if self._things:
             due_ms = max(due_ms, self._things[-1][0])
         self._things.append((due_ms, thing))
-        self._arm()
+        if not self._is_armed:
+            self._arm()
 
     def pause(self) -> None:
         """Deliver nothing until `resume`."""
@@ -71,7 +75,7 @@ class Pipe(Generic[T]):
     def _arm(self) -> None:
         if self._things and not (self._is_armed or self._is_paused):
             self._is_armed = True
-            self._call_at(max(self._now_ms(), self._things[0][0]), self._fire)
+            self._call_at(self._things[0][0], self._fire)
 
     def _fire(self) -> None:
         self._is_armed = False
@@ -80,4 +84,5 @@ class Pipe(Generic[T]):
         if self._things[0][0] <= self._now_ms():
             _, thing = self._things.popleft()
             self._deliver(thing)
-        self._arm()
+        if self._things:
+            self._arm()

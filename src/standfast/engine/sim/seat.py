@@ -1,6 +1,7 @@
 """The simulated engine's view of one daemon: what is on its way to it and from it, and the order it takes part in."""
 
 from collections.abc import Callable, Iterable
+from functools import lru_cache
 from typing import Protocol
 
 from standfast.engine.contract import EngineEvent, Message, Notice, Quorum, quorum_of
@@ -12,6 +13,8 @@ from standfast.membership.view import View
 from standfast.membership.votes import VoteTable
 
 Sent = bytes | None  # a payload, or the goodbye
+
+_step = lru_cache(maxsize=1024)(step)  # all members of a view count the same votes, and so do many runs
 
 
 class Pipes(Protocol):
@@ -41,8 +44,9 @@ class Group:
     def append(self, message: Message) -> None:
         """Give a message the next place in the order of all members."""
         self.log.append(message)
+        count = len(self.log)
         for seat in self.seats:
-            seat.pipe_until(len(self.log))
+            seat.pipe_until(count)
 
 
 class Seat:
@@ -143,12 +147,13 @@ class Seat:
         self._arrived(self)
 
     def _take(self, event: View | Message) -> None:
-        if isinstance(event, View):
-            self._view = event
-            self._ballot = step(self._ballot, Present(event.members))
+        if isinstance(event, Message):
+            self._deliver(event)
+            return
+        self._view = event
+        self._ballot = _step(self._ballot, Present(event.members))
         self._deliver(event)
-        if isinstance(event, View):
-            self._tell_quorum()
+        self._tell_quorum()
 
     def _tell_quorum(self) -> None:
         if self._view is None:

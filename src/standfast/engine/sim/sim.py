@@ -6,6 +6,7 @@ be lost.
 """
 
 from collections.abc import Callable
+from functools import partial
 from random import Random
 from typing import TypeVar
 
@@ -89,7 +90,7 @@ class _SimPipes:
     def _pipe(self, latency_ms: tuple[int, int], deliver: Callable[[T], None]) -> Pipe[T]:
         return Pipe(
             deliver,
-            latency_ms=lambda: self._rng.randint(*latency_ms),
+            latency_ms=partial(self._rng.choice, range(latency_ms[0], latency_ms[1] + 1)),
             call_at=self._call_at,
             now_ms=self._now_ms,
         )

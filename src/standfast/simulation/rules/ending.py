@@ -39,7 +39,9 @@ def unfinished(last_looks: tuple[LastLook, ...], excuses: Excuses) -> list[str]:
     states = [s.state for s in last_looks if s.state is not None]
     if lines or not states:
         return lines or ["L2 there is no machine"]
-    if any(state != states[0] and digest(state) != digest(states[0]) for state in states[1:]):
+    if any(state.index != states[0].index for state in states) or any(
+        state != states[0] and digest(state) != digest(states[0]) for state in states[1:]
+    ):
         return ["L2 the members' states differ"]
     state = states[0]
     lines.extend(

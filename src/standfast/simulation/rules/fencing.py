@@ -97,6 +97,10 @@ def another_node_tries(history: Sequence[Step]) -> Verdict:
     rows: dict[NodeId, _Row] = {}
     for step in history:
         match step:
+            case Folded():
+                for tries in rows.values():
+                    if tries.failures:
+                        tries.read.setdefault(step.nodeid, set()).add(step.point)
             case FenceEnded(ok=False):
                 row = rows.get(step.victim)
                 if row is None or row.by != step.nodeid:
@@ -109,10 +113,6 @@ def another_node_tries(history: Sequence[Step]) -> Verdict:
                     return broken("F2", step.at_ms, text)
             case FenceEnded(ok=True) | Overridden():
                 rows.pop(step.victim, None)
-            case Folded():
-                for row in rows.values():
-                    if row.failures:
-                        row.read.setdefault(step.nodeid, set()).add(step.point)
             case LinksChanged() | PowerOn() | PowerOff() | DaemonUp() | DaemonDown() | Froze():
                 rows.clear()  # who may try changes
             case _:

@@ -31,17 +31,17 @@ def one_state(history: Sequence[Step]) -> Verdict:
     parted: dict[Epoch, int] = {}
     for step in history:
         match step:
+            case Folded():
+                is_place = step.point[2] < parted.get(step.point[:2], step.point[2] + 1)
+                if is_place and seen.setdefault(step.point, step.content) != step.content:
+                    text = f"node {step.nodeid} has another state than others at {step.point}"
+                    return broken("S3", step.at_ms, text)
             case Corrupted():
                 break
             case Parted(point=(epoch, begun_view, index)):
                 parted[epoch, begun_view] = min(index, parted.get((epoch, begun_view), index))
             case Diverged():
                 return broken("S3", step.at_ms, f"node {step.nodeid} took part with a state of its own")
-            case Folded():
-                is_place = step.point[2] < parted.get(step.point[:2], step.point[2] + 1)
-                if is_place and seen.setdefault(step.point, step.content) != step.content:
-                    text = f"node {step.nodeid} has another state than others at {step.point}"
-                    return broken("S3", step.at_ms, text)
             case _:
                 pass
     return held("S3")
@@ -57,7 +57,7 @@ def time_never_goes_back(history: Sequence[Step]) -> Verdict:
             case Folded():
                 before = last.get(step.nodeid)
                 last[step.nodeid] = step
-                if before is not None and _follows(before, step) and step.cluster_ms < before.cluster_ms:
+                if before is not None and step.cluster_ms < before.cluster_ms and _follows(before, step):
                     text = f"on node {step.nodeid} cluster time goes back from {before.cluster_ms} to {step.cluster_ms} ms"
                     return broken("T1", step.at_ms, text)
             case _:

@@ -39,6 +39,8 @@ def no_quorum_no_services(history: Sequence[Step]) -> Verdict:
         if late is not None:
             return broken("S2", step.at_ms, f"node {late[0]} still runs {late[1]} without quorum")
         match step:
+            case Folded():
+                continue
             case Began(start=True) | FenceBegan():
                 if not lonely.is_known(step.nodeid):
                     text = f"whether node {step.nodeid} could be quorate when it began to act is not known"
@@ -123,13 +125,13 @@ def who_is_given_up_rests(history: Sequence[Step]) -> Verdict:
     taking_part: set[NodeId] = set()
     for step in history:
         match step:
+            case Folded():
+                taking_part.add(step.nodeid)
             case DaemonUp() | PowerOff():
                 taking_part.discard(step.nodeid)
                 given_up.pop(step.nodeid, None)
                 for victim in [victim for victim, by in given_up.items() if by.forgets(step.nodeid)]:
                     del given_up[victim]
-            case Folded():
-                taking_part.add(step.nodeid)
             case Began(start=True) | FenceBegan():
                 since_ms = given_up[step.nodeid].since_ms if step.nodeid in given_up else step.at_ms
                 if step.at_ms - since_ms > NOTICE_MS:

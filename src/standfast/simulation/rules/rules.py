@@ -5,7 +5,7 @@ Pure.
 
 from collections.abc import Sequence
 
-from standfast.simulation.chronicle import Step
+from standfast.simulation.chronicle import Folded, Step
 from standfast.simulation.rules.acknowledged import (
     answers_are_true,
     nothing_acknowledged_is_lost,
@@ -49,9 +49,18 @@ RULES = (
     a_daemons_restart_is_no_failure,
     who_can_serve_wins,
 )
+OF_THE_WORLD_ALONE = frozenset(
+    {
+        *(nothing_odd, only_strangers_are_refused, a_daemons_restart_is_no_failure, who_is_fenced_was_off),
+        *(one_owner, who_leaves_has_nothing, starts_whole, no_unfenced_recovery),
+        *(one_config, taken_by_all_or_none, newest_file_wins, nothing_acknowledged_is_lost, answers_are_true),
+    }
+)
+"""These are not shown how far each node has read the log, which is most of a history: they ask neither that nor when."""
 
 
 def verdicts(history: Sequence[Step]) -> tuple[Verdict, ...]:
     """Ask every rule, about all that happened before a fence device deceived the cluster."""
     judged = before_deceit(history)
-    return tuple(rule(judged) for rule in RULES)
+    outside = [step for step in judged if not isinstance(step, Folded)]
+    return tuple(rule(outside if rule in OF_THE_WORLD_ALONE else judged) for rule in RULES)

@@ -1,0 +1,71 @@
+"""The events that tell of this node's own work, and what each makes of it; the log learns of them through `reconcile`.
+
+Pure.
+"""
+
+from typing import assert_never
+
+from msgspec.structs import replace
+
+from standfast.cluster import node_work
+from standfast.cluster.brought_config import OFFER_AGAIN_MS
+from standfast.cluster.node_work import NodeWork
+from standfast.cluster.participant_events import (
+    AttemptEnded,
+    CheckFailed,
+    ConfigLaidOut,
+    ConfigOffered,
+    ConfigStored,
+    DevicesChecked,
+    Noticed,
+    PartStopped,
+    StockTaken,
+    Surveyed,
+    WorkEnded,
+)
+
+WorkEvent = (
+    WorkEnded | CheckFailed | PartStopped | AttemptEnded | DevicesChecked | Noticed | Surveyed | StockTaken
+    | ConfigLaidOut | ConfigOffered | ConfigStored
+)  # fmt: skip
+
+
+def after(own_work: NodeWork, event: WorkEvent, local_ms: int) -> NodeWork:
+    """Return this node's work as it is after the event."""
+    match event:
+        case WorkEnded():
+            return node_work.work_ended(
+                own_work, event.service, ok=event.ok, text=event.text, took_ms=event.took_ms, runs=event.runs
+            )
+        case CheckFailed():
+            return node_work.check_failed(own_work, event.service, event.text, event.unseen_ms)
+        case PartStopped():
+            return node_work.part_stopped(own_work, event.service, event.text)
+        case AttemptEnded():
+            ended = node_work.AttemptWork(
+                id=event.id,
+                fenced=event.fenced,
+                text=event.text,
+                runs=event.runs,
+                took_ms=event.took_ms,
+                giving_back=event.giving_back,
+            )
+            return node_work.attempt_ended(own_work, ended)
+        case DevicesChecked(report=report):
+            return replace(own_work, checked=report)
+        case Noticed() | Surveyed():
+            return node_work.noticed(own_work, event)
+        case StockTaken():
+            return node_work.take_stock(own_work, event.running, event.broken)
+        case ConfigLaidOut():
+            return node_work.config_staged(own_work, event.request, ok=event.ok, text=event.text)
+        case ConfigOffered():
+            again_ms = local_ms + OFFER_AGAIN_MS if event.again else None
+            brought = own_work.brought if event.again else None
+            return replace(own_work, brought=brought, offering=False, offer_again_ms=again_ms)
+        case ConfigStored():
+            return node_work.config_stored(
+                own_work, event.version, ok=event.ok, text=event.text, local_ms=local_ms
+            )
+        case _:
+            assert_never(event)
