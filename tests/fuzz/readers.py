@@ -17,7 +17,7 @@ from tests.fuzz.ricci_readers import RICCI_READERS
 from standfast.agents.adopt import adoption
 from standfast.agents.contract import OperationError
 from standfast.agents.fence.fence_agent import INPUT_BYTES_MAX, FenceError
-from standfast.agents.network.interfaces import Interface, Route, parse_interfaces, parse_routes
+from standfast.agents.network.interfaces import Route, parse_routes
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.cli.rollout import note as rollout_note
 from standfast.cluster import entry, packed_entries, recording
@@ -260,16 +260,6 @@ READERS = (
         read=plain(reading.fence_agents_input),
         refuses=(FenceError,),
         is_cut_before=True,
-    ),
-    Reader(
-        name="the report of `ip -json address`",
-        writer="iproute2",
-        bytes_max=REPORT_BYTES_MAX,
-        time="the operation's",
-        sound=made(tuple[Interface, ...]),
-        read=plain(parse_interfaces),
-        refuses=(OperationError,),
-        covers=("agents/network/interfaces.py:parse_interfaces",),
     ),
     Reader(
         name="the report of `ip -json route`",

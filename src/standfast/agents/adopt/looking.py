@@ -26,7 +26,7 @@ from standfast.agents.adopt.running_server import (
     user_of,
 )
 from standfast.agents.network.interfaces import Interface, Wanted, choose_interface, holders, parse_address
-from standfast.agents.network.iproute import interfaces
+from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.storage.disks import known_disk
 from standfast.agents.storage.mounts import mounts
 from standfast.conf.document import Document, walk

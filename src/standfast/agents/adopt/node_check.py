@@ -9,7 +9,7 @@ from standfast.agents.adopt import machine_facts, units
 from standfast.agents.adopt.adoption import Adoption, Needs
 from standfast.agents.contract import OperationError
 from standfast.agents.network.interfaces import Wanted, choose_interface, parse_address
-from standfast.agents.network.iproute import interfaces
+from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.storage.disks import known_disk
 
 

@@ -12,7 +12,8 @@ from msgspec import json
 
 from standfast.agents.contract import OperationError
 from standfast.agents.network.interfaces import Address, Interface
-from standfast.agents.network.iproute import default_route, interfaces
+from standfast.agents.network.iproute import default_route
+from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.network.neighbours import link_of
 from standfast.decoding import from_json
 from standfast.wire.client_reachability import BYTES_MAX, LookAround, Surroundings

@@ -1,4 +1,4 @@
-"""Which network interface a service's address belongs on, judged from what `ip -json address` prints.
+"""Which network interface a service's address belongs on, judged from those that the node has.
 
 Pure.
 """
@@ -15,11 +15,11 @@ Address = IPv4Address | IPv6Address
 
 
 class InterfaceAddress(Struct, frozen=True):
-    """One address of an interface, as iproute2 prints it."""
+    """One address of an interface."""
 
-    family: str = ""  # inet, inet6, or another family that does not matter here
+    family: str = ""  # inet or inet6
     local: str = ""
-    prefix: int = field(default=0, name="prefixlen")
+    prefix: int = 0
     dadfailed: bool = False  # another machine on the link has this IPv6 address
 
     def has(self, address: Address) -> bool:
@@ -28,14 +28,14 @@ class InterfaceAddress(Struct, frozen=True):
 
 
 class Interface(Struct, frozen=True):
-    """One network interface, as iproute2 prints it."""
+    """One network interface. Its `flags` have the names that `ip link` shows; only those are there that matter here."""
 
-    name: str = field(default="", name="ifname")
-    index: int = field(default=0, name="ifindex")
+    name: str = ""
+    index: int = 0
     flags: tuple[str, ...] = ()
-    link_type: str = ""
-    mac: str = field(default="", name="address")
-    addresses: tuple[InterfaceAddress, ...] = field(default=(), name="addr_info")
+    is_ethernet: bool = False
+    mac: str = ""
+    addresses: tuple[InterfaceAddress, ...] = ()
 
     @property
     def is_up(self) -> bool:
@@ -50,7 +50,7 @@ class Interface(Struct, frozen=True):
     @property
     def asks_neighbours(self) -> bool:
         """Tell whether addresses are resolved to Ethernet addresses on this link (ARP, neighbour discovery)."""
-        return self.link_type == "ether" and "NOARP" not in self.flags
+        return self.is_ethernet and "NOARP" not in self.flags
 
 
 class Route(Struct, frozen=True):
@@ -69,7 +69,6 @@ class Wanted(Struct, frozen=True, kw_only=True):
     monitors_link: bool
 
 
-_INTERFACES = json.Decoder(tuple[Interface, ...])
 _ROUTES = json.Decoder(tuple[Route, ...])
 
 
@@ -99,14 +98,6 @@ def parse_address(text: str, family: str) -> tuple[Address, int | None]:
     if address.is_unspecified or address.is_multicast or is_own:
         raise OperationError(Exit.ARGUMENT, f'address "{text}" cannot be moved between nodes; choose another')
     return address, whole.network.prefixlen if "/" in text else None
-
-
-def parse_interfaces(text: bytes) -> tuple[Interface, ...]:
-    """Read the output of `ip -json address`."""
-    try:
-        return from_json(text or b"[]", _INTERFACES, bytes_max=REPORT_BYTES_MAX)
-    except UnreadableError as error:
-        raise OperationError(Exit.GENERIC, f'cannot read the output of "ip -json address": {error}') from None
 
 
 def parse_routes(text: bytes) -> tuple[Route, ...]:

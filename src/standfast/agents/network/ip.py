@@ -29,7 +29,8 @@ from standfast.agents.network.interfaces import (
     holders,
     parse_address,
 )
-from standfast.agents.network.iproute import add_address, interfaces, remove_address
+from standfast.agents.network.iproute import add_address, remove_address
+from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.network.loopback_claims import claim, is_claimed, is_loopback, is_usable, release
 from standfast.agents.network.neighbours import link_of
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under

@@ -1,4 +1,4 @@
-"""Read and change this node's addresses with iproute2's `ip` program.
+"""Change this node's addresses, and read its default route, with iproute2's `ip` program.
 
 Source: ip-address(8), ip-route(8).
 """
@@ -7,14 +7,9 @@ import subprocess
 from ipaddress import ip_address
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError
-from standfast.agents.network.interfaces import Address, Interface, parse_interfaces, parse_routes
+from standfast.agents.network.interfaces import Address, Interface, parse_routes
 
 IP_RUN_S_MAX = 10  # longest run of `ip`; it answers in milliseconds unless the kernel is stuck
-
-
-def interfaces() -> tuple[Interface, ...]:
-    """Return this node's interfaces with their addresses, in the order of `ip address`."""
-    return parse_interfaces(_ip("-json", "address", "show"))
 
 
 def default_route() -> tuple[Address | None, str]:

@@ -7,18 +7,13 @@ import asyncio
 import logging
 import os
 import socket
-import struct
-from collections.abc import Callable, Iterator
-from ipaddress import ip_address, ip_interface
+from collections.abc import Callable
+from ipaddress import ip_interface
 
+from standfast.netlink_messages import RTM_DELADDR, RTM_NEWADDR, address_in, messages
 from standfast.resources.resource import ResourceNode
 
 _RTMGRP_LINK, _RTMGRP_IPV4_IFADDR, _RTMGRP_IPV6_IFADDR = 0x1, 0x10, 0x100
-_RTM_NEWADDR, _RTM_DELADDR = 20, 21
-_IFA_ADDRESS, _IFA_LOCAL = 1, 2
-_HEADER = struct.Struct("=IHHII")  # length, type, flags, sequence, port: netlink(7)
-_ADDRESS_BYTES = 8  # struct ifaddrmsg, after which the attributes come
-_ATTRIBUTE = struct.Struct("=HH")
 _READ_BYTES = 65536
 SETTLE_S = 0.02  # a change of a link comes in several messages; they are answered by one check
 PAUSE_S = 0.5  # shortest time between two answers, however often a link flaps
@@ -72,11 +67,11 @@ class LinkWatch:
             except OSError:  # more messages than the kernel keeps: something has changed for sure
                 self._gone = None
                 continue
-            for kind, body in _messages(data):
-                if kind not in {_RTM_NEWADDR, _RTM_DELADDR}:
+            for kind, _, body in messages(data):
+                if kind not in {RTM_NEWADDR, RTM_DELADDR}:
                     self._gone = None
-                elif kind == _RTM_DELADDR and self._gone is not None:
-                    self._gone.update(_address(body))
+                elif kind == RTM_DELADDR and self._gone is not None and (address := address_in(body)):
+                    self._gone.add(address)
         if self._gone == set():
             return
         if self._timer is None:
@@ -103,28 +98,3 @@ def concerns(gone: frozenset[str] | None, node: ResourceNode) -> bool:
         return gone is None or str(ip_interface(node.name).ip) in gone
     except ValueError:
         return False
-
-
-def _messages(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and the body of each message in what was read."""
-    while len(data) >= _HEADER.size:
-        length, kind, *_ = _HEADER.unpack_from(data)
-        if length < _HEADER.size:
-            return
-        yield kind, data[_HEADER.size : length]
-        data = data[(length + 3) & ~3 :]
-
-
-def _address(body: bytes) -> Iterator[str]:
-    """Yield the address that a message is about. On a line between two, IFA_ADDRESS is that of the other end."""
-    found = {}
-    data = body[_ADDRESS_BYTES:]
-    while len(data) >= _ATTRIBUTE.size:
-        length, kind = _ATTRIBUTE.unpack_from(data)
-        if length < _ATTRIBUTE.size:
-            break
-        found[kind] = data[_ATTRIBUTE.size : length]
-        data = data[(length + 3) & ~3 :]
-    packed = found.get(_IFA_LOCAL, found.get(_IFA_ADDRESS, b""))
-    if len(packed) in {4, 16}:
-        yield str(ip_address(packed))

@@ -12,15 +12,9 @@ from standfast.agents.network.interfaces import (
     choose_interface,
     holders,
     parse_address,
-    parse_interfaces,
 )
 
 UP = ("BROADCAST", "UP", "LOWER_UP")
-SHOWN = b"""[{"ifindex":1,"ifname":"lo","flags":["LOOPBACK","UP","LOWER_UP"],"link_type":"loopback",
-"address":"00:00:00:00:00:00","addr_info":[{"family":"inet","local":"127.0.0.1","prefixlen":8,"scope":"host","label":"lo"}]},
-{"ifindex":3,"link":null,"ifname":"eth0","flags":["BROADCAST","MULTICAST","UP","LOWER_UP"],"mtu":1500,"link_type":"ether",
-"address":"02:00:00:00:00:01","addr_info":[{"family":"inet","local":"10.1.4.201","prefixlen":24},{"family":"inet6",
-"local":"fd00:4::1","prefixlen":64,"dadfailed":true,"tentative":true}]},{"ifname":"tun0","link_type":"none","flags":[],"addr_info":[]}]"""
 
 
 def interface(name: str, *addresses: str, flags: tuple[str, ...] = UP) -> Interface:
@@ -28,7 +22,7 @@ def interface(name: str, *addresses: str, flags: tuple[str, ...] = UP) -> Interf
     for text in addresses:
         local, _, prefix = text.partition("/")
         infos.append(InterfaceAddress("inet6" if ":" in local else "inet", local, int(prefix)))
-    return Interface(name=name, index=2, flags=flags, link_type="ether", addresses=tuple(infos))
+    return Interface(name=name, index=2, flags=flags, is_ethernet=True, addresses=tuple(infos))
 
 
 def wanted(text: str = "10.1.4.150", *, interface: str | None = None, monitors_link: bool = True) -> Wanted:
@@ -41,23 +35,6 @@ def refusal(interfaces: tuple[Interface, ...], request: Wanted) -> str:
         choose_interface(interfaces, request)
     assert caught.value.status is Exit.GENERIC
     return str(caught.value)
-
-
-def test_output_of_iproute2_is_read() -> None:
-    lo, eth0, tun0 = parse_interfaces(SHOWN)
-    assert (lo.name, eth0.index, eth0.mac, tun0.addresses) == ("lo", 3, "02:00:00:00:00:01", ())
-    assert (lo.asks_neighbours, eth0.asks_neighbours, tun0.asks_neighbours) == (False, True, False)
-    assert (eth0.is_up, eth0.has_link, tun0.is_up, tun0.has_link) == (True, True, False, False)
-    assert eth0.addresses[1].dadfailed
-
-
-def test_no_output_is_no_interface() -> None:
-    assert parse_interfaces(b"") == ()
-
-
-def test_output_of_another_program_is_a_failure() -> None:
-    with pytest.raises(OperationError, match="cannot read the output of"):
-        parse_interfaces(b"1: lo: <LOOPBACK>")
 
 
 def test_address_goes_beside_its_static_neighbour_with_that_prefix() -> None:
