@@ -1,6 +1,7 @@
-"""Thousands of services on two nodes on corosync, with its own token: a file with them comes into force, and is shown.
+"""Thousands of services on corosync, with its own token: a file with them comes into force, and is shown.
 
-Takes root, and an idle processor for each node. The long files have the services of `scale`, which are not started.
+Takes root, and an idle processor for each of two nodes, or of `STANDFAST_BENCH_NODES`.
+The long files have the services of `scale`, which are not started.
 `clustat` shows services without resources, which run.
 Fails where an update failed, or a daemon stood still for so long that the other might have given it up.
 """
@@ -12,16 +13,18 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import datetime
 from pathlib import Path
 from statistics import median
 
+from bench.machines.usage import processes, usage
 from bench.scale import SERVICE
 from tests.corosync.storm_lab import configuration
 from tests.corosync.waiting import eventually
 
 from standfast.lab.cluster import Lab, Wanted
 
-NAMES = ("vapp1", "vapp2")
+NAMES = tuple(f"vapp{number + 1}" for number in range(int(os.environ.get("STANDFAST_BENCH_NODES", "2"))))
 COUNTS = (1000, 10_000)
 SHOWN = 5000
 RUNS = 9
@@ -66,6 +69,24 @@ def update_s(lab: Lab, services: str) -> float:
     return run_s(lab, "ccs_tool", "update", str(file))
 
 
+def update_in_words(lab: Lab, services: str) -> str:
+    """Say when a file is in force on all nodes, and what their daemons have done until the command returns."""
+    nodes = [lab.node(name) for name in NAMES]
+    daemons = [(node, processes(node, lambda words: "standfast.node.daemon" in words)) for node in nodes[:2]]
+    before, began_s = [usage(*daemon) for daemon in daemons], time.time()
+    returned_s = update_s(lab, services)
+    first_s, other_s = (
+        usage(*one).processor_s - was.processor_s for one, was in zip(daemons, before, strict=True)
+    )
+    told = re.findall(r"(\d{4}-\S+) \S+ +config\.activated .* to 2\b", lab.place.log("all").read_text())
+    assert len(told) == len(nodes), f"{len(told)} nodes have logged the new version"
+    in_force_s = datetime.fromisoformat(max(told)).timestamp() - began_s
+    return (
+        f"in force on {len(nodes)} nodes after {in_force_s:.1f} s, ccs_tool update returns after {returned_s:.1f} s; "
+        f"processor time of the daemon that is asked {first_s:.1f} s, of another {other_s:.1f} s"
+    )
+
+
 def shown_s(lab: Lab) -> float:
     """Return how long `clustat` takes when all its services run."""
 
@@ -87,7 +108,7 @@ def main() -> int:
     for count in COUNTS:
         services = "".join(each.format(n=n, d=n % 8, a=2, b=n // 250, c=n % 250 + 1) for n in range(count))
         with cluster() as lab:
-            print(f"{count} services: ccs_tool update takes {update_s(lab, services):.1f} s", flush=True)
+            print(f"{count} services: {update_in_words(lab, services)}", flush=True)
     with cluster() as lab:
         print(f"{SHOWN} services: clustat takes {shown_s(lab):.2f} s", flush=True)
     return 0

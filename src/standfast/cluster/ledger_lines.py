@@ -46,6 +46,7 @@ _OF_THE_LOG = frozenset(
         "node.drained",
         "node.synced",
         "node.undrained",
+        "services.added",
         "services.locked",
         "services.unlocked",
         "stop.warning",

@@ -49,7 +49,7 @@ from standfast.cluster.replica import (
 )
 from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.state import GRACE_MS, ClusterState
-from standfast.cluster.state_change_text import Change, changes, warnings
+from standfast.cluster.state_change_text import Change, changes, in_short, warnings
 from standfast.cluster.view_opening import OPEN_WAIT_MS
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
@@ -277,7 +277,7 @@ def _tell(node: Participant, before: ClusterState | None, wall_s: int, effects: 
         effects.append(UseConfig(cluster=after.config, document=after.document))
     turns = {} if before is None else node.turns
     if news := changes(before, session):
-        effects += map(_note, news)
+        effects += map(_note, in_short(news, before, after))
         turns = last_transitions(turns, news, wall_s)
     elif had_quorum is node.had_quorum and turns is node.turns:
         return node

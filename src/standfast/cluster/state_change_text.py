@@ -19,6 +19,7 @@ from standfast.wire.fencing import Result
 
 STOP_WARNING = "stop.warning"  # a stop succeeded, but something was killed
 ATTEMPTS_TOLD = 10  # so many attempts to fence a node are told one by one
+ADDED_TOLD = 1000  # so many new services are; more would push all else out of a node's history
 
 
 class Change(Struct, frozen=True):
@@ -39,6 +40,19 @@ def changes(before: ClusterState | None, session: Session) -> tuple[Change, ...]
         synced = Change("node.synced", after.name_of(me.nodeid), f"synced with epoch {after.epoch}")
         return (*own, synced, *awaited(after))
     return own + differences(before, after)
+
+
+def in_short(
+    news: tuple[Change, ...], before: ClusterState | None, after: ClusterState | None
+) -> tuple[Change, ...]:
+    """Return these changes for a log: very many new services are one line there. The ledger has each."""
+    if len(news) <= ADDED_TOLD or before is None or after is None:
+        return news
+    added = {record.name for record in after.services}.difference(record.name for record in before.services)
+    if len(added) <= ADDED_TOLD:
+        return news
+    told = Change("services.added", after.config.name, f"{len(added)} services; see: clustat")
+    return (told, *(change for change in news if change.subject not in added))
 
 
 def awaited(state: ClusterState) -> tuple[Change, ...]:

@@ -3,7 +3,8 @@
 Pure. Worked out once for a type, since a file may have tens of thousands of its resources.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
+from operator import itemgetter
 
 from msgspec import Struct
 
@@ -25,19 +26,21 @@ class ResourceType:
     def __init__(self, agent: AgentMetadata) -> None:
         self.agent = agent
         self.kind = agent.type.lower()
-        parameters, binds = agent.parameters, not agent.hints
+        parameters, binds, primary = agent.parameters, not agent.hints, agent.primary
+        self.primary = None if primary is None else primary.name
         self.known = frozenset(p.name for p in parameters)
         self.reconfig = tuple(p.name for p in parameters if p.reconfig)
-        self.needed = tuple(p.name for p in parameters if (p.required and binds) or p is agent.primary)
+        self.needed = tuple(p.name for p in parameters if (p.required and binds) or p is primary)
         self.keys = tuple(
             p.name for p in parameters if p.unique and p.required
         )  # a ref may name their values
-        self._unique = tuple(p.name for p in parameters if (p.unique and binds) or p is agent.primary)
+        self._unique = tuple(p.name for p in parameters if (p.unique and binds) or p is primary)
         self._defaults = {
             p.name: p.default for p in parameters if p.inherit is None and p.default is not None
         }
         self._heirs = tuple((p.name, *_source(p.inherit)) for p in parameters if p.inherit is not None)
         self._order = tuple((p.name, p.default) for p in parameters)
+        self._names = tuple(p.name for p in parameters)
         self._levels: dict[str, tuple[int, ChildType]] = {}
         for level in agent.children:
             self._levels.setdefault(level.type.lower(), (len(self._levels), level))
@@ -46,7 +49,7 @@ class ResourceType:
     def own_values(self, element: ResourceElement) -> dict[str, str]:
         """Return what is written, and the defaults of what is neither written nor inherited."""
         values = self._defaults | dict(element.attributes)
-        return {name: values[name] for name, _ in self._order if name in values}
+        return {name: values[name] for name in self._names if name in values}
 
     def inherited_values(self, own: Mapping[str, str], ancestors: tuple[Ancestor, ...]) -> dict[str, str]:
         """Return what a resource with these values of its own takes from those above it."""
@@ -61,6 +64,8 @@ class ResourceType:
 
     def values(self, own: dict[str, str], inherited: dict[str, str]) -> dict[str, str]:
         """Return all that the agent is told, in the order of its metadata."""
+        if not self._heirs:
+            return own
         given = inherited | own
         return {
             name: value for name, default in self._order if (value := given.get(name, default)) is not None
@@ -77,14 +82,16 @@ class ResourceType:
             found = self._actions[element.actions] = override_actions(self.agent, element.actions)
         return found
 
-    def in_tree_order(self, element: ResourceElement) -> Iterator[tuple[ResourceElement, ChildType]]:
-        """Yield the children with their levels: declared types as the agent lists them, then the others as written."""
-        placed = [
-            (self._levels.get(child.type.lower()) or (len(self._levels), ChildType(type=child.type)), child)
-            for child in element.children
-        ]
-        for (_, level), child in sorted(placed, key=lambda one: one[0][0]):
-            yield child, level
+    def in_tree_order(self, element: ResourceElement) -> list[tuple[int, ChildType, ResourceElement]]:
+        """Return the children with ranks and levels: declared types as the agent lists them, then others as written."""
+        placed = []
+        for child in element.children:
+            rank, level = self._levels.get(child.type.lower()) or (
+                len(self._levels),
+                ChildType(type=child.type),
+            )
+            placed.append((rank, level, child))
+        return sorted(placed, key=itemgetter(0))
 
 
 def _source(inherit: str) -> tuple[str | None, str]:

@@ -22,12 +22,13 @@ PLACE_ATTRIBUTES = (
     "__max_restarts",
     "__restart_expire_time",
 )
+_OF_PLACE = frozenset(PLACE_ATTRIBUTES)
 _USUAL = Place()
 
 
 def read_place(element: ResourceElement, *, top_level: bool) -> tuple[Place, tuple[str, ...]]:
     """Return the element's `__` attributes, and a sentence for each that has no effect as it is written."""
-    if not any(name.startswith("__") for name, _ in element.attributes):
+    if _OF_PLACE.isdisjoint(dict(element.attributes)):
         return _USUAL, ()
     independence = _read_independence(element.get("__independent_subtree") or "")
     problems = []

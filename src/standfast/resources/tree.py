@@ -6,6 +6,7 @@ Differs from rgmanager: a bad element does not take its later siblings with it, 
 
 from collections import Counter
 from collections.abc import Collection
+from itertools import filterfalse
 
 from msgspec import Struct, structs
 
@@ -55,7 +56,7 @@ def build_trees(rm: ResourceManager, agents: Agents) -> Forest:
         builder.define(element)
     findings = builder.take_findings()
     trees = tuple(builder.plant(service) for service in rm.services)
-    return Forest(trees=_without_shared_non_critical(trees), findings=findings)
+    return Forest(trees=_without_shared_non_critical(trees) if rm.resources else trees, findings=findings)
 
 
 def load_resources(rm: ResourceManager, agents: Agents) -> tuple[Definition, ...]:
@@ -152,6 +153,11 @@ class _Builder:
         inherited = of_type.inherited_values(definition.own, ancestors)
         values = of_type.values(definition.own, inherited)
         key = self._new_key(parent, f"{agent.type}:{definition.name}")
+        children = (
+            self._attach_children(element, of_type, key, (*ancestors, Ancestor(of_type.kind, values)))
+            if element.children
+            else ()
+        )
         return ResourceNode(
             key=key,
             type=agent.type,
@@ -160,9 +166,7 @@ class _Builder:
             inherited=tuple(inherited),
             reconfig=of_type.reconfig,
             actions=definition.actions,
-            children=self._attach_children(
-                element, of_type, key, (*ancestors, Ancestor(of_type.kind, values))
-            ),
+            children=children,
             start_level=level.start,
             stop_level=level.stop,
             status_word=agent.status_word,
@@ -179,31 +183,30 @@ class _Builder:
         key: ResourceKey,
         ancestors: tuple[Ancestor, ...],
     ) -> tuple[ResourceNode, ...]:
-        if not element.children:
-            return ()
         nodes = []
-        for child, level in of_type.in_tree_order(element):
+        for _, level, child in of_type.in_tree_order(element):
             if level.forbid:
                 self._miss(child, f'"{child.type}" is not allowed below "{of_type.agent.type}"; move it')
                 continue
             child_type = self._find_type(child)
             if child_type is not None:
                 nodes.append(self._attach(child, child_type, level, key, ancestors))
-        return tuple(node for node in nodes if node is not None)
+        return tuple(filter(None, nodes))
 
     def _load(self, element: ResourceElement, of_type: ResourceType, *, shared: bool) -> Definition | None:
         agent, own = of_type.agent, of_type.own_values(element)
-        name = own.get(agent.primary.name) if agent.primary is not None else None
-        missing = [needed for needed in of_type.needed if needed not in own]
+        name = None if of_type.primary is None else own.get(of_type.primary)
+        missing = next(filterfalse(own.__contains__, of_type.needed), None)
         if missing or not name:
-            wanted = f'no "{missing[0]}"' if missing else "no name"
+            wanted = f'no "{missing}"' if missing else "no name"
             self._miss(element, f'"{element.type}" has {wanted}; give it one')
             return None
         if agent.hints:
             self._find_unadvised(element, agent, own)
         self._find_ignored(element, of_type.known, f"is not a parameter of {agent.type}")
         unique = of_type.unique_values(own)
-        if hits := [(key[1], self._taken[key]) for key in unique if key in self._taken]:
+        if not self._taken.keys().isdisjoint(unique):
+            hits = ((key[1], self._taken[key]) for key in unique if key in self._taken)
             attribute, other = min(hits, key=lambda hit: hit[1].line)
             self._miss(
                 element,
@@ -218,7 +221,8 @@ class _Builder:
             agent=agent, name=name, own=own, actions=actions, line=element.line, shared=shared
         )
         self._loaded.setdefault(of_type.kind, []).append(definition)
-        self._taken.update(dict.fromkeys(unique, definition))
+        for value in unique:
+            self._taken[value] = definition
         self._by_name.setdefault((of_type.kind, name), definition)
         for key in of_type.keys:
             if key in own:
@@ -257,6 +261,8 @@ class _Builder:
 
     def _find_type(self, element: ResourceElement) -> ResourceType | None:
         kind = element.type.lower()
+        if kind in self._types:
+            return self._types[kind]
         agent = self._agents.get(kind)
         if agent is None:
             meant = offered(element.type, self._agents)
@@ -265,8 +271,7 @@ class _Builder:
         if agent.refusal:
             self._miss(element, f"{agent.type} cannot run here: {agent.refusal}")
             return None
-        if kind not in self._types:
-            self._types[kind] = ResourceType(agent)
+        self._types[kind] = ResourceType(agent)
         return self._types[kind]
 
     def _find_unadvised(self, element: ResourceElement, agent: AgentMetadata, own: dict[str, str]) -> None:

@@ -17,6 +17,11 @@ POLICY = frozenset({"domain", "autostart", "hardrecovery", "exclusive", "recover
 VM_POLICY = POLICY | {"max_restarts", "restart_expire_time"}
 """The same of a vm: there are more, since nobody wants a guest to be shut down."""
 
+_UNIQUE = {
+    kind: tuple(p.name for p in agent.parameters if p.unique or p.primary)
+    for kind, agent in CERTAIN_AGENTS.items()
+}
+
 _Shared = Mapping[tuple[str, str], Sequence[ResourceElement]]
 """Shared resources by type and the value of any attribute."""
 
@@ -25,7 +30,7 @@ LEFT_OUT = "left out"
 """The type of an element around one that its service is to run without, since another one took it; no XML has this name."""
 
 
-@remembered  # for thousands of services it takes a second
+@remembered  # for thousands of services it takes tenths of a second
 def definitions(rm: ResourceManager) -> Mapping[ServiceName, ResourceElement]:
     """Return each service's tree with what its `ref`s refer to and its types' defaults; equal trees need no restart.
 
@@ -63,17 +68,16 @@ class _Taken:
             self._references[kind, reference] += 1
             return not maxinstances or self._references[kind, reference] <= maxinstances
         values = _unique_values(element)
-        if not values.isdisjoint(self._values):
+        if not self._values.isdisjoint(values):
             return False
-        self._values |= values
+        self._values.update(values)
         return True
 
 
-def _unique_values(element: ResourceElement) -> frozenset[tuple[str, str, str]]:
+def _unique_values(element: ResourceElement) -> list[tuple[str, str, str]]:
     kind = element.type.lower()
-    agent = CERTAIN_AGENTS.get(kind)
-    names = {"name"} if agent is None else {p.name for p in agent.parameters if p.unique or p.primary}
-    return frozenset((kind, name, value) for name, value in element.attributes if name in names)
+    names = _UNIQUE.get(kind, ("name",))
+    return [(kind, name, value) for name, value in element.attributes if name in names]
 
 
 def _definition(
@@ -87,7 +91,7 @@ def _definition(
         return ResourceElement(type=LEFT_OUT, children=(_plain(element, {}, ()),))
 
     def resolved(element: ResourceElement, left_out: Collection[str] = ()) -> ResourceElement:
-        children = tuple(child_of(child) for child in element.children)
+        children = tuple(map(child_of, element.children))
         kind, reference = element.type.lower(), element.get("ref")
         if reference is None:
             return _plain(element, defaults.get(kind, {}), left_out, children)
@@ -107,6 +111,6 @@ def _plain(
     children: tuple[ResourceElement, ...] = (),
 ) -> ResourceElement:
     """Return the element as it counts: its line and the order of its attributes do not."""
-    values = {**defaults, **dict(element.attributes)}
-    kept = tuple(sorted((name, value) for name, value in values.items() if name not in left_out))
+    values = {**defaults, **dict(element.attributes)}.items() if defaults else element.attributes
+    kept = tuple(sorted([pair for pair in values if pair[0] not in left_out] if left_out else values))
     return ResourceElement(type=element.type, attributes=kept, children=children, actions=element.actions)

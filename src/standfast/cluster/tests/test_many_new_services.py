@@ -3,6 +3,7 @@
 import pytest
 
 from standfast.cluster.reconcile import INITIALIZED_AT_ONCE
+from standfast.cluster.state_change_text import ADDED_TOLD
 from standfast.cluster.tests.cluster_story import ClusterStory
 
 STARTED = "service.started mail"
@@ -40,6 +41,14 @@ def test_disk_that_hangs_holds_the_new_services_up_for_as_long_as_the_update_wai
 def test_node_that_has_the_file_looks_for_none_of_them_before_the_answer_is_out() -> None:
     story, _ = updated(INITIALIZED_AT_ONCE + 1)
     assert len(story.world.machines[1].daemon.services.unseen) == INITIALIZED_AT_ONCE + 1
+
+
+@pytest.mark.parametrize(("services", "lines"), [(ADDED_TOLD, ADDED_TOLD), (ADDED_TOLD + 1, 0)])
+def test_more_than_a_thousand_are_one_line_of_the_log(services: int, lines: int) -> None:
+    _, told = updated(services)
+    assert sum(line.startswith("service.stopped mail") for line in told) == lines
+    assert sum(line.startswith("services.added") for line in told) == (not lines)
+    assert sum(line.startswith("config.activated") for line in told) == 1
 
 
 def unseen(story: ClusterStory) -> int:

@@ -25,6 +25,12 @@ def with_defaults_of_old(cluster: Cluster, root: Element) -> Cluster:
     return _with_totem(cluster, replace(cluster.messaging.totem, settings=given_settings(root)))
 
 
+def may_be_of_old(cluster: Cluster) -> bool:
+    """Whether `with_present_defaults` may change anything; only its file tells, and that may be long."""
+    settings = cluster.messaging.totem.settings
+    return cluster.token_ms == TOKEN_MS_OF_OLD or with_idle_turns(settings) != settings
+
+
 def with_present_defaults(cluster: Cluster, root: Element) -> Cluster:
     """Return the configuration as this release reads it from this file, whoever has read it first."""
     if is_token_open(root):

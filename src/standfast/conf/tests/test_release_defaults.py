@@ -2,7 +2,11 @@
 
 import pytest
 
-from standfast.conf.corosync.release_defaults import with_defaults_of_old, with_present_defaults
+from standfast.conf.corosync.release_defaults import (
+    may_be_of_old,
+    with_defaults_of_old,
+    with_present_defaults,
+)
 from standfast.conf.corosync.reload import announcements
 from standfast.conf.corosync.timers import ring_token_ms
 from standfast.conf.document import Element
@@ -42,6 +46,24 @@ def test_token_rests_sooner_only_where_no_member_is_of_the_first_release() -> No
     assert dict(old.messaging.totem.settings) == {"window_size": 60}
     assert announcements(old, cluster) == ()
     assert with_present_defaults(old, root) == cluster
+
+
+@pytest.mark.parametrize(
+    "totem",
+    [
+        "",
+        '<totem token="5000"/>',
+        '<totem token="10000"/>',
+        '<totem seqno_unchanged_const="10"/>',
+        '<totem miss_count_const="7"/>',
+    ],
+)
+def test_file_is_read_again_wherever_the_first_release_has_read_it_otherwise(totem: str) -> None:
+    cluster, root = read(totem)
+    old = with_defaults_of_old(cluster, root)
+    assert old != cluster
+    assert may_be_of_old(old)
+    assert may_be_of_old(cluster) is (cluster.token_ms == 10_000)
 
 
 @pytest.mark.parametrize("name", ["seqno_unchanged_const", "miss_count_const"])

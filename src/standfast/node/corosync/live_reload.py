@@ -16,7 +16,11 @@ from standfast.cluster.releases import TOKEN_SINCE
 from standfast.cluster.replica import coordinator
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.corosync.cmap_check import REFUSAL_KEY, Value, find_address_change, missing
-from standfast.conf.corosync.release_defaults import with_defaults_of_old, with_present_defaults
+from standfast.conf.corosync.release_defaults import (
+    may_be_of_old,
+    with_defaults_of_old,
+    with_present_defaults,
+)
 from standfast.conf.document import Document
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
@@ -264,5 +268,6 @@ def as_all_read_it(cluster: Cluster, document: Document | None, state: ClusterSt
 
 def _in_force(state: ClusterState) -> Cluster:
     """Return the configuration as all members read it: an older one may have brought it, and have left since."""
-    root = None if state.protocol < TOKEN_SINCE else read_settings(state.document)
+    is_as_read = state.protocol < TOKEN_SINCE or not may_be_of_old(state.config)
+    root = None if is_as_read else read_settings(state.document)
     return state.config if root is None else with_present_defaults(state.config, root)
