@@ -27,7 +27,7 @@ from standfast.membership.quorum import Configured, step
 from standfast.membership.votes import vote_table
 from standfast.services.moved_resources import exchange, givers, leftovers, taken_in
 from standfast.services.record import ServiceRecord
-from standfast.services.restart_needed import definitions
+from standfast.services.restart_needed import definitions, redefined
 from standfast.wire.operations import Code
 
 
@@ -118,17 +118,17 @@ def _redefine(state: ClusterState, new: Cluster) -> tuple[ServiceRecord, ...]:
     before, after = definitions(state.config.rm), definitions(new.rm)
     taking = givers(state.services, before, after)
     left = leftovers(state.services, before, after)
+    others = redefined(before, after)
     records: list[ServiceRecord] = []
     for record in state.services:
         if record.name not in after:
             records.append(replace(record, removed=True, leftovers=left.get(record.name, ())))
             continue
-        same = before.get(record.name) == after[record.name]
         records.append(
             replace(
                 record,
                 removed=False,
-                definition=record.definition if same else new.config_version,
+                definition=new.config_version if record.name in others else record.definition,
                 parked=False,
                 retry_at_ms=None,
                 takes_from=taking.get(record.name, ()),

@@ -9,7 +9,7 @@ from standfast.conf.model import ResourceElement
 from standfast.conf.resource_manager import plain_address
 from standfast.ids import ServiceName
 from standfast.services.record import RUNNING_STATES, ServiceRecord, Thing, is_guest
-from standfast.services.restart_needed import LEFT_OUT
+from standfast.services.restart_needed import LEFT_OUT, redefined
 
 _TELLING = frozenset({"name", "address", "device", "vg_name"})
 """Attributes by which a resource is known again, whatever the service."""
@@ -22,10 +22,13 @@ def leftovers(
 ) -> dict[ServiceName, tuple[Thing, ...]]:
     """Return for each running service the resources that it may still have, and that it has not in `after`."""
     found: dict[ServiceName, tuple[Thing, ...]] = {}
+    others = redefined(before, after)
     for record in records:
-        old, new = before.get(record.name), after.get(record.name)
-        kept = record.leftovers if _holds_on(record) else ()  # of an earlier configuration
-        if _runs(record) and (kept or old != new):
+        kept = (
+            record.leftovers if record.leftovers and _holds_on(record) else ()
+        )  # of an earlier configuration
+        if (kept or record.name in others) and _runs(record):
+            old, new = before.get(record.name), after.get(record.name)
             had = frozenset(kept).union(_things(old) if old is not None else ())
             found[record.name] = tuple(sorted(had - (_things(new) if new is not None else frozenset())))
     return {service: things for service, things in found.items() if things}

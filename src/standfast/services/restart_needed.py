@@ -48,6 +48,14 @@ def definitions(rm: ResourceManager) -> Mapping[ServiceName, ResourceElement]:
     return {service.name: _definition(service.element, shared, defaults, taken) for service in rm.services}
 
 
+@remembered  # one update asks several times, and is prepared ahead
+def redefined(
+    before: Mapping[ServiceName, ResourceElement], after: Mapping[ServiceName, ResourceElement]
+) -> frozenset[ServiceName]:
+    """Return the services that are not the same in two results of `definitions`, also those that one has alone."""
+    return frozenset(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
+
+
 class _Taken:
     """What earlier elements of the file have: of two that exclude each other, the later one is left out (sections 2.3, 2.4).
 

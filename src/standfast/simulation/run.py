@@ -232,7 +232,7 @@ def _advance_until(world: World, until_ms: int) -> bool:
     while not world.time.advance(until_ms, AT_ONCE):
         if world.steps > STEPS_MAX:
             return False
-    return True
+    return world.steps <= STEPS_MAX
 
 
 def _circles(world: World) -> str:

@@ -18,10 +18,7 @@ class Pipe(Generic[T]):
         call_at: Callable[[int, Callable[[], None]], None],
         now_ms: Callable[[], int],
     ) -> None:
-        """`deliver` gets each thing; `latency_ms` says how long the next one takes.
-
-        `call_at` takes a time that is over for now.
-        """
+        """`deliver` gets each thing; `latency_ms` says how long the next one takes."""
         self._deliver = deliver
         self._latency_ms = latency_ms
         self._call_at = call_at
@@ -75,7 +72,7 @@ class Pipe(Generic[T]):
     def _arm(self) -> None:
         if self._things and not (self._is_armed or self._is_paused):
             self._is_armed = True
-            self._call_at(self._things[0][0], self._fire)
+            self._call_at(max(self._now_ms(), self._things[0][0]), self._fire)
 
     def _fire(self) -> None:
         self._is_armed = False

@@ -192,15 +192,13 @@ class Actions:
         cluster = await read_proposed(self._participant().session, request, document, self._newcomers)
         if isinstance(cluster, str):
             text = cluster
-        else:  # both files wait for the disk together, and the processor prepares meanwhile
+        else:  # both files wait for the disk together
             staged = self._tasks.create_task(asyncio.to_thread(stage_config, path, document, self._nodename))
-            state, trees = self._participant().session.state, self._workshop.definitions
-            prepared = self._tasks.create_task(prepare_activation(state, request, trees, until_s))
             unfit = "" if self._follower is None else await self._follower.propose(cluster)
             unstaged = await staged
             text = unfit or unstaged
-            if not text:
-                await prepared
+            if not text and (state := self._participant().session.state) is not None:
+                await prepare_activation(state, request, self._workshop.definitions, until_s)
         if text:
             self._drop_staged()
             self._history.add("config.not-stored", self._nodename, text)

@@ -1,7 +1,7 @@
-"""What a new configuration needs at the moment at which it comes into force, worked out before that.
+"""What a new configuration needs at the moment at which it comes into force, worked out before that, in a thread.
 
-For thousands of services it takes seconds, and is done in a thread: a daemon whose loop stands still for so long gives no
-sign of life, and the others fence its node.
+For thousands of services it takes seconds. A daemon whose loop stands still for so long gives no sign of life, and the
+others fence its node.
 """
 
 import asyncio
@@ -13,10 +13,9 @@ from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.conf.model import Cluster
 from standfast.node.agents.newcomers import Newcomers, checker_of
 from standfast.node.corosync.live_reload import as_all_read_it
-from standfast.node.event_loop_yielding import aside_if_long
 from standfast.node.ledger.bookkeeper import changes_in_words
 from standfast.node.services.trees import Definitions
-from standfast.services.restart_needed import definitions
+from standfast.services.restart_needed import definitions, redefined
 
 MARGIN_S = 5.0  # for the answer's way: a node that says nothing in time fails the update
 
@@ -45,19 +44,18 @@ async def read_proposed(session: Session, request_id: str, document: str, agents
 
 
 async def prepare_activation(
-    state: ClusterState | None, request_id: str, trees: Definitions, until_s: float
+    state: ClusterState, request_id: str, trees: Definitions, until_s: float
 ) -> None:
     """Work it out for a proposed configuration; it is waited for until the loop's time `until_s`."""
-    request = None if state is None else proposed(state, request_id)
-    if state is None or not isinstance(request, ConfigRequest):
+    request = proposed(state, request_id)
+    if not isinstance(request, ConfigRequest):
         return
 
     def work_out() -> None:  # each keeps what it returns
-        definitions(state.config.rm)
-        definitions(request.cluster.rm)
+        redefined(definitions(state.config.rm), definitions(request.cluster.rm))
         trees.build(request.cluster)
         changes_in_words(state.document, request.document)
 
     with suppress(TimeoutError):
         async with asyncio.timeout_at(until_s):
-            await aside_if_long(max(state.document, request.document, key=len), work_out)
+            await asyncio.to_thread(work_out)

@@ -19,7 +19,7 @@ from standfast.node.ledger.bookkeeper import changes_in_words
 from standfast.node.services.trees import Definitions
 from standfast.resources.builtin import BUILTIN_AGENTS
 
-LONG = {"build_trees", "_definition", "read_outline"}  # functions whose time grows with the file
+LONG = {"build_trees", "_definition", "redefined", "read_outline"}  # their time grows with the file
 
 
 def proposing() -> Session:
