@@ -15,17 +15,21 @@ ADDRESS = struct.Struct("=BBBBI")  # ifaddrmsg: family, prefix, flags, scope, th
 NLMSG_ERROR = 2
 RTM_NEWADDR, RTM_DELADDR = 20, 21
 IFLA_IFNAME = 3
+RTMGRP_LINK, RTMGRP_IFADDR = (
+    0x1,
+    0x10 | 0x100,
+)  # who binds to these hears of changes; the second is of both families
 _IFA_ADDRESS, _IFA_LOCAL = 1, 2
 
 
-def messages(datagram: bytes) -> Iterator[tuple[int, int, bytes]]:
-    """Yield the type, the flags and the body of each message in what was read."""
+def messages(datagram: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the body of each message in what was read."""
     at = 0
     while at + HEADER.size <= len(datagram):
-        length, kind, flags, _, _ = HEADER.unpack_from(datagram, at)
+        length, kind, _, _, _ = HEADER.unpack_from(datagram, at)
         if length < HEADER.size:
             return
-        yield kind, flags, datagram[at + HEADER.size : at + length]
+        yield kind, datagram[at + HEADER.size : at + length]
         at += aligned(length)
 
 

@@ -20,6 +20,7 @@ from standfast.netlink_messages import (
     NLMSG_ERROR,
     RTM_DELADDR,
     RTM_NEWADDR,
+    RTMGRP_IFADDR,
     address_in,
     aligned,
     messages,
@@ -34,7 +35,6 @@ _IFF_UP = 0x1
 _NETNSA_NSID = 1
 _NETNSA_PID = 2
 
-_GROUPS_OF_ADDRESSES = 0x10 | 0x100  # RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR
 _SOL_NETLINK = 270
 _NETLINK_LISTEN_ALL_NSID = 8
 
@@ -81,7 +81,7 @@ def open_address_events() -> socket.socket:
     events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
     events.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BYTES)
     events.setsockopt(_SOL_NETLINK, _NETLINK_LISTEN_ALL_NSID, 1)
-    events.bind((0, _GROUPS_OF_ADDRESSES))
+    events.bind((0, RTMGRP_IFADDR))
     return events
 
 
@@ -107,7 +107,7 @@ def read_address_events(events: socket.socket) -> tuple[AddressNotice, ...]:
 
 
 def _address_notices(namespace: int, datagram: bytes) -> Iterator[AddressNotice]:
-    for kind, _, body in messages(datagram):
+    for kind, body in messages(datagram):
         if kind in (RTM_NEWADDR, RTM_DELADDR) and (address := address_in(body)):
             yield AddressNotice(namespace, kind == RTM_NEWADDR, address)
 
@@ -120,7 +120,7 @@ def _request(kind: int, body: bytes) -> None:
             HEADER.pack(HEADER.size + len(body), kind, _REQUEST_AND_ACKNOWLEDGE, 1, 0) + body, (0, 0)
         )
         answer = channel.recv(_DATAGRAM_BYTES_MAX)
-    for kind_of_answer, _, content in messages(answer):
+    for kind_of_answer, content in messages(answer):
         if kind_of_answer == NLMSG_ERROR:
             number = -_INTEGER.unpack_from(content)[0]
             if number:

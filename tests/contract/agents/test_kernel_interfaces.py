@@ -14,7 +14,7 @@ sys.stdout.buffer.write(msgspec.json.encode(interfaces()))
 WHILE_OTHERS_GO = """
 import subprocess, sys
 from standfast.agents.network.kernel_interfaces import interfaces
-for _ in range(3):
+for _ in range(100):
     subprocess.run(("ip", "-batch", sys.argv[1]), check=True)
     subprocess.run(("ip", "-batch", sys.argv[2]), check=True)
     removal = subprocess.Popen(("ip", "-batch", sys.argv[3]))
@@ -60,20 +60,23 @@ def test_links_and_addresses_of_many_kinds_are_read_as_ip_shows_them(link: Cable
     node.ip("address", "add", "10.9.0.1", "peer", "10.9.0.2/32", "dev", "switched-off")
     node.ip("address", "add", "10.1.4.77/24", "dev", "eth0", "label", "eth0:old")
     node.ip("-batch", batch(tmp_path / "many", "add", "10.77", 1000))  # more than one datagram holds
+    names = tmp_path / "names"  # this link alone takes more than a datagram holds otherwise
+    names.write_text("".join(f"link property add dev switched-off altname {n:0120}\n" for n in range(300)))
+    node.ip("-batch", str(names))
     link.peer.ip("address", "add", "fd00:4::77/64", "dev", "eth0", "nodad")
     node.ip("address", "add", "fd00:4::77/64", "dev", "eth0")
     assert eventually(lambda: "dadfailed" in node.ip("address", "show"))
     assert json.loads(node.run(sys.executable, "-c", READ).stdout) == shown(node)
 
 
-def test_addresses_that_stay_are_seen_while_thousands_of_others_are_removed(
+def test_addresses_that_stay_are_seen_while_hundreds_of_others_are_removed(
     link: Cable, tmp_path: Path
 ) -> None:
     """The kernel goes on in a long list by counting: what is removed before that place hides something behind it."""
     files = (
-        batch(tmp_path / "going", "add", "10.77", 1500),
-        batch(tmp_path / "staying", "add", "10.78", 1500),
-        batch(tmp_path / "gone", "del", "10.77", 1500),
+        batch(tmp_path / "going", "add", "10.77", 200),
+        batch(tmp_path / "staying", "add", "10.78", 300),
+        batch(tmp_path / "gone", "del", "10.77", 200),
     )
     looks = link.node.run(sys.executable, "-c", WHILE_OTHERS_GO, *files)
-    assert (looks.stderr, set(looks.stdout.split())) == ("", {"1500"})
+    assert (looks.stderr, set(looks.stdout.split())) == ("", {"300"})

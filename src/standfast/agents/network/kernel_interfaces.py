@@ -1,12 +1,13 @@
 """This node's interfaces and their addresses, asked of the kernel: each check and each restart of an address needs them.
 
-Source: rtnetlink(7); linux/netlink.h for NLM_F_DUMP_INTR.
+Source: rtnetlink(7), recv(2).
 """
 
-import errno
 import os
+import select
 import socket
 import struct
+from collections.abc import Iterator
 
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.network.interfaces import Interface, InterfaceAddress
@@ -16,6 +17,8 @@ from standfast.netlink_messages import (
     IFLA_IFNAME,
     LINK,
     NLMSG_ERROR,
+    RTMGRP_IFADDR,
+    RTMGRP_LINK,
     address_in,
     attributes,
     messages,
@@ -27,23 +30,24 @@ TRIES = 5  # of a list that changes while it is read
 _RTM_GETLINK, _RTM_GETADDR = 18, 22
 _REQUEST_ALL = 0x301
 _NLMSG_DONE = 3
-_NLM_F_DUMP_INTR = 0x10
 _IFLA_ADDRESS = 1
 _IFA_F_DADFAILED = 0x08
 _ARPHRD_ETHER = 1
 _FLAGS = {"UP": 0x1, "NOARP": 0x80, "SLAVE": 0x800, "LOWER_UP": 0x10000}
 _FAMILIES: dict[int, str] = {socket.AF_INET: "inet", socket.AF_INET6: "inet6"}
 _ERRNO = struct.Struct("=i")
-_READ_BYTES = 65536  # the kernel puts 32 KiB into one datagram at most, unless one link takes more
+_PIECE_BYTES = 32 * 1024  # the kernel makes its pieces as long as the reads, up to this
+_WITHOUT_COUNTERS = struct.pack("=HHI", 8, 29, 1 << 3)
+"""IFLA_EXT_MASK with RTEXT_FILTER_SKIP_STATS. Without any mask, the list ends in silence at a link too long for a piece."""
 
 
 def interfaces() -> tuple[Interface, ...]:
     """Return this node's interfaces with their addresses, in the order of `ip address`."""
     try:
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
+        with _rtnetlink() as kernel:
             kernel.settimeout(ANSWER_S_MAX)
-            links = _listed(kernel, _RTM_GETLINK, bytes(LINK.size))
-            listed = _listed(kernel, _RTM_GETADDR, bytes(ADDRESS.size))
+            links = _listed(kernel, _RTM_GETLINK, bytes(LINK.size) + _WITHOUT_COUNTERS, RTMGRP_LINK)
+            listed = _listed(kernel, _RTM_GETADDR, bytes(ADDRESS.size), RTMGRP_IFADDR)
     except OSError as error:
         why = error.strerror or f"no answer within {ANSWER_S_MAX} s"
         text = f"the kernel does not tell this node's addresses: {why}; try: ip address"
@@ -71,34 +75,36 @@ def _interface(body: bytes, addresses: tuple[InterfaceAddress, ...]) -> Interfac
     )
 
 
-def _listed(kernel: socket.socket, request: int, body: bytes) -> list[bytes]:
-    """Return the messages of one of the kernel's lists.
+def _listed(kernel: socket.socket, request: int, body: bytes, changes: int) -> list[bytes]:
+    """Return the messages of one of the kernel's lists; `changes` are the groups in which it tells of those of that list.
 
-    A long one comes in pieces, and a change between two may hide what has been there all the time; the kernel says so.
-    Where it never holds still, all counts that any of the tries has shown.
+    A long one comes in pieces, and a change between two may hide what has been there all the time. The kernel's flag for
+    that is missing where the hidden ones are the last, so changes are listened to. Where the list never holds still, all
+    counts that any of the tries has shown.
     """
     seen: list[bytes] = []
     for _ in range(TRIES):
-        kernel.send(HEADER.pack(HEADER.size + len(body), request, _REQUEST_ALL, 1, 0) + body)
-        found, is_whole = _answer(kernel)
-        if is_whole:
-            return found
+        with _rtnetlink() as listener:
+            listener.bind((0, changes))
+            kernel.send(HEADER.pack(HEADER.size + len(body), request, _REQUEST_ALL, 1, 0) + body)
+            found = list(_answer(kernel))
+            if not select.select([listener], [], [], 0)[0]:
+                return found
         seen += found
     return seen
 
 
-def _answer(kernel: socket.socket) -> tuple[list[bytes], bool]:
-    found: list[bytes] = []
-    is_whole = True
+def _answer(kernel: socket.socket) -> Iterator[bytes]:
     while True:
-        datagram, _, how, _ = kernel.recvmsg(_READ_BYTES)
-        if how & socket.MSG_TRUNC:
-            raise OSError(errno.EMSGSIZE, os.strerror(errno.EMSGSIZE))
-        for kind, flags, body in messages(datagram):
-            is_whole &= not flags & _NLM_F_DUMP_INTR
+        length = kernel.recv_into(bytearray(1), 1, socket.MSG_PEEK | socket.MSG_TRUNC)
+        for kind, body in messages(kernel.recv(max(length, _PIECE_BYTES))):
             if kind not in {_NLMSG_DONE, NLMSG_ERROR}:
-                found.append(body)
+                yield body
             elif number := -_ERRNO.unpack_from(body)[0]:
                 raise OSError(number, os.strerror(number))
             else:
-                return found, is_whole
+                return
+
+
+def _rtnetlink() -> socket.socket:
+    return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)

@@ -10,10 +10,16 @@ import socket
 from collections.abc import Callable
 from ipaddress import ip_interface
 
-from standfast.netlink_messages import RTM_DELADDR, RTM_NEWADDR, address_in, messages
+from standfast.netlink_messages import (
+    RTM_DELADDR,
+    RTM_NEWADDR,
+    RTMGRP_IFADDR,
+    RTMGRP_LINK,
+    address_in,
+    messages,
+)
 from standfast.resources.resource import ResourceNode
 
-_RTMGRP_LINK, _RTMGRP_IPV4_IFADDR, _RTMGRP_IPV6_IFADDR = 0x1, 0x10, 0x100
 _READ_BYTES = 65536
 SETTLE_S = 0.02  # a change of a link comes in several messages; they are answered by one check
 PAUSE_S = 0.5  # shortest time between two answers, however often a link flaps
@@ -39,7 +45,7 @@ class LinkWatch:
             socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE
         )
         try:
-            listener.bind((0, _RTMGRP_LINK | _RTMGRP_IPV4_IFADDR | _RTMGRP_IPV6_IFADDR))
+            listener.bind((0, RTMGRP_LINK | RTMGRP_IFADDR))
         except OSError as failure:
             listener.close()
             logger.warning("link.not-watched", extra={"reason": os.strerror(failure.errno or 0)})
@@ -67,7 +73,7 @@ class LinkWatch:
             except OSError:  # more messages than the kernel keeps: something has changed for sure
                 self._gone = None
                 continue
-            for kind, _, body in messages(data):
+            for kind, body in messages(data):
                 if kind not in {RTM_NEWADDR, RTM_DELADDR}:
                     self._gone = None
                 elif kind == RTM_DELADDR and self._gone is not None and (address := address_in(body)):
