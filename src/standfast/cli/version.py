@@ -6,7 +6,8 @@ from typing import TextIO
 
 from standfast.cli.client import Ask
 from standfast.errors import UnreachableError
-from standfast.wire.control import DaemonReport, GetDaemon, GetStatus, Status
+from standfast.wire.control import GetStatus, Status
+from standfast.wire.daemon import DaemonReport, GetDaemon
 
 ANSWER_S_MAX = 10.0  # longest wait for the daemon
 

@@ -8,7 +8,8 @@ from msgspec import Struct
 
 from standfast.cli.client import Ask, status_in
 from standfast.errors import UnreachableError
-from standfast.wire.control import Call, DaemonReport, GetDaemon, GetStatus, Status
+from standfast.wire.control import Call, GetStatus, Status
+from standfast.wire.daemon import DaemonReport, GetDaemon
 from standfast.wire.fencing import FenceReport, GetFencing
 from standfast.wire.monitoring import GetMonitoring, Monitoring
 from standfast.wire.ricci import Daemon

@@ -11,6 +11,7 @@ from msgspec import Struct, json
 from standfast.decoding import from_json
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.config import ConfigAnswer, ConfigCall
+from standfast.wire.daemon import DaemonCall, DaemonReport
 from standfast.wire.fencing import FenceAnswer, FenceCall
 from standfast.wire.forecast import Forecasts, GetForecast
 from standfast.wire.monitoring import GetMonitoring, Monitoring
@@ -108,20 +109,6 @@ class KillNode(Struct, frozen=True, tag="kill"):
     nodename: str
 
 
-class GetDaemon(Struct, frozen=True, tag="daemon"):
-    """Ask how this node's daemon is: what it waits for, and what it has of the machine."""
-
-
-class RestartDaemon(Struct, frozen=True, tag="restart"):
-    """Let this node's daemon begin anew, as after an upgrade; services go on and are adopted."""
-
-
-class SetDebug(Struct, frozen=True, tag="debug"):
-    """Let this node's daemon log everything, or with 0 what it usually does (cman_tool debug)."""
-
-    mask: int
-
-
 Call = (
     GetStatus
     | AwaitStatus
@@ -137,9 +124,7 @@ Call = (
     | SetExpectedVotes
     | SetNodeVotes
     | KillNode
-    | RestartDaemon
-    | SetDebug
-    | GetDaemon
+    | DaemonCall
     | GetForecast
     | GetMonitoring
     | GatherSupport
@@ -250,25 +235,6 @@ class StatusNews(Struct, frozen=True, tag="status-news"):
 
     status: Status
     mark: str
-
-
-class DaemonReport(Struct, frozen=True, tag="daemon", kw_only=True):
-    """The answer to GetDaemon. `watchdog` is the device, "" for none; `memory_refusal` "": its memory is locked.
-
-    `shutdown_wait_s`: how long the machine's shutdown waits for this node at most; None: systemd does not rule the machine.
-    `version`: of the package that it was started from, "" from one that did not tell it.
-    """
-
-    pid: int
-    engine: str  # as for --engine
-    standing: str  # a line for a person
-    memory_refusal: str
-    oom_score_adj: int
-    watchdog: str
-    watchdog_ms: int  # the device's timeout, 0 without one
-    is_petted: bool
-    shutdown_wait_s: float | None = None
-    version: str = ""
 
 
 class Operated(Struct, frozen=True, tag="operated", kw_only=True):

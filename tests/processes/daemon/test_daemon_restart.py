@@ -12,7 +12,8 @@ from tests.processes.daemon.town import eventually, town
 from standfast.cli.client import daemon_of
 from standfast.cli.membership import daemon_restart
 from standfast.ids import ServiceName
-from standfast.wire.control import Acknowledged, Operated, OperateService, RestartDaemon
+from standfast.wire.control import Acknowledged, Operated, OperateService
+from standfast.wire.daemon import RestartDaemon
 from standfast.wire.operations import Code, Operation
 
 pytestmark = pytest.mark.lab

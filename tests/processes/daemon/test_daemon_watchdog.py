@@ -19,7 +19,7 @@ from standfast.fencing.watchdog_wait import TIMEOUTS
 from standfast.ids import NodeId
 from standfast.node.daemon.exits import ExitStatus
 from standfast.node.daemon.liveness import PATIENCE_TIMEOUTS
-from standfast.wire.control import DaemonReport, GetDaemon
+from standfast.wire.daemon import DaemonReport, GetDaemon
 
 pytestmark = pytest.mark.lab
 

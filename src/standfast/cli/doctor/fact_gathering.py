@@ -30,7 +30,8 @@ from standfast.errors import UnreachableError
 from standfast.release import release
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.this_machine.facts import load_here
-from standfast.wire.control import DaemonReport, Failure, GetDaemon, GetStatus, Status
+from standfast.wire.control import Failure, GetStatus, Status
+from standfast.wire.daemon import DaemonReport, GetDaemon
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, paths_under, versions_in
 
 NAME_VARIABLE = "CMAN_NODENAME"

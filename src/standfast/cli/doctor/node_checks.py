@@ -18,7 +18,8 @@ from standfast.conf.load import Loaded
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import own_node
 from standfast.disk_room import Disk
-from standfast.wire.control import DaemonReport, Status
+from standfast.wire.control import Status
+from standfast.wire.daemon import DaemonReport
 
 COROSYNC_MAJOR = "3"
 KEY_BYTES_MIN, KEY_BYTES_MAX = 128, 4096  # corosync.conf(5), keyfile

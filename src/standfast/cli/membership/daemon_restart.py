@@ -7,16 +7,8 @@ from typing import TextIO
 from standfast.cli.client import Ask, status_in
 from standfast.cli.options import OptionError, read_options
 from standfast.errors import UnreachableError
-from standfast.wire.control import (
-    Acknowledged,
-    Answer,
-    Failure,
-    GetHistory,
-    GetStatus,
-    History,
-    RestartDaemon,
-    Status,
-)
+from standfast.wire.control import Acknowledged, Answer, Failure, GetHistory, GetStatus, History, Status
+from standfast.wire.daemon import RestartDaemon
 
 PROGRAM = "standfast daemon"
 ANSWER_S_MAX = 10.0  # longest wait for one answer

@@ -23,7 +23,6 @@ from standfast.wire.control import (
     Acknowledged,
     Answer,
     Call,
-    DaemonReport,
     Failure,
     GetHistory,
     History,
@@ -32,6 +31,7 @@ from standfast.wire.control import (
     Status,
     encode_answer,
 )
+from standfast.wire.daemon import DaemonReport
 
 HISTORY = History(
     (

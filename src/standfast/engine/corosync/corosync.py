@@ -22,7 +22,7 @@ from standfast.engine.corosync.corosync_library import (
     Reason,
 )
 from standfast.engine.corosync.corosync_liveness import BEATS_PER_TOKEN, CorosyncLiveness
-from standfast.engine.corosync.corosync_settings import joined_nodes, read_map
+from standfast.engine.corosync.corosync_settings import TOKEN_MS, joined_nodes, read_map, read_token_ms
 from standfast.engine.corosync.corosync_uptime import peer_pid, running_s, settling_s
 from standfast.engine.corosync.formation import Formation, Gone, Seat
 from standfast.engine.corosync.group_frames import VERSION, Full, decode, version_of
@@ -41,8 +41,6 @@ from standfast.membership.votes import VoteTable
 GROUP = "standfast"
 CALL_S_MAX = 10.0  # longest wait for corosync to answer while a daemon joins
 LEAVE_S_MAX = 5.0  # longest wait for its goodbye
-TOKEN_KEY = "runtime.config.totem.token"
-TOKEN_MS = 10_000  # where corosync does not say
 
 
 class CorosyncEngine:
@@ -109,8 +107,8 @@ class CorosyncEngine:
     async def open(self, cluster: str) -> None:
         """Connect to corosync and join the group; called by `attach`, once."""
         try:
-            settings = await in_thread(lambda: read_map("totem.cluster_name", TOKEN_KEY), CALL_S_MAX)
-            self._token_ms = int(settings.get(TOKEN_KEY, TOKEN_MS))
+            settings = await in_thread(lambda: read_map("totem.cluster_name"), CALL_S_MAX)
+            self._token_ms = await in_thread(read_token_ms, CALL_S_MAX)
             found = str(settings.get("totem.cluster_name", ""))
             if found != cluster:
                 raise RefusedError(
@@ -188,7 +186,7 @@ class CorosyncEngine:
 
         Raises CorosyncError, TimeoutError.
         """
-        self._token_ms = await in_thread(_token_ms, CALL_S_MAX)
+        self._token_ms = await in_thread(read_token_ms, CALL_S_MAX)
         if self._watch is not None:
             self._watch.renew(self._beat_s)
 
@@ -395,7 +393,3 @@ async def attach(nodeid: NodeId, name: str, cluster: str, votes: VoteTable) -> C
     engine = CorosyncEngine(nodeid, name, votes)
     await engine.open(cluster)
     return engine
-
-
-def _token_ms() -> int:
-    return int(read_map(TOKEN_KEY).get(TOKEN_KEY, TOKEN_MS))

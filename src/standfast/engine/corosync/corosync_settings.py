@@ -11,6 +11,9 @@ from typing import Any
 from standfast.engine.corosync.corosync_library import ERR_NOT_EXIST, check, load_library
 from standfast.ids import NodeId
 
+TOKEN_MS = 10_000  # where corosync does not say
+
+_TOKEN_KEY = "runtime.config.totem.token"
 _SETTINGS, _STATISTICS = 0, 1  # cmap_map_t
 _STRING_MAX = 4096  # longest value of the map that is read
 
@@ -18,6 +21,11 @@ _STRING_MAX = 4096  # longest value of the map that is read
 def read_map(*keys: str) -> dict[str, str | int]:
     """Return the values of these keys of corosync's map, without those that it lacks. Can block; raises CorosyncError."""
     return _read_keys(_SETTINGS, keys)
+
+
+def read_token_ms() -> int:
+    """Return how long a node may be silent before corosync gives it up. Can block; raises CorosyncError."""
+    return int(read_map(_TOKEN_KEY).get(_TOKEN_KEY, TOKEN_MS))
 
 
 def heard_nodes(nodeids: Iterable[NodeId], links: int) -> frozenset[NodeId]:

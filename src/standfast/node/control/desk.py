@@ -52,7 +52,6 @@ from standfast.wire.control import (
     Call,
     DrainNode,
     Failure,
-    GetDaemon,
     GetHistory,
     GetStatus,
     History,
@@ -64,12 +63,11 @@ from standfast.wire.control import (
     OperateService,
     PlanOperation,
     Progress,
-    RestartDaemon,
-    SetDebug,
     SetExpectedVotes,
     SetNodeVotes,
     Status,
 )
+from standfast.wire.daemon import GetDaemon, RestartDaemon, SetDebug
 from standfast.wire.fencing import CheckFencing, FenceNode, GetFencing
 from standfast.wire.forecast import GetForecast
 from standfast.wire.monitoring import GetMonitoring

@@ -5,7 +5,7 @@ from typing import Protocol
 
 from standfast.cluster.cman_status import Addresses
 from standfast.ids import ServiceName
-from standfast.wire.control import DaemonReport
+from standfast.wire.daemon import DaemonReport
 
 
 class Surroundings(Protocol):

@@ -6,7 +6,7 @@ from standfast.cluster.participant import Participant
 from standfast.node.agents.memory_privilege import Privileges
 from standfast.node.control.status_line import standing
 from standfast.node.daemon.watchdog_keeper import Keeper
-from standfast.wire.control import DaemonReport
+from standfast.wire.daemon import DaemonReport
 
 
 def report(

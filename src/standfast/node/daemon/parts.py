@@ -16,7 +16,6 @@ from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.node.agents.agency import Agency
 from standfast.node.agents.forkserver import ForkServer
-from standfast.node.agents.newcomers import Newcomers
 from standfast.node.control.config_desk import ConfigDesk
 from standfast.node.control.control_socket import ControlServer
 from standfast.node.control.desk import Desk, may_leave_in_order
@@ -24,7 +23,7 @@ from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.last_status import LastWord
 from standfast.node.control.move_plan import MovePlanner
 from standfast.node.control.override_file import OverrideFile
-from standfast.node.control.status_line import is_frozen, is_leaving, may_run, standing, takes_part
+from standfast.node.control.status_line import is_leaving, may_run, standing, takes_part
 from standfast.node.daemon.actions import Actions
 from standfast.node.daemon.corosync_care import CorosyncCare
 from standfast.node.daemon.doctor_report import report
@@ -38,6 +37,7 @@ from standfast.node.daemon.receiver import Hearing
 from standfast.node.daemon.remark_watch import RemarkWatch
 from standfast.node.daemon.rollout_care import RolloutCare
 from standfast.node.daemon.sender import Sender
+from standfast.node.daemon.service_care import ServiceCare
 from standfast.node.daemon.shutdown_inhibitor import Shutdown
 from standfast.node.daemon.signals import Signals
 from standfast.node.daemon.startup_inputs import Setup, server_environment
@@ -52,16 +52,12 @@ from standfast.node.files.log import log_everything
 from standfast.node.files.operator_decisions import Memory
 from standfast.node.files.recorder import Record
 from standfast.node.files.rgmanager_log_lines import RgmanagerLog
-from standfast.node.services.all_services import Workshop
 from standfast.node.services.event_scripts import EventScripts
 from standfast.node.services.gate import Gate
-from standfast.node.services.linkwatch import LinkWatch, concerns
-from standfast.node.services.trees import Definitions, TreeStore
-from standfast.node.services.unitwatch import UnitWatch, unit_of
-from standfast.node.services.walker import Walker
 from standfast.node.stall_detection import Guard
 from standfast.node.startstop.service_manager import BOOTED
-from standfast.wire.control import DaemonReport, Failure
+from standfast.wire.control import Failure
+from standfast.wire.daemon import DaemonReport
 
 ANSWERS_S_MAX = 1.0  # longest wait for the operators to take their answers
 
@@ -116,33 +112,8 @@ class Daemon:
         follower = None if self._care is None else self._care.follower
         self._server = ForkServer(server_environment(setup), tasks)
         agency = Agency(place.agents, self._server)
-        self._newcomers = Newcomers(
-            setup.agents, setup.agent_folders, place.descriptions, changed=self._rebuild
-        )
-        self._workshop = Workshop(
-            tasks=tasks,
-            walker=Walker(
-                agency,
-                self._gate,
-                setup.agents.programs,
-                output_folder=place.output,
-                prefix=place.prefix,
-                nodename=me.name,
-            ),
-            store=TreeStore(place.running, me.boot_id),
-            definitions=Definitions(
-                setup.agents.metadata,
-                lambda: self._newcomers.look_again(self._owner.participant.session.document),
-            ),
-            units=UnitWatch(setup.bus, tasks, self._unit_fell),
-            left_over=agency.left_over,
-            booted=place.booted,
-            boot_id=me.boot_id,
-            prefix=place.prefix,
-            tell=self._owner.take,
-            note=history.add,
-            is_frozen=lambda service: is_frozen(self._owner.participant, service),
-        )
+        services = ServiceCare(setup, self._owner, agency, self._gate, history=history, tasks=tasks)
+        self._workshop, self._newcomers, self._links = services.workshop, services.newcomers, services.links
         self._fencing = FenceCare(
             me,
             place,
@@ -214,7 +185,6 @@ class Daemon:
         )
         self._reserve = Reserve()
         self._control = ControlServer(place.control_socket, listener, self._desk.take_call, self._reserve)
-        self._links = LinkWatch(lambda gone: self._workshop.check_now(lambda node: concerns(gone, node)))
 
     async def begin(self, longest_silence_ms: int | None) -> None:
         """Listen to operators, the engine, the kernel and signals."""
@@ -358,9 +328,6 @@ class Daemon:
         if not self._ended.done():
             self._ended.set_result(ending)
 
-    def _unit_fell(self, unit: str) -> None:
-        self._workshop.check_now(lambda node: unit_of(node) == unit)
-
     def _moved(self) -> None:
         """The participant may be another than before."""
         self._tell_standing()
@@ -391,9 +358,6 @@ class Daemon:
         """Let the state machine take a step, and return how many it has taken."""
         self._owner.take(TimePassed())
         return self._owner.steps
-
-    def _rebuild(self) -> None:
-        self._workshop.use(self._owner.participant.session.config)
 
     async def _prepare(self) -> None:
         """Get ready to take part: the cluster may have another configuration than this node's disk had."""

@@ -33,15 +33,8 @@ from standfast.node.startstop.service_manager import (
     service_manager,
 )
 from standfast.node.watchdog import WATCHDOG_VARIABLE
-from standfast.wire.control import (
-    Acknowledged,
-    Call,
-    DaemonReport,
-    GetDaemon,
-    GetStatus,
-    RestartDaemon,
-    Status,
-)
+from standfast.wire.control import Acknowledged, Call, GetStatus, Status
+from standfast.wire.daemon import DaemonReport, GetDaemon, RestartDaemon
 
 ANSWER_S_MAX = 10.0  # longest wait for one answer of the other daemon
 ASK_S = 0.2  # pause before it is asked again: it is starting, or an agent of a service is at work

@@ -12,7 +12,8 @@ from standfast.cli.doctor import doctor
 from standfast.cli.doctor.node_checks import Facts
 from standfast.cli.doctor.tests.well_node import AWAY, CONF, REPORT, WELL
 from standfast.cli.tests.daemon_double import STATUS, Reply, serving
-from standfast.wire.control import Call, GetDaemon, GetStatus
+from standfast.wire.control import Call, GetStatus
+from standfast.wire.daemon import GetDaemon
 
 
 def run(facts: Facts, *argv: str) -> tuple[int, str, str]:

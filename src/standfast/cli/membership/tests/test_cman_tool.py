@@ -26,11 +26,11 @@ from standfast.wire.control import (
     KillNode,
     LeaveCluster,
     Progress,
-    SetDebug,
     SetExpectedVotes,
     SetNodeVotes,
     Status,
 )
+from standfast.wire.daemon import SetDebug
 
 
 @pytest.mark.parametrize(

@@ -38,10 +38,9 @@ from standfast.wire.control import (
     LockServices,
     OperateService,
     Progress,
-    RestartDaemon,
-    SetDebug,
     Status,
 )
+from standfast.wire.daemon import RestartDaemon, SetDebug
 from standfast.wire.operations import Operation
 
 CONF = """<cluster name="c" config_version="1"><clusternodes>
