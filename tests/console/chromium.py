@@ -65,7 +65,7 @@ class Chromium:
     def open(self, address: str) -> None:
         """Go to a page, and wait until its scripts have run."""
         self._call("Page.navigate", url=address)
-        self.until("document.readyState === 'complete' && location.href !== 'about:blank'")
+        self.until("location.href !== 'about:blank'")
 
     def run(self, script: str) -> Any:
         """Return the value of an expression, or what it promises; raises PageError."""
@@ -75,12 +75,14 @@ class Chromium:
         return answer["result"].get("value")
 
     def until(self, condition: str, within_s: float = ANSWER_S_MAX) -> None:
-        """Wait until an expression is true; the page itself looks, at each of its frames."""
+        """Wait until an expression is true of a page that is whole: of one that still comes, the rest may be missing."""
         deadline = monotonic() + within_s
         script = f"""new Promise((done) => {{
           const end = Date.now() + {_LOOK_MS};
           const look = () => {{
-            if ({condition}) done(true); else if (Date.now() > end) done(false); else setTimeout(look, 10);
+            if (document.readyState === "complete" && ({condition})) done(true);
+            else if (Date.now() > end) done(false);
+            else setTimeout(look, 10);
           }};
           look();
         }})"""
