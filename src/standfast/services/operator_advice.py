@@ -42,7 +42,8 @@ def in_the_way(record: ServiceRecord, names: Mapping[NodeId, str], reachable: Co
 
     `reachable` are the nodes that can be asked.
     """
-    if record.state is not ServiceState.DISABLED or not set(record.may_run_on).issubset(reachable):
+    is_left_over = record.state is ServiceState.DISABLED and not record.is_new
+    if not is_left_over or not set(record.may_run_on).issubset(reachable):
         return f"{_places(record, names)} has not said yet whether anything of it runs there"
     cure = f"if that lasts, end it there by hand, then: {command('-d', record.name)}"
     return f"it may still run on {_places(record, names)} ({record.because}); {cure}"
