@@ -27,19 +27,18 @@ from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.domain import AttemptId, CancelAttempt, StartAttempt
 from standfast.ids import ServiceName
 from standfast.services.sorted_records import find, with_record
-from standfast.services.work import (
+from standfast.services.tasks import (
     ChangeService,
     GiveUpWork,
     InitializeService,
     MigrateService,
-    Phase,
     ReleaseService,
     RepairService,
     SeekService,
-    ServiceWork,
     StartService,
     StopService,
 )
+from standfast.services.work import Phase, ServiceWork
 from standfast.wire.fencing import AgentRun
 
 WRITE_RETRY_MS = 5_000  # pause before a configuration that could not be written is written again

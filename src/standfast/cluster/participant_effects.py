@@ -11,7 +11,7 @@ from standfast.cluster.state import Outcome
 from standfast.conf.model import Cluster
 from standfast.fencing.domain import CancelAttempt, StartAttempt
 from standfast.membership.votes import VoteTable
-from standfast.services.work import InitializeService, ServiceTask
+from standfast.services.tasks import InitializeService, ServiceTask
 
 
 class Send(Struct, frozen=True, tag=True, kw_only=True):

@@ -13,7 +13,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.resources.delta import compare_trees
 from standfast.resources.resource import ResourceKey, ResourceNode, resources_below
 from standfast.services.record import ServiceRecord
-from standfast.services.work import ChangeService, MigrateService, ReleaseService, StartService, StopService
+from standfast.services.tasks import ChangeService, MigrateService, ReleaseService, StartService, StopService
 
 Trees = Mapping[ServiceName, ResourceNode]
 

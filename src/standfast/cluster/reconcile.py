@@ -42,17 +42,8 @@ from standfast.services.moved_resources import holding
 from standfast.services.placement import turn
 from standfast.services.proposal import Reduced
 from standfast.services.record import ServiceRecord, arrival
-from standfast.services.work import (
-    ChangeService,
-    InitializeService,
-    Phase,
-    SeekService,
-    ServiceTask,
-    ServiceWork,
-    StopService,
-    needs_care,
-    reconcile_service,
-)
+from standfast.services.tasks import ChangeService, InitializeService, SeekService, ServiceTask, StopService
+from standfast.services.work import Phase, ServiceWork, needs_care, reconcile_service
 
 WHOLE_AGAIN_SINCE = 2  # the version of the protocol in which a node tells that a stopped part runs again
 INITIALIZED_AT_ONCE = 16  # new services; the agents of hundreds would hold the node up until it is missed

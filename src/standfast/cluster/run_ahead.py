@@ -28,14 +28,8 @@ from standfast.services.coordinator_decisions import AT_ONCE
 from standfast.services.proposal import Evaluated, ServiceFact, Start
 from standfast.services.record import ServiceState, arrival
 from standfast.services.sorted_records import part_of, with_part
-from standfast.services.work import (
-    InitializeService,
-    Phase,
-    SeekService,
-    ServiceTask,
-    ServiceWork,
-    StartService,
-)
+from standfast.services.tasks import InitializeService, SeekService, ServiceTask, StartService
+from standfast.services.work import Phase, ServiceWork
 
 ROUNDS_MAX = 10_000  # of all nodes in turn; more is a cluster that never comes to rest
 BATCH = (

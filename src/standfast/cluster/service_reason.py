@@ -7,7 +7,7 @@ from standfast.cluster.state import ClusterState
 from standfast.services.moved_resources import holding
 from standfast.services.occupancy import Occupancy
 from standfast.services.operator_advice import command, in_the_way, why_failed
-from standfast.services.record import Flag, ServiceRecord, ServiceState
+from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.situation import Situation
 from standfast.services.waiting import awaited
 
@@ -19,7 +19,7 @@ def reason_of(record: ServiceRecord, state: ClusterState, around: Situation, occ
         return f"it gets a resource of {', '.join(givers)}, and waits until that has let go of it"
     if record.owner in around.victims and record.state is not ServiceState.FAILED:
         return f"{state.name_of(record.owner)} is lost, and it waits until that is fenced"
-    if record.flags & Flag.PARTIAL:
+    if record.is_partial and record.state is ServiceState.STARTED:
         return (
             f"a part of it is stopped ({record.because}); start that again with: {command('-c', record.name)}"
         )

@@ -17,7 +17,7 @@ from standfast.fencing.device_checks import alarms, in_force
 from standfast.ids import NodeId
 from standfast.services.occupancy import Occupancy
 from standfast.services.placement import occupancy
-from standfast.services.record import Flag, ServiceRecord, arrival
+from standfast.services.record import ServiceRecord, arrival
 from standfast.services.situation import Situation
 from standfast.wire.control import NodeStatus, ServiceStatus, Status
 
@@ -160,7 +160,7 @@ def _service(
         restarts=record.restarts,
         transition_s=record.transition_s if turned_s is None else turned_s,
         frozen=record.frozen,
-        partial=bool(record.flags & Flag.PARTIAL),
+        partial=record.is_partial,
         because=reason_of(record, state, around, occupied),
         under_way=record.intent is not None,
     )

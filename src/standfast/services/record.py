@@ -127,6 +127,11 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
         return bool(self.flags & _FROZEN)
 
     @property
+    def is_partial(self) -> bool:
+        """Whether it runs without a part; the flag outlasts a fenced owner, until the next start."""
+        return self.owner is not None and bool(self.flags & Flag.PARTIAL)
+
+    @property
     def is_new(self) -> bool:
         """Whether nothing was decided about it yet."""
         return self.generation == 0

@@ -24,6 +24,17 @@ from standfast.services.proposal import (
     Stuck,
 )
 from standfast.services.record import Flag, Goal, Intent, ServiceRecord, ServiceState, arrival, is_guest
+from standfast.services.tasks import (
+    ChangeService,
+    GiveUpWork,
+    MigrateService,
+    ReleaseService,
+    RepairService,
+    SeekService,
+    ServiceTask,
+    StartService,
+    StopService,
+)
 
 _phase = attrgetter("phase")
 
@@ -64,89 +75,6 @@ class ServiceWork(Struct, frozen=True, kw_only=True):
     whole_again: bool = False  # that part runs again without an operator's doing
     repaired: bool = False  # how the last repair ended
     unseen_ms: int = 0
-
-
-class StartService(Struct, frozen=True, tag=True, kw_only=True):
-    """Task: start the service; `definition` is the config_version whose tree is meant."""
-
-    service: ServiceName
-    generation: int
-    definition: int
-
-
-class ChangeService(Struct, frozen=True, tag=True, kw_only=True):
-    """Task: stop, start and tell those parts of the running service that are others in the active configuration.
-
-    `definition` is the config_version whose tree is meant.
-    """
-
-    service: ServiceName
-    generation: int
-    definition: int
-
-
-class StopService(Struct, frozen=True, tag=True, kw_only=True):
-    """Task: stop everything of the service on this node."""
-
-    service: ServiceName
-    generation: int
-    because: str
-
-
-class InitializeService(Struct, frozen=True, tag=True, kw_only=True):
-    """Task: stop once what nobody knows of: the service is new to this node, and may run without the cluster's doing."""
-
-    service: ServiceName
-
-
-class RepairService(Struct, frozen=True, tag=True, kw_only=True):
-    """Task: start the parts of the running service that a failure has stopped."""
-
-    service: ServiceName
-    generation: int
-
-
-class MigrateService(Struct, frozen=True, tag=True, kw_only=True):
-    """Task: move the running service to another node; in the end it is gone from here, or stays."""
-
-    service: ServiceName
-    generation: int
-    target: NodeId
-
-
-class SeekService(Struct, frozen=True, tag=True, kw_only=True):
-    """Task: look whether the service runs here, though nobody has started it here, and take it over.
-
-    `is_expected`: it was on its way to this node, so that what cannot be told has to be stopped.
-    """
-
-    service: ServiceName
-    generation: int
-    is_expected: bool
-
-
-class ReleaseService(Struct, frozen=True, tag=True, kw_only=True):
-    """Task: let the service run on, unobserved: it is no longer in the configuration."""
-
-    service: ServiceName
-
-
-class GiveUpWork(Struct, frozen=True, tag=True, kw_only=True):
-    """Task: end the agents that are at work for the service, and report the end of the work."""
-
-    service: ServiceName
-
-
-ServiceTask = (
-    StartService
-    | ChangeService
-    | StopService
-    | RepairService
-    | MigrateService
-    | SeekService
-    | ReleaseService
-    | GiveUpWork
-)
 
 
 def reconcile_service(
@@ -250,7 +178,8 @@ def _want_running(
         case Phase.STARTING | Phase.MIGRATING:
             return _give_up(work)
         case _ if record.frozen:
-            return None  # a failure does not count now, so it is reported when the service is not frozen any more
+            # A failure does not count now, so it is reported when the service is not frozen any more.
+            return _want_reason(record, work)
         case Phase.UNCLEAN | Phase.BROKEN:
             return Failed(
                 service=record.name, generation=record.generation, text=work.text or "it is unclean"
@@ -333,7 +262,15 @@ def _want_whole(record: ServiceRecord, work: ServiceWork) -> RepairService | Rep
         return Reduced(service=record.name, generation=record.generation, text=work.reduced)
     if work.whole_again and record.flags & Flag.PARTIAL:
         return Reduced(service=record.name, generation=record.generation)
-    return None
+    return _want_reason(record, work)
+
+
+def _want_reason(record: ServiceRecord, work: ServiceWork) -> Reduced | None:
+    """Why a part is stopped is told again where a decision has put its own reason there; that of a failed repair stays."""
+    is_lost = work.reduced and record.flags & Flag.PARTIAL and record.because not in (work.reduced, work.text)
+    if not is_lost or record.intent is not None:
+        return None
+    return Reduced(service=record.name, generation=record.generation, text=work.reduced)
 
 
 def _want_stop(record: ServiceRecord, work: ServiceWork) -> ServiceTask | ServiceFact | None:

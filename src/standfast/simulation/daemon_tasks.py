@@ -16,7 +16,7 @@ from standfast.cluster.staging import proposed
 from standfast.conf.model import Cluster
 from standfast.fencing.domain import CancelAttempt, StartAttempt
 from standfast.ids import NodeId
-from standfast.services.work import (
+from standfast.services.tasks import (
     ChangeService,
     GiveUpWork,
     InitializeService,

@@ -100,6 +100,5 @@ def shelter(
             made = Shelter(lab)
             made.wait_for_all_on(FIRST)
             yield made
-        except BaseException:
+        finally:  # a fixture never hears of its test's failure; pytest shows this only after one
             print(f"--- all of the lab's log\n{lab.place.log('all').read_text()}")
-            raise

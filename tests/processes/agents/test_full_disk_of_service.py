@@ -57,6 +57,9 @@ def test_database_that_died_of_its_full_disk_waits_there_for_room(made: Shelter)
     made.shell(FIRST, *FILL, ASK_FOR_MORE)
     eventually(lambda: waits(made, FIRST), within_s=60)
     assert made.shell(FIRST, "pgrep -x postgres || true") == ""
+    for option in ("-Z", "-U"):
+        made.shell(FIRST, f"clusvcadm {option} db")
+        eventually(lambda: WAITS in made.shell(SECOND, "standfast status"), what=f"the reason after {option}")
     made.shell(FIRST, f"rm {POINT}/filler")
     eventually(lambda: "[P]" not in made.shell(SECOND, "clustat"), within_s=60)
     assert made.shell(FIRST, POSTGRES.read).splitlines()[0] == "row"

@@ -20,7 +20,8 @@ really runs; `half N SERVICE stuck`: what will be half done there cannot be ende
 holds. `time MS` passes; `clock N [jump=MS] [speed=PERCENT]`, `wall N off=S`. `engine N lags`: what it is told of votes
 counts there only after `engine N counts`; `engine N repeats` what it says of quorum.
 
-Operators: `ask OPTION SERVICE by=N [on=N]`, `churn SERVICE by=N times=K` (freeze, unfreeze), `check SERVICE failed`,
+Operators: `ask OPTION SERVICE by=N [on=N]`, `churn SERVICE by=N times=K` (freeze, unfreeze),
+`check SERVICE failed|partial` (all of it, or a part that is stopped then),
 `leave N [how=remove|unless_busy]`, `override N by=M`, `kill N by=M`, `lock|unlock by=N`,
 `fence_node N begins|drill by=M`, then `fence_node N [wrongly|fails] by=M` (the device says that N is off, and for `wrongly`
 another machine is, or it refuses),
@@ -38,7 +39,7 @@ from msgspec.structs import replace
 from tests.stories import words
 
 from standfast.cluster import replica as log
-from standfast.cluster.participant_events import Asked, AttemptEnded, CheckFailed
+from standfast.cluster.participant_events import Asked, AttemptEnded, CheckFailed, PartStopped
 from standfast.cluster.tests.story_configs import (
     delays,
     nodeid_of,
@@ -247,10 +248,11 @@ class ClusterStory:
                 machine = self.world.machines[nodeid_of(nodeid)]
                 self.world.stored(machine, what, ok=how == "ok", text="" if how == "ok" else "disk full")
                 self.world.drain(machine)
-            case "check", [name, "failed"]:
+            case "check", [name, "failed" | "partial" as how]:
+                found = CheckFailed if how == "failed" else PartStopped
                 for machine in self.world.machines.values():
                     if machine.daemon is not None and machine.truth.get(ServiceName(name)) == RUNNING:
-                        self.world.feed(machine, CheckFailed(ServiceName(name), "it does not answer"))
+                        self.world.feed(machine, found(ServiceName(name), "it does not answer"))
             case nodeid, ["runs", name]:
                 self.world.machines[nodeid_of(nodeid)].truth[ServiceName(name)] = RUNNING
             case nodeid, ["spoils", name]:

@@ -7,7 +7,7 @@ from standfast.cluster.participant_events import StockTaken, WorkEnded
 from standfast.cluster.tests.story_machine import BROKEN, HALF, RUNNING, Machine
 from standfast.cluster.tests.story_network import StoryNetwork
 from standfast.ids import NodeId, ServiceName
-from standfast.services.work import (
+from standfast.services.tasks import (
     ChangeService,
     GiveUpWork,
     InitializeService,

@@ -10,7 +10,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services import transitions
 from standfast.services.proposal import Migrate
 from standfast.services.record import Goal, Intent
-from standfast.services.work import SeekService
+from standfast.services.tasks import SeekService
 
 GUEST = ServiceName("vm:g")
 ALONE = Permission(begun=True, may_act=False, must_stop="no quorum", evicted=False)

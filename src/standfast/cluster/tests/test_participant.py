@@ -30,7 +30,8 @@ from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.view import View
 from standfast.services.proposal import Reduced
 from standfast.services.record import Flag, ServiceRecord
-from standfast.services.work import InitializeService, Phase
+from standfast.services.tasks import InitializeService
+from standfast.services.work import Phase
 
 ONE, TWO = NodeId(1), NodeId(2)
 WEB = ServiceName("web")

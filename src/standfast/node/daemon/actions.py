@@ -55,7 +55,7 @@ from standfast.node.files.log_rate_limit import Streak
 from standfast.node.files.place import Place
 from standfast.node.services.all_services import Workshop
 from standfast.node.stall_detection import clock_ms
-from standfast.services.work import (
+from standfast.services.tasks import (
     ChangeService,
     GiveUpWork,
     InitializeService,

@@ -37,10 +37,11 @@ from standfast.services.proposal import (
 )
 from standfast.services.record import ServiceRecord, ServiceState, arrival, held
 from standfast.services.situation import Situation
+from standfast.services.tasks import ServiceTask
 from standfast.services.tests.story_agents import StoryAgents
 from standfast.services.tests.story_services import failover_domain, nodeid_of, plain_service
 from standfast.services.tests.story_telling import decided, line_of, reported
-from standfast.services.work import Phase, ServiceTask, ServiceWork, reconcile_service
+from standfast.services.work import Phase, ServiceWork, reconcile_service
 from standfast.wire.operations import Code, Operation
 
 OPERATIONS = {

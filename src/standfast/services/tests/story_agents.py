@@ -5,19 +5,18 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
-from standfast.services.work import (
+from standfast.services.tasks import (
     ChangeService,
     GiveUpWork,
     MigrateService,
-    Phase,
     ReleaseService,
     RepairService,
     SeekService,
     ServiceTask,
-    ServiceWork,
     StartService,
     StopService,
 )
+from standfast.services.work import Phase, ServiceWork
 
 
 class StoryAgents:

@@ -6,17 +6,15 @@ from msgspec.structs import replace
 from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import Cleared, Found, Ran, ServiceFact
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.work import (
+from standfast.services.tasks import (
     GiveUpWork,
     MigrateService,
-    Phase,
     ReleaseService,
     SeekService,
     ServiceTask,
-    ServiceWork,
     StopService,
-    reconcile_service,
 )
+from standfast.services.work import Phase, ServiceWork, reconcile_service
 
 GUEST = ServiceName("vm:guest1")
 ME, OTHER = NodeId(1), NodeId(2)

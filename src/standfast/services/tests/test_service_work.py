@@ -11,22 +11,18 @@ from tests.values import values_of
 from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import Changed, Cleared, Failed, Found, Gone, Ran, ServiceFact, Stuck
 from standfast.services.record import Flag, Goal, Intent, ServiceRecord, ServiceState
-from standfast.services.work import (
+from standfast.services.tasks import (
     ChangeService,
     GiveUpWork,
     MigrateService,
-    Phase,
     ReleaseService,
     RepairService,
     SeekService,
     ServiceTask,
-    ServiceWork,
     StartService,
     StopService,
-    is_settled,
-    needs_care,
-    reconcile_service,
 )
+from standfast.services.work import Phase, ServiceWork, is_settled, needs_care, reconcile_service
 
 WEB = ServiceName("service:web")
 ME, OTHER = NodeId(1), NodeId(2)

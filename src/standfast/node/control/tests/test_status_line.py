@@ -20,7 +20,7 @@ from standfast.conf.load import load
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.view import View
 from standfast.node.control.status_line import may_run, standing, takes_part
-from standfast.services.work import StartService
+from standfast.services.tasks import StartService
 
 ME = NodeId(1)
 CONF = """<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes>

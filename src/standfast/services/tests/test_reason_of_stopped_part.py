@@ -1,0 +1,51 @@
+"""Why a part of a service is stopped stays in its record, whatever is decided about the service meanwhile."""
+
+import pytest
+from msgspec.structs import replace
+
+from standfast.ids import NodeId, ServiceName
+from standfast.services.proposal import Freeze, Reduced, ServiceProposal, Settle
+from standfast.services.record import Flag, Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.transitions import accept, report
+from standfast.services.work import Phase, ServiceWork, reconcile_service
+
+DB, ONE = ServiceName("service:db"), NodeId(1)
+FULL = "postgres-8:db waits for room"
+BEST = "it is to run, and this is the best node"
+STARTED = ServiceRecord(name=DB, state=ServiceState.STARTED, owner=ONE, may_run_on=(ONE,), because=BEST)
+WORK = ServiceWork(name=DB, phase=Phase.RUNNING, reduced=FULL)
+
+
+def told(record: ServiceRecord, work: ServiceWork = WORK) -> ServiceRecord:
+    """The record after its owner has said what it has to, which is one thing at most."""
+    fact = reconcile_service(record, work, ONE, may_start=True, must_stop="")
+    if fact is not None:
+        assert isinstance(fact, Reduced)
+        record = report(record, fact, ONE, 0)
+    assert reconcile_service(record, work, ONE, may_start=True, must_stop="") is None
+    return record
+
+
+@pytest.mark.parametrize(
+    ("intent", "decision"),
+    [
+        # The coordinator has decided before it read of the part.
+        (Intent(goal=Goal.START), Settle(service=DB, generation=0, because=BEST)),
+        (None, Freeze(service=DB, generation=0, frozen=True, request="r1", because="an operator froze it")),
+    ],
+)
+def test_it_is_told_again_after_a_decision(intent: Intent | None, decision: ServiceProposal) -> None:
+    decided = accept(told(replace(STARTED, intent=intent)), decision, 0)
+    assert decided is not None
+    assert told(decided).because == FULL
+
+
+def test_another_one_takes_its_place() -> None:
+    assert told(told(STARTED), replace(WORK, reduced="script:b has failed")).because == "script:b has failed"
+
+
+@pytest.mark.parametrize("intent", [None, Intent(goal=Goal.REPAIR, request="r1", tried=(ONE,))])
+def test_why_the_part_did_not_start_again_stays(intent: Intent | None) -> None:
+    failure = 'start on postgres-8 "db" returned 1'
+    record = replace(STARTED, flags=int(Flag.PARTIAL), because=failure, intent=intent)
+    assert told(record, replace(WORK, text=failure)) == record
