@@ -51,8 +51,19 @@ LONGEST = (
     "test_daemon_votes",
     "test_daemon_start",
     "test_daemon_plan",
+    "test_packages",
+    "test_first_stage",
+    "test_console_rights",
+    "test_rollout",
+    "test_boot_mistakes",
+    "test_two_nodes",
+    "test_first_start",
+    "test_nodes_without_disks",
+    "test_console_journey",
+    "test_console_makes_a_cluster",
+    "test_watched_cluster",
 )
-"""Files that take more than a minute, the longest first: begun last, one of them would keep a single process at work."""
+"""Files of more than a minute, in the order in which they begin: begun last, one would keep a single process at work."""
 
 THOROUGH = (
     "test_adopted_servers",
