@@ -128,7 +128,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
 
     @property
     def is_partial(self) -> bool:
-        """Whether it runs without a part; the flag outlasts a fenced owner, until the next start."""
+        """Whether it runs without a part; the flag outlasts a fenced owner, as in every release that folds the same log."""
         return self.owner is not None and bool(self.flags & Flag.PARTIAL)
 
     @property

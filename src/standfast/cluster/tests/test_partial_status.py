@@ -29,3 +29,9 @@ def test_service_that_runs_nowhere_is_not_partial() -> None:
     service = shown_after(*PARTIAL, "lock by=2", "dies 1")
     assert (service.state, service.partial) == ("stopped", False)
     assert "a part of it" not in service.because
+
+
+def test_partial_service_that_is_being_stopped_says_why_it_is() -> None:
+    service = shown_after(*PARTIAL, "agents by hand", "ask -d web by=1")
+    assert (service.state, service.partial) == ("stopping", True)
+    assert service.because == "an operator asked to disable it"

@@ -49,3 +49,14 @@ def test_why_the_part_did_not_start_again_stays(intent: Intent | None) -> None:
     failure = 'start on postgres-8 "db" returned 1'
     record = replace(STARTED, flags=int(Flag.PARTIAL), because=failure, intent=intent)
     assert told(record, replace(WORK, text=failure)) == record
+
+
+def test_answer_of_a_repair_that_is_still_to_be_given_is_not_overwritten() -> None:
+    intent = Intent(goal=Goal.REPAIR, request="r1", tried=(ONE,))
+    record = replace(STARTED, flags=int(Flag.PARTIAL), because="the repair has failed", intent=intent)
+    assert told(record) == record
+
+
+def test_frozen_service_does_not_become_partial() -> None:
+    record = replace(STARTED, flags=int(Flag.FROZEN))
+    assert told(record) == record
