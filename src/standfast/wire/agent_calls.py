@@ -87,6 +87,8 @@ ADDRESSES_VARIABLE = (
 DEADLINE_VARIABLE = (
     "STANDFAST_DEADLINE"  # tells a resource agent when it is killed, by the monotonic clock, in seconds
 )
+PRECAUTION_VARIABLE = "STANDFAST_PRECAUTION"
+"""Set to 1 for the stop of a resource that the cluster has not started, or tried to start, on this node."""
 TARGET_VARIABLE = "STANDFAST_TARGET"  # gives a resource agent the node to migrate to
 UNIT_UP = frozenset(("active", "reloading", "refreshing"))  # states in which a unit of systemd serves
 CHECKS = frozenset(("status", "monitor"))  # operations that change nothing
