@@ -1,0 +1,156 @@
+"""Random structural edits of services, for the simulator and for the torture test.
+
+Pure, given the random generator. An edit changes names and membership only: the attributes that say what a resource
+really is (file, command, address, device) stay, so an observer can follow it through any sequence of edits.
+"""
+
+from collections.abc import Callable, Sequence
+from enum import StrEnum
+from typing import Protocol, TypeVar, assert_never
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.conf.model import ResourceElement
+
+SERVICES_MAX = 5
+MISSING_TYPE = "notinstalled"  # a resource type for which no node has an agent
+INDEPENDENT = "__independent_subtree"
+
+Services = tuple[ResourceElement, ...]
+T = TypeVar("T")
+
+
+class Chance(Protocol):
+    """The methods of random.Random that are used here."""
+
+    def choice(self, items: Sequence[T], /) -> T:
+        """Return one of the items."""
+
+    def sample(self, items: Sequence[T], count: int, /) -> list[T]:
+        """Return `count` of the items in random order."""
+
+
+class EditKind(StrEnum):
+    """The kinds of edits."""
+
+    RENAME_SERVICE = "rename service"
+    RENAME_RESOURCE = "rename resource"
+    RENAME_ALL = "rename service and resources"
+    MOVE = "move resource"
+    MOVE_AND_RENAME = "move and rename resource"
+    SPLIT = "split service"
+    MERGE = "merge services"
+    REMOVE_SERVICE = "remove service"
+    REMOVE_RESOURCE = "remove resource"
+    ADD_SERVICE = "add service"
+    ADD_RESOURCE = "add resource"
+    TOGGLE_INDEPENDENT = "toggle independent subtree"
+    TOGGLE_MISSING_AGENT = "toggle missing agent"
+
+
+class Edited(Struct, frozen=True):
+    """The <service> elements after an update, and a description of each edit in it."""
+
+    services: Services
+    edits: tuple[str, ...]
+
+
+def edit_services(
+    services: Services, rng: Chance, tag: str, new_resource: Callable[[str], ResourceElement]
+) -> Edited:
+    """Apply one to three random edits to at least one <service> element, as a single update would.
+
+    New names contain `tag`, which must differ between calls: the new config_version will do. `new_resource` returns a
+    resource with the given name. References to shared resources stay with their service.
+    """
+    count = rng.choice((1, 1, 2, 3))
+    edits: list[str] = []
+    while len(edits) < count:
+        kind = rng.choice((*EditKind, EditKind.MOVE, EditKind.MOVE, EditKind.MOVE_AND_RENAME))
+        chosen, *others = rng.sample(services, len(services))
+        result = _apply_edit(kind, (chosen, *others), rng, f"{tag}{'abc'[len(edits)]}", new_resource)
+        if result is not None and 0 < len(result) <= max(SERVICES_MAX, len(services)):
+            before = " ".join(describe_service(one) for one in services if one not in result)
+            after = " ".join(describe_service(one) for one in result if one not in services)
+            edits.append(f"{kind}: {before or 'nothing'} -> {after or 'nothing'}")
+            services = tuple(sorted(result, key=_get_name))
+    return Edited(services, tuple(edits))
+
+
+def remove_missing_agents(services: Services) -> Services:
+    """Return the services without the resources that have no agent, so that all of them can start."""
+    return tuple(_remove(one, *(c for c in one.children if c.type == MISSING_TYPE)) for one in services)
+
+
+def describe_service(service: ResourceElement) -> str:
+    """Return `name(resource, ...)`; an asterisk marks an independent subtree."""
+    parts = (f"{c.type}:{_get_name(c)}{'*' if c.get(INDEPENDENT) else ''}" for c in service.children)
+    return f"{_get_name(service)}({', '.join(parts)})"
+
+
+def _apply_edit(
+    kind: EditKind, services: Services, rng: Chance, tag: str, new_resource: Callable[[str], ResourceElement]
+) -> Services | None:
+    """Edit the first service, with the second as the receiver; return None if the edit does not apply."""
+    service, others = services[0], services[1:]
+    renamed = _rename(service, f"s{tag}")
+    own = [child for child in service.children if child.get("ref") is None and child.type != MISSING_TYPE]
+    part = rng.choice(own)
+    rest = _remove(service, part)
+    can_give = len(own) > 1  # every service keeps a resource of its own
+    match kind:
+        case EditKind.RENAME_SERVICE:
+            return renamed, *others
+        case EditKind.RENAME_RESOURCE:
+            return (
+                (_substitute(service, part, _rename(part, f"r{tag}")), *others) if part.get("name") else None
+            )
+        case EditKind.RENAME_ALL:
+            children = tuple(_rename(child, f"r{tag}{n}") for n, child in enumerate(service.children))
+            return replace(renamed, children=children), *others
+        case EditKind.MOVE | EditKind.MOVE_AND_RENAME:
+            moved = part if kind is EditKind.MOVE else _rename(part, f"r{tag}")
+            return (rest, _add(others[0], moved), *others[1:]) if can_give and others else None
+        case EditKind.SPLIT:
+            return (rest, replace(renamed, children=(part,)), *others) if can_give else None
+        case EditKind.MERGE:
+            return (_add(others[0], *service.children), *others[1:]) if others else None
+        case EditKind.REMOVE_SERVICE:
+            return others
+        case EditKind.REMOVE_RESOURCE:
+            return (rest, *others) if can_give else None
+        case EditKind.ADD_SERVICE:
+            return *services, replace(renamed, children=(new_resource(f"r{tag}"),))
+        case EditKind.ADD_RESOURCE:
+            return _add(service, new_resource(f"r{tag}")), *others
+        case EditKind.TOGGLE_INDEPENDENT:
+            plain = tuple(pair for pair in part.attributes if pair[0] != INDEPENDENT)
+            attributes = plain if part.get(INDEPENDENT) else (*plain, (INDEPENDENT, "1"))
+            return _substitute(service, part, replace(part, attributes=attributes)), *others
+        case EditKind.TOGGLE_MISSING_AGENT:
+            complete = remove_missing_agents(services)
+            missing = ResourceElement(type=MISSING_TYPE, attributes=(("name", f"r{tag}"),))
+            return complete if complete != services else (_add(service, missing), *others)
+        case _:
+            assert_never(kind)
+
+
+def _get_name(element: ResourceElement) -> str:
+    return element.get("name") or element.get("ref") or element.get("address") or ""
+
+
+def _rename(element: ResourceElement, name: str) -> ResourceElement:
+    return replace(element, attributes=tuple((k, name if k == "name" else v) for k, v in element.attributes))
+
+
+def _add(service: ResourceElement, *parts: ResourceElement) -> ResourceElement:
+    return replace(service, children=tuple(dict.fromkeys((*service.children, *parts))))
+
+
+def _remove(service: ResourceElement, *parts: ResourceElement) -> ResourceElement:
+    return replace(service, children=tuple(child for child in service.children if child not in parts))
+
+
+def _substitute(service: ResourceElement, old: ResourceElement, new: ResourceElement) -> ResourceElement:
+    return replace(service, children=tuple(new if child is old else child for child in service.children))
