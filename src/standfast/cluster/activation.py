@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from standfast.cluster import leaving, staging
 from standfast.cluster.entry import ConfigWritten
+from standfast.cluster.feature_level import describe_unmet, find_stored_requirement
 from standfast.cluster.founding import new_services
 from standfast.cluster.plan_staleness import MOVED, standing_of
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
@@ -41,6 +42,8 @@ def activate(state: ClusterState, proposal: ActivateConfig) -> ClusterState:
         return state
     if not staging.is_staged(state, request.id):
         return state  # somebody joined meanwhile
+    if unmet := describe_unmet(find_stored_requirement(request.cluster, state.store), state):
+        return finish(replace(state, staging=None), request.id, Code.FAIL, text=unmet, reason="invalid")
     if request.plan and request.plan != standing_of(state):
         return finish(replace(state, staging=None), request.id, Code.FAIL, text=MOVED, reason="moved")
     old, new = state.config, request.cluster

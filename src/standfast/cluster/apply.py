@@ -46,11 +46,11 @@ from standfast.cluster.proposal import (
     SetVotes,
     Tick,
 )
+from standfast.cluster.releases import NEWS_SINCE, ROLLOUT_SINCE
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.request_outcomes import finish
-from standfast.cluster.rollout_state import ROLLOUT_SINCE, RolloutReported, after_report
+from standfast.cluster.rollout_state import RolloutReported, after_report
 from standfast.cluster.state import (
-    NEWS_SINCE,
     ClusterState,
     CutRequest,
     FencedRequest,
@@ -196,6 +196,8 @@ def _apply_proposal(
             return _apply_service_proposal(state, proposal)
         case DeclareVictim():
             return membership.declare_victim(state, proposal)
+        case Tick(protocol=protocol) if protocol:
+            return membership.negotiate_protocol(state, protocol)
         case Refuse() | Tick():
             return state
         case Evict():

@@ -5,6 +5,7 @@ Pure.
 
 from standfast.cluster import staging
 from standfast.cluster.activation import exchanged
+from standfast.cluster.feature_level import describe_unmet, find_stored_requirement
 from standfast.cluster.leaving import stuck_on
 from standfast.cluster.plan_staleness import MOVED, standing_of
 from standfast.cluster.proposal import (
@@ -63,6 +64,7 @@ def _config(state: ClusterState, request: ConfigRequest) -> ActivateConfig | Rej
         return RejectConfig(request=request.id, reason="lost-race", because=TOUCHED)
     objection = (
         _taken_id(state, request.cluster)
+        or describe_unmet(find_stored_requirement(request.cluster, state.store), state)
         or blockade(state, request.cluster)
         # This takes a look at all services, so it is asked once, and not at each decision until then.
         or (staging.is_staged(state, request.id) and exchanged(state, request.cluster))

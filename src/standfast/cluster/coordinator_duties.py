@@ -65,7 +65,7 @@ def _coordinate(session: Session, local_ms: int, wall_s: int) -> tuple[Session, 
             session = replace(session, deciding=True)
     if has_begun(session) and session.synced != view.members:
         joiners = tuple(j for j in policy.joiners(state, seen) if j.incarnation not in session.snapshots)
-        if joiners:
+        if joiners and policy.choose_protocol(state, seen) == state.protocol:
             entries.append(
                 Snapshot(
                     view_id=view.view_id,

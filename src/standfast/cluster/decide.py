@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from standfast.cluster.configuring import HALTING, distribution_end, next_of_config
 from standfast.cluster.entry import Hello, Joiner
+from standfast.cluster.feature_level import find_requirement
 from standfast.cluster.leaving import stuck_on
 from standfast.cluster.membership import may_run_anything
 from standfast.cluster.proposal import (
@@ -28,6 +29,7 @@ from standfast.cluster.proposal import (
     SetLock,
     Tick,
 )
+from standfast.cluster.releases import NEGOTIATION_SINCE
 from standfast.cluster.service_situation import Look, look
 from standfast.cluster.state import (
     PROTOCOL_VERSION_MIN,
@@ -53,6 +55,7 @@ from standfast.services.proposal import Answer
 from standfast.wire.operations import Code
 
 _is_leaving = attrgetter("leaving")
+_protocol = attrgetter("protocol")
 _away_until_ms = attrgetter("away_until_ms")
 
 
@@ -75,6 +78,8 @@ def decide(
     """
     if state.begun_view != seen.view_id:
         return (BeginEpoch(synced=seen.synced, hosts=seen.hosts, because=f"view {seen.view_id}"),)
+    if (protocol := choose_protocol(state, seen)) != state.protocol:
+        return (Tick(because=f"the oldest node speaks protocol version {protocol}", protocol=protocol),)
     some_leave = any(map(_is_leaving, state.members))
     proposals: list[Proposal] = [
         *_daemons_that_stay_away(state, seen, now_ms),
@@ -89,6 +94,17 @@ def decide(
     if not proposals and fencing.needs_stamp(state.fence):
         proposals.append(Tick(because="a fencing failed; the pause before the next attempt begins"))
     return tuple(proposals)
+
+
+def choose_protocol(state: ClusterState, seen: SeenView) -> int:
+    """Return the version that the cluster should speak: the highest that its members and the joining nodes share.
+
+    It is lowered before an older node gets its snapshot, so that node can apply every entry that follows.
+    """
+    lowest = min(map(_protocol, state.members), default=0)
+    if lowest < NEGOTIATION_SINCE:
+        return state.protocol
+    return lowest if seen.synced == seen.members else min((lowest, *map(_protocol, joiners(state, seen))))
 
 
 def joiners(state: ClusterState, seen: SeenView) -> tuple[Joiner, ...]:
@@ -116,6 +132,11 @@ def refusal(state: ClusterState, hello: Hello) -> str | None:
         return (
             f"it speaks protocol versions {hello.protocol_min} to {hello.protocol}, "
             f"the cluster speaks version {state.protocol}"
+        )
+    if hello.protocol < state.protocol and hello.protocol < (required := find_requirement(state)).level:
+        return (
+            f"it speaks protocol version {hello.protocol}, but the cluster requires version {required.level} "
+            f"because {required.reason}; upgrade this node"
         )
     return None
 

@@ -185,8 +185,8 @@ def _of_cluster(
             return "every node checks its fence devices"
         case SetLock(locked=locked):
             return "no service starts" if locked else "services start again"
-        case Tick():
-            return "time goes on"
+        case Tick(protocol=protocol):
+            return f"the cluster speaks protocol version {protocol}" if protocol else "time goes on"
         case _:
             assert_never(proposal)
 

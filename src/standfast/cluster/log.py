@@ -3,6 +3,7 @@
 Pure.
 """
 
+from itertools import zip_longest
 from typing import assert_never
 
 from msgspec.structs import replace
@@ -22,7 +23,7 @@ from standfast.cluster.entry import (
 )
 from standfast.cluster.ledger_sharing_entries import LedgerAsked, LedgerPage
 from standfast.cluster.proposal import Evict, Kill, Refuse
-from standfast.cluster.releases import is_unknown_to_first
+from standfast.cluster.releases import get_kind_version
 from standfast.cluster.replica import (
     Session,
     Unfolded,
@@ -52,7 +53,7 @@ def on_view(session: Session, view: View, local_ms: int) -> tuple[Session, tuple
         quorate=None,
         synced=synced,
         position=0,
-        uncounted=0,
+        unreadable=(),
         backlog=(),
         since_ms=local_ms,
         deciding=False,
@@ -75,8 +76,8 @@ def on_view(session: Session, view: View, local_ms: int) -> tuple[Session, tuple
 
 def on_message(session: Session, sender: NodeId, entry: Entry, local_ms: int) -> Session:
     """Take one message in, at its place of the order."""
-    is_uncounted = is_unknown_to_first(entry.fact if isinstance(entry, Observation) else entry)
-    session = replace(session, position=session.position + 1, uncounted=session.uncounted + is_uncounted)
+    unreadable = _count_unreadable(session.unreadable, entry)
+    session = replace(session, position=session.position + 1, unreadable=unreadable)
     view = session.view
     assert view is not None
     match entry:
@@ -84,7 +85,7 @@ def on_message(session: Session, sender: NodeId, entry: Entry, local_ms: int) ->
             session = _heed(session, entry)
             if session.state is not None:
                 return _fold(session, sender, entry, local_ms)
-            kept = (*session.backlog, Unfolded(session.position, sender, entry, session.uncounted))
+            kept = (*session.backlog, Unfolded(session.position, sender, entry, session.unreadable))
             session = replace(session, backlog=kept)
             return _on_snapshot(session, sender, entry, local_ms) if isinstance(entry, Snapshot) else session
         case Hello():
@@ -102,6 +103,20 @@ def on_message(session: Session, sender: NodeId, entry: Entry, local_ms: int) ->
             return session  # of what has happened, not of what is
         case _:
             assert_never(entry)
+
+
+def _count_unreadable(counts: tuple[int, ...], entry: Entry) -> tuple[int, ...]:
+    """Count the entry for each protocol version that cannot read it."""
+    match entry:
+        case Observation():
+            since = get_kind_version(entry.fact)
+        case Decision():
+            since = max(map(get_kind_version, entry.proposals), default=1)
+        case Request():
+            since = get_kind_version(entry.request)
+        case _:
+            since = get_kind_version(entry)
+    return counts if since == 1 else tuple(map(sum, zip_longest(counts, (1,) * (since - 1), fillvalue=0)))
 
 
 def overdue(session: Session) -> tuple[Session, tuple[Entry, ...]]:

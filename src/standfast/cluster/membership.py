@@ -9,11 +9,12 @@ from msgspec.structs import replace
 
 from standfast.cluster import staging
 from standfast.cluster.entry import Inventory, Joiner
+from standfast.cluster.feature_level import find_requirement
 from standfast.cluster.proposal import BeginEpoch, DeclareVictim
+from standfast.cluster.releases import BROUGHT_SINCE, NEGOTIATION_SINCE, NEWS_SINCE, reset_later_fields
 from standfast.cluster.sparing import others_may_follow
 from standfast.cluster.state import (
     GRACE_MS,
-    NEWS_SINCE,
     Boot,
     ClusterState,
     Member,
@@ -29,8 +30,6 @@ from standfast.services import transitions
 from standfast.services.record import ServiceRecord, ServiceState, held
 from standfast.wire.fencing import AgentRun
 from standfast.wire.ledger import UNANSWERED
-
-BROUGHT_SINCE = 2  # the version of the protocol in which nodes bring newer configurations
 
 
 def begin_epoch(state: ClusterState, begin: BeginEpoch, by: NodeId, view_id: int) -> ClusterState:
@@ -181,23 +180,35 @@ def admit(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState:
             key=lambda b: b.nodeid,
         )
     )
-    protocol = min(m.protocol for m in members)
-    if protocol < NEWS_SINCE:  # an earlier release drops them, and hands the state on without them
-        members = tuple(replace(m, remarks=(), surroundings="") for m in members)
-        state = without_news(state)
     distribution = state.distribution
     if distribution is not None and nodeid not in distribution.waiting:
         distribution = replace(distribution, waiting=tuple(sorted((*distribution.waiting, nodeid))))
-    return replace(
+    state = replace(
         state,
         members=members,
         boots=boots,
-        protocol=protocol,
-        unheard=state.unheard if protocol >= BROUGHT_SINCE else None,
         staging=None if state.staging is None else staging.joined(state.staging, nodeid),
         distribution=distribution,
         ballot=step(state.ballot, Present(tuple(sorted({nodeid, *state.ballot.present})))),
     )
+    return _set_protocol(state, min(m.protocol for m in members))
+
+
+def negotiate_protocol(state: ClusterState, protocol: int) -> ClusterState:
+    """Change the protocol version, if all members can follow and no feature in use needs a higher one."""
+    lowest = min((m.protocol for m in state.members), default=0)
+    if protocol == state.protocol or lowest < max(protocol, NEGOTIATION_SINCE):
+        return state
+    return state if protocol < find_requirement(state).level else _set_protocol(state, protocol)
+
+
+def _set_protocol(state: ClusterState, protocol: int) -> ClusterState:
+    """Reset the fields that an older member drops: it may pass the state on without them, so copies could differ."""
+    if protocol < NEWS_SINCE:  # exactly the fields that version 2 of the protocol resets
+        members = tuple(replace(m, remarks=(), surroundings="") for m in state.members)
+        state = replace(without_news(state), members=members)
+    state = reset_later_fields(state, max(NEWS_SINCE, min(protocol, state.protocol)))
+    return replace(state, protocol=protocol, unheard=state.unheard if protocol >= BROUGHT_SINCE else None)
 
 
 def _restarted(state: ClusterState, nodeid: NodeId) -> ClusterState:
@@ -285,7 +296,10 @@ def depart(
     )
     domain = fencing.forget_attempts_by(domain, nodeid)
     services = tuple(transitions.owner_gone(s, nodeid, reason, state.wall_s) for s in state.services)
-    return replace(_without_member(state, nodeid), fence=domain, services=services)
+    state = replace(_without_member(state, nodeid), fence=domain, services=services)
+    if how != "left" or not state.members:  # otherwise the coordinator proposes it: the node may be rejoining
+        return state
+    return negotiate_protocol(state, min(m.protocol for m in state.members))
 
 
 def life_of(state: ClusterState, nodeid: NodeId) -> Incarnation | None:

@@ -9,10 +9,10 @@ Pure.
 import zlib
 
 from standfast.cluster.entry import ENTRY_BYTES_MAX, Barrier, Entry, decode, encode
+from standfast.cluster.releases import PACKED_SINCE as PACKED_SINCE  # noqa: PLC0414
 from standfast.decoding import UnreadableError
 from standfast.ids import Incarnation
 
-PACKED_SINCE = 2  # the version of the protocol in which nodes read compressed entries, and long messages
 PACK_BYTES = 64 * 1024  # what is longer is compressed
 PLAIN_BYTES_MAX = 1024 * 1024  # as much as the engines of earlier releases take in one message
 UNPACKED_BYTES_MAX = 128 * 1024 * 1024  # longest entry, before it is compressed

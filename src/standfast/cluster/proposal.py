@@ -171,9 +171,13 @@ class SetDrained(Struct, frozen=True, tag=True, kw_only=True):
 
 
 class Tick(Struct, frozen=True, tag=True, kw_only=True):
-    """Nothing but cluster time: begins the holds that wait for it."""
+    """Nothing but cluster time: begins the holds that wait for it.
+
+    `protocol`: the version that the cluster speaks from here on; 0: no change.
+    """
 
     because: str
+    protocol: int = 0
 
 
 Proposal = (

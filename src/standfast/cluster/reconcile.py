@@ -29,11 +29,12 @@ from standfast.cluster.participant_effects import (
     Task,
     WriteConfig,
 )
+from standfast.cluster.releases import NEWS_SINCE, WHOLE_AGAIN_SINCE
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.replica import Identity
 from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.staging import reconcile_staging, wanted_file
-from standfast.cluster.state import NEWS_SINCE, PROTOCOL_VERSION, ClusterState, Member, MemberStatus, is_kept
+from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, Member, MemberStatus, is_kept
 from standfast.cluster.surroundings import Surrounded
 from standfast.fencing import domain as fencing
 from standfast.fencing.finished import is_awaited
@@ -45,7 +46,6 @@ from standfast.services.record import ServiceRecord, arrival
 from standfast.services.tasks import ChangeService, InitializeService, SeekService, ServiceTask, StopService
 from standfast.services.work import Phase, ServiceWork, needs_care, reconcile_service
 
-WHOLE_AGAIN_SINCE = 2  # the version of the protocol in which a node tells that a stopped part runs again
 INITIALIZED_AT_ONCE = 16  # new services; the agents of hundreds would hold the node up until it is missed
 
 

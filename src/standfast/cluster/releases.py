@@ -1,74 +1,143 @@
-"""Nodes of two releases in one cluster: what the log's records have gained since the first version of the protocol.
+"""Nodes of several releases in one cluster: what each version of the cluster protocol has added.
 
-All members fold the same entries and compare fingerprints of their states. A node of an earlier release drops fields that it
-does not know. So while one is a member the fingerprints leave them out, and `apply` computes as that release did
-(ClusterState.protocol is the lowest version among the members).
-Pure. How a field is added: docs/development.md.
+All members apply the same entries and compare digests of their states. A node of an earlier release drops fields that it
+does not know. While one is a member, the digests leave those fields out and `apply` computes what that release computes
+(`ClusterState.protocol` is never higher than the lowest version among the members).
+Pure. How to add a field: docs/development.md.
 """
 
-from collections.abc import Collection
-from typing import Any
+from functools import cache
+from typing import Any, TypeVar
 
-from msgspec import Struct, json, to_builtins
+from msgspec import NODEFAULT, Struct, json, to_builtins
+from msgspec.structs import FieldInfo, fields, replace
 
-TOKEN_SINCE = 2  # the version of nodes that have today's defaults for corosync's token (conf/corosync/release_defaults.py)
+# The protocol version that introduced each behaviour.
+BROUGHT_SINCE = 2  # a node that starts late offers its newer configuration
+LEDGER_SINCE = 2  # nodes keep a ledger and share it
+NEWS_SINCE = 2  # the state has remarks, repeated failures and fence device failures
+PACKED_SINCE = 2  # compressed entries and long messages
+ROLLOUT_SINCE = 2  # rollouts
+SERVES_SINCE = 2  # a Hello says whether the node runs services
+SUPPORT_SINCE = 2  # nodes answer `standfast support`
+TOKEN_SINCE = 2  # the current defaults for corosync's token (conf/corosync/release_defaults.py)
+WHOLE_AGAIN_SINCE = 2  # a node reports that a stopped part of a service runs again
+CONTENT_SINCE = 3  # configurations are compared by content
+NEGOTIATION_SINCE = 3  # the protocol rises when an old node leaves, and is lowered before one joins
+STORE_SINCE = 3  # the durable store
 
-FIELDS_SINCE: dict[int, frozenset[str]] = {
-    2: frozenset(
-        {
-            *("serves", "brought", "newer_config", "unheard", "operator"),
-            *("release", "remarks", "relapses", "device_failures", "unseen_ms"),
-            "surroundings",
-            "packed",
-            "tour",
-            "checked_by",
-        }
-    ),
+FIELDS_SINCE: dict[str, int] = {
+    "Barrier.packed": 2,
+    "ClusterState.relapses": 2,
+    "ClusterState.tour": 2,
+    "ClusterState.unheard": 2,
+    "ConfigRequest.brought": 2,
+    "ConfigRequest.checked_by": 2,
+    "Failed.unseen_ms": 2,
+    "FenceDomain.device_failures": 2,
+    "Hello.release": 2,
+    "Hello.serves": 2,
+    "Inventory.newer_config": 2,
+    "Member.remarks": 2,
+    "Member.surroundings": 2,
+    "Request.operator": 2,
+    "ClusterState.store": 3,
+    "ServiceRequest.permanent": 3,
+    "Tick.protocol": 3,
 }
-"""The fields of replicated records that came with each version, by name: no earlier record has a field of that name."""
+"""The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
-KINDS_SINCE: dict[int, frozenset[str]] = {
-    2: frozenset(
-        {
-            "DeviceFailure",
-            "LedgerAsked",
-            "LedgerPage",
-            "Relapse",
-            "Remark",
-            "Remarked",
-            "SupportAsked",
-            "SupportPage",
-            "Surrounded",
-            *("Rollout", "RolloutChange", "RolloutLine", "RolloutOrder", "RolloutPhase", "RolloutVerb"),
-            "Toured",
-        }
-    ),
+KINDS_SINCE: dict[str, int] = {
+    "DeviceFailure": 2,
+    "LedgerAsked": 2,
+    "LedgerPage": 2,
+    "Relapse": 2,
+    "Remark": 2,
+    "Remarked": 2,
+    "Rollout": 2,
+    "RolloutChange": 2,
+    "RolloutLine": 2,
+    "RolloutOrder": 2,
+    "RolloutPhase": 2,
+    "RolloutVerb": 2,
+    "SupportAsked": 2,
+    "SupportPage": 2,
+    "Surrounded": 2,
+    "Toured": 2,
+    "RecordVersion": 3,
+    "StoredRecord": 3,
 }
-"""The records, and words of vocabularies ("ServiceState.paused"), that came with each version.
+"""The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 
-A node of an earlier one cannot read an entry that has them: none is sent, and none stands in the state, before
-`ClusterState.protocol` is that high; nor is one sent while such a node is in the view and not yet a member.
+An earlier release cannot read them, except inside a field that it drops. None is sent or put into the state before
+`ClusterState.protocol` is that high, nor is one sent while an older node is in the view and not yet a member.
 """
 
-_LATER_KINDS = frozenset[str]().union(*KINDS_SINCE.values())
+_LAST_FIELD_VERSION = max(FIELDS_SINCE.values())
+_Record = TypeVar("_Record", bound=Struct)
 
 
-def is_unknown_to_first(record: Struct) -> bool:
-    """Whether a node of the first release cannot read this entry or fact: it passes over it, and does not count it."""
-    return record.__struct_config__.tag in _LATER_KINDS
+def get_kind_version(record: Struct) -> int:
+    """Return the first protocol version that can read this type of entry, fact, request or proposal."""
+    return KINDS_SINCE.get(_get_name(type(record)), 1)
 
 
 def encoded(part: object, protocol: int) -> bytes:
     """Return the JSON of a part of the state, as a node that speaks this version of the protocol writes it."""
-    if protocol >= max(FIELDS_SINCE):
+    if protocol >= _LAST_FIELD_VERSION:
         return json.encode(part, order="deterministic")
-    later = frozenset(name for version, names in FIELDS_SINCE.items() if version > protocol for name in names)
-    return json.encode(_without(to_builtins(part, order="deterministic"), later))
+    plain = to_builtins(part, order="deterministic")
+    _drop_later_fields(part, plain, protocol)
+    return json.encode(plain)
 
 
-def _without(value: Any, names: Collection[str]) -> Any:
-    if isinstance(value, dict):
-        return {key: _without(part, names) for key, part in value.items() if key not in names}
-    if isinstance(value, list | tuple):
-        return [_without(part, names) for part in value]
+def reset_later_fields(record: _Record, protocol: int) -> _Record:
+    """Return the record with defaults in all fields, at any depth, that were added after this protocol version."""
+    if protocol >= _LAST_FIELD_VERSION:
+        return record
+    changes = {}
+    for field, since in _list_fields(record.__class__):
+        value = getattr(record, field.name)
+        if since <= protocol:
+            reset = _reset_value(value, protocol)
+        else:
+            reset = field.default_factory() if field.default is NODEFAULT else field.default
+        if reset is not value:
+            changes[field.name] = reset
+    return replace(record, **changes) if changes else record
+
+
+def _reset_value(value: object, protocol: int) -> object:
+    """Unchanged values keep their identity, by which callers detect changes."""
+    if isinstance(value, Struct):
+        return reset_later_fields(value, protocol)
+    if isinstance(value, tuple):
+        items = tuple(_reset_value(item, protocol) for item in value)
+        return value if items == value else items
     return value
+
+
+def _drop_later_fields(value: object, plain: Any, protocol: int) -> None:
+    """Remove later fields from `plain`, which is `value` converted to built-in types."""
+    if isinstance(value, Struct):
+        for field, since in _list_fields(value.__class__):
+            if since > protocol:
+                plain.pop(field.encode_name, None)
+            elif isinstance(part := plain.get(field.encode_name), (dict, list, tuple)):
+                _drop_later_fields(getattr(value, field.name), part, protocol)
+    elif isinstance(value, tuple):
+        for item, part in zip(value, plain, strict=True):
+            _drop_later_fields(item, part, protocol)
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            _drop_later_fields(item, plain[key], protocol)
+
+
+@cache
+def _list_fields(kind: Any) -> tuple[tuple[FieldInfo, int], ...]:
+    name = _get_name(kind)
+    return tuple((field, FIELDS_SINCE.get(f"{name}.{field.encode_name}", 1)) for field in fields(kind))
+
+
+def _get_name(kind: type[Struct]) -> str:
+    return str(kind.__struct_config__.tag or kind.__name__)

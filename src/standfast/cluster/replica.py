@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.entry import Checkpoint, Entry, Hello, Joiner, Lineage
 from standfast.cluster.epoch import Epoch
+from standfast.cluster.feature_level import find_requirement
 from standfast.cluster.operator_decisions import Decisions
 from standfast.cluster.service_situation import Look
 from standfast.cluster.state import (
@@ -47,7 +48,7 @@ class Unfolded(Struct, frozen=True):
     position: int
     sender: NodeId
     entry: Entry
-    uncounted: int = 0  # as the session's, after it
+    unreadable: tuple[int, ...] = ()  # as the session's, after it
 
 
 class Session(Struct, frozen=True, kw_only=True):
@@ -67,7 +68,7 @@ class Session(Struct, frozen=True, kw_only=True):
     synced: tuple[NodeId, ...] = ()
     state: ClusterState | None = None
     position: int = 0
-    uncounted: int = 0  # those of them that a node of the first release cannot read
+    unreadable: tuple[int, ...] = ()  # how many of them protocol version 1, 2, ... cannot read
     backlog: tuple[Unfolded, ...] = ()
     since_ms: int = 0
     anchor_ms: int = 0
@@ -136,7 +137,7 @@ def greeting(session: Session) -> Hello:
         incarnation=me.incarnation,
         boot_id=me.boot_id,
         protocol=PROTOCOL_VERSION,
-        protocol_min=PROTOCOL_VERSION_MIN,
+        protocol_min=PROTOCOL_VERSION_MIN if state is None else find_requirement(state).level,
         epoch_seen=last_epoch(session),
         config_version=session.config.config_version,
         votes=dict(ballot_of(session).table.votes).get(me.nodeid, 0),
@@ -163,9 +164,9 @@ def spoken(session: Session) -> int:
 
 
 def place_in_snapshot(at: Session | Unfolded, state: ClusterState, joiners: tuple[Joiner, ...]) -> int:
-    """Return a message's number as a snapshot of this state counts: as the first release does, where that takes part."""
-    has_first = state.protocol == 1 or any(joiner.protocol == 1 for joiner in joiners)
-    return at.position - at.uncounted if has_first else at.position
+    """Return a message's number as the oldest release that takes part counts it: without those that it cannot read."""
+    oldest = min((state.protocol, *(joiner.protocol for joiner in joiners)))
+    return at.position - (at.unreadable[oldest - 1] if 0 < oldest <= len(at.unreadable) else 0)
 
 
 def is_last(session: Session) -> bool:

@@ -19,8 +19,6 @@ from standfast.wire.rollout import (
     RolloutVerb,
 )
 
-ROLLOUT_SINCE = 2  # the version of the protocol in which there are rollouts
-
 
 class RolloutReported(Struct, frozen=True, tag="Toured", kw_only=True):
     """Report: an operator here wants a rollout, or it is to change."""

@@ -9,7 +9,9 @@ from hashlib import blake2b
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from standfast.cluster.durable_store import Store
 from standfast.cluster.epoch import Epoch
+from standfast.cluster.releases import NEWS_SINCE as NEWS_SINCE  # noqa: PLC0414
 from standfast.cluster.releases import encoded
 from standfast.cluster.remarks import Remark
 from standfast.conf.model import Cluster, ClusterNode
@@ -24,8 +26,7 @@ from standfast.wire.fencing import AgentRun
 from standfast.wire.operations import Code
 from standfast.wire.rollout import Rollout
 
-NEWS_SINCE = 2  # the version of the protocol in which remarks, relapses and device failures are kept
-PROTOCOL_VERSION = 2  # the highest version of the log's records that this program speaks
+PROTOCOL_VERSION = 3  # the highest version of the log's records that this program speaks
 PROTOCOL_VERSION_MIN = 1
 GRACE_MS = 10_000  # how long a machine's daemon may be away before the machine is a victim
 OUTCOMES_MAX = 128  # answered requests that are remembered
@@ -303,6 +304,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     unheard: tuple[NodeId, ...] | None = None
     relapses: tuple[Relapse, ...] = ()  # of services that have failed lately, sorted by their names
     rollout: Rollout | None = field(default=None, name="tour")  # the one that is under way, or the last
+    store: Store = ()
 
     @property
     def present_epoch(self) -> Epoch:

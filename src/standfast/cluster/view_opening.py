@@ -11,11 +11,11 @@ from standfast.cluster.entry import Hello, Joiner, Lineage, Open, Snapshot
 from standfast.cluster.epoch import remembers_nothing_later
 from standfast.cluster.founding import form
 from standfast.cluster.operator_decisions import with_decisions
+from standfast.cluster.releases import SERVES_SINCE
 from standfast.cluster.replica import Session, ballot_of
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_majority
 
-SERVES_SINCE = 2  # the version of the protocol in which a Hello tells it
 OPEN_WAIT_MS = 3_000  # how long a view waits for the Hello of a member that says nothing
 
 _nodeid = attrgetter("nodeid")

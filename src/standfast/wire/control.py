@@ -22,6 +22,8 @@ from standfast.wire.why_not_elsewhere import GetOtherPlaces, OtherPlaces
 
 PROTOCOL_VERSION = 1
 LINE_BYTES_MAX = 32 * 1024 * 1024  # longest line on the control socket
+PERMANENT = "permanent"  # an operator's decision that survives a cold start
+UNTIL_FULL_STOP = "until-full-stop"  # one that is forgotten once the whole cluster has been off
 
 
 class GetStatus(Struct, frozen=True, tag="status"):
@@ -44,6 +46,13 @@ class OperateService(Struct, frozen=True, tag="service", kw_only=True):
     service: ServiceName
     target: str | None = None
     by_domain: bool = False
+
+
+class OperatePermanently(OperateService, frozen=True, tag="service-permanent", kw_only=True):
+    """Enable, disable, freeze or unfreeze a service so that the decision survives a cold start.
+
+    It has its own tag so that an older daemon rejects it, instead of making the decision temporary.
+    """
 
 
 class LockServices(Struct, frozen=True, tag="lock"):
@@ -113,6 +122,7 @@ Call = (
     GetStatus
     | AwaitStatus
     | OperateService
+    | OperatePermanently
     | PlanOperation
     | LockServices
     | DrainNode
@@ -191,6 +201,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     silent_s: int = (
         0  # Unix time since which nothing is heard of it although services may run there; 0: all is well
     )
+    drain_lifetime: str = ""  # PERMANENT or UNTIL_FULL_STOP; "" if it is not drained
 
 
 class ServiceStatus(Struct, frozen=True, kw_only=True):
@@ -207,6 +218,9 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     because: str = ""
     under_way: bool = False  # an operation on it is not over, though it may be stopped just now
     remark: str = ""  # what an operator should know of it as the node that answers sees it
+    # How long an operator's decision lasts: PERMANENT or UNTIL_FULL_STOP; "" if there is none.
+    state_lifetime: str = ""  # it is disabled, or it is enabled although autostart is off
+    freeze_lifetime: str = ""
 
 
 class Status(Struct, frozen=True, tag="status", kw_only=True):

@@ -1,6 +1,6 @@
 """What the records of the ordered log consist of: their fields and the words of their vocabularies.
 
-`released_records.json` beside this file has them as the first version of the protocol knows them.
+`released_records*.json` beside this file have them as each released version of the protocol knows them.
 To print those of the code as it is: python -m standfast.cluster.tests.log_records
 """
 
@@ -13,7 +13,10 @@ from msgspec import inspect
 
 from standfast.cluster.entry import Entry
 
-RELEASED = Path(__file__).with_name("released_records.json")
+RELEASED = {
+    1: Path(__file__).with_name("released_records.json"),
+    2: Path(__file__).with_name("released_records_2.json"),
+}
 
 
 def log_records():

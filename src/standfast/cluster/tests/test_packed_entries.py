@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from standfast.cluster import packed_entries
 from standfast.cluster.entry import Barrier, Entry, Inventory, Open, decode, encode
-from standfast.cluster.packed_entries import PACKED_SINCE, PLAIN_BYTES_MAX, pack, unpack
+from standfast.cluster.packed_entries import PLAIN_BYTES_MAX, pack, unpack
+from standfast.cluster.releases import PACKED_SINCE
 from standfast.cluster.replica import spoken
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.tests.cluster_story import ClusterStory

@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Entry, Observation
 from standfast.cluster.failure_forecast import vital_nodes
 from standfast.cluster.participant import Participant, permission
-from standfast.cluster.rollout_state import ROLLOUT_SINCE, RolloutReported
+from standfast.cluster.releases import ROLLOUT_SINCE
+from standfast.cluster.rollout_state import RolloutReported
 from standfast.node.control.control_socket import Reply
 from standfast.node.control.who_asks import asking
 from standfast.wire.control import Failure

@@ -6,6 +6,7 @@ from itertools import count
 
 from standfast.cluster.entry import Entry
 from standfast.cluster.participant import Participant
+from standfast.cluster.releases import SUPPORT_SINCE
 from standfast.cluster.replica import Session
 from standfast.cluster.support_entries import SupportAsked, SupportPage
 from standfast.ids import NodeId
@@ -13,7 +14,6 @@ from standfast.node.control.control_socket import Reply
 from standfast.wire.control import LINE_BYTES_MAX, Failure, Progress
 from standfast.wire.support import WORD_CHARS_MAX, GatherSupport, NodePart, NodeParts, shares
 
-SPOKEN_SINCE = 2  # the version of the protocol in which nodes can be asked
 SILENCE_S_MAX = (
     20.0  # longest wait for the next piece from anybody; who has not told all by then does not answer
 )
@@ -90,7 +90,7 @@ class _Asked:
         self._parts: dict[NodeId, NodePart] = {}
         self._untold: list[str] = []
         here = () if session.view is None else session.view.members
-        speaks = {h.nodeid for h in session.hellos if h.protocol >= SPOKEN_SINCE}
+        speaks = {h.nodeid for h in session.hellos if h.protocol >= SUPPORT_SINCE}
         can_ask = speaks >= set(here)  # a node of an earlier release could not read the question
         for nodeid in sorted({*self._names, *here} - {session.me.nodeid}):
             if nodeid not in here:

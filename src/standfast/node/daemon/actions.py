@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from standfast.cluster.brought_config import may_be_taken_later
 from standfast.cluster.entry import Entry, Request, Snapshot
 from standfast.cluster.epoch import Epoch
-from standfast.cluster.packed_entries import PACKED_SINCE, bytes_max, pack
+from standfast.cluster.packed_entries import bytes_max, pack
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_effects import (
     AnswerRequest,
@@ -36,6 +36,7 @@ from standfast.cluster.participant_events import (
     EpochStored,
     Event,
 )
+from standfast.cluster.releases import PACKED_SINCE
 from standfast.cluster.replica import spoken
 from standfast.engine.contract import Engine
 from standfast.fencing.domain import CancelAttempt, StartAttempt

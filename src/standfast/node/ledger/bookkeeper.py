@@ -11,6 +11,7 @@ from standfast.cluster.ledger_lines import Moment, first_lines, found_lines, is_
 from standfast.cluster.own_ledger_lines import Absent, LastSign, UnheardNews, own_lines, started_line
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import Delivered, Event
+from standfast.cluster.releases import LEDGER_SINCE
 from standfast.cluster.replica import Identity
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.timers import Lateness, lateness
@@ -21,7 +22,6 @@ from standfast.node.files.ledger import Ledger
 from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine
 
 AT_ONCE = Lateness(0, 0)  # the other engines see a connection end
-LEDGER_SINCE = 2  # the version of the protocol whose nodes keep a ledger, and tell each other
 TEXT_CHARS_MAX = 1000  # of what a program said; "…" ends what was cut
 
 

@@ -12,10 +12,11 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Entry
 from standfast.cluster.ledger_sharing_entries import LedgerAsked, LedgerPage
 from standfast.cluster.participant import Participant, permission
+from standfast.cluster.releases import LEDGER_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.ids import NodeId
 from standfast.node.files.ledger import Ledger
-from standfast.node.ledger.bookkeeper import LEDGER_SINCE, now_ms
+from standfast.node.ledger.bookkeeper import now_ms
 from standfast.node.ledger.clock_difference import SKEW_MS, ClockDifferences
 from standfast.wire.ledger import Gap, LedgerLine, encode_line, read_lines
 

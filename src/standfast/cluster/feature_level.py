@@ -1,0 +1,60 @@
+"""The required feature level: the lowest protocol version that understands every feature in use.
+
+A node sends it as `Hello.protocol_min`. It is checked when a node joins, when a cluster is founded and when a configuration
+is activated, so an older node never causes state to be dropped that safety or an operator's decision depends on.
+Pure.
+"""
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from standfast.cluster.durable_store import DISABLED, ENABLED, FREEZE, SERVICE, Store
+from standfast.cluster.releases import STORE_SINCE
+from standfast.cluster.state import PROTOCOL_VERSION_MIN, ClusterState
+from standfast.conf.model import Cluster
+from standfast.ids import ServiceName
+
+
+class Requirement(Struct, frozen=True, order=True):
+    """A protocol version, and the feature in use that needs it, as a clause for operators."""
+
+    level: int = PROTOCOL_VERSION_MIN
+    reason: str = ""
+
+
+def find_requirement(state: ClusterState) -> Requirement:
+    """Return the feature level that a running cluster requires of its members."""
+    return max(_list_running_features(state))
+
+
+def find_stored_requirement(config: Cluster, store: Store) -> Requirement:
+    """Return the feature level that a node's configuration and durable store require."""
+    return max((Requirement(), *_list_stored_features(config, store)))
+
+
+def describe_unmet(requirement: Requirement, state: ClusterState) -> str:
+    """Return why the cluster cannot start to use a feature; "" if it can."""
+    if requirement.level <= state.protocol:
+        return ""
+    old = ", ".join(state.name_of(m.nodeid) for m in state.members if m.protocol < requirement.level)
+    return (
+        f"protocol version {requirement.level} is required ({requirement.reason}), but the cluster speaks version "
+        f"{state.protocol}; upgrade {old or 'the node that is joining'} first"
+    )
+
+
+def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
+    yield find_stored_requirement(state.config, state.store)
+
+
+def _list_stored_features(config: Cluster, store: Store) -> Iterator[Requirement]:
+    """Permanent decisions count only where an older release would do something else after a cold start."""
+    decided = [record for record in store if record.permanent and record.kind in (SERVICE, FREEZE)]
+    if not decided:
+        return
+    defaults = {service.name: ENABLED if service.autostart else DISABLED for service in config.rm.services}
+    for record in decided:
+        if record.permanent != defaults.get(ServiceName(record.name), record.permanent):
+            word = "frozen" if record.kind == FREEZE else record.permanent
+            yield Requirement(STORE_SINCE, f"{record.name} is permanently {word}")
