@@ -17,6 +17,7 @@ OWN_AGENT = (
 )
 AGENT_PATH = "/sbin:/usr/sbin:/bin:/usr/bin"  # rgmanager gives none; scripts of other people need one
 CANNOT_EXECUTE = 1  # the exit code to report for an agent that is gone or cannot be executed
+UNIMPLEMENTED = 3  # exit code: the agent does not know the action
 NOT_INSTALLED = 5  # exit code: the program behind the resource is not installed
 NOT_RUNNING = 7  # exit code of a check: certainly nothing of the resource runs here
 LEADING = 8  # exit code of an OCF agent's check: it runs, and is the one that leads
@@ -29,7 +30,7 @@ _TEXTS = {
     0: "success",
     1: "generic error",
     2: "invalid argument(s)",
-    3: "function not implemented",
+    UNIMPLEMENTED: "function not implemented",
     4: "insufficient privileges",
     NOT_INSTALLED: "program not installed",
     6: "program not configured",
@@ -47,6 +48,7 @@ class AgentOperation(StrEnum):
     RECOVER = "recover"
     RECONFIG = "reconfig"
     MIGRATE = "migrate"
+    CAN_SPARE = "can-spare"  # optional and read-only: may this node be shut down now?
 
 
 class MigrateOutcome(StrEnum):

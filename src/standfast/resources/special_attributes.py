@@ -11,7 +11,7 @@ from standfast.conf.model import Arguments, ResourceElement
 from standfast.resources.agent import Action, AgentMetadata, is_true, read_number, read_time_s
 from standfast.resources.resource import Independence, Place
 
-RUN_ACTIONS = ("start", "stop", "status", "recover", "reconfig", "migrate")
+RUN_ACTIONS = ("start", "stop", "status", "recover", "reconfig", "migrate", "can-spare")
 """The actions that the daemon ever runs."""
 
 PLACE_ATTRIBUTES = (

@@ -1,0 +1,55 @@
+"""The drain that a rollout makes, and when the coordinator lifts it to keep services available.
+
+A rollout never begins the turn of a node that is already drained. From then until the turn ends or the rollout is cancelled,
+the node's drain belongs to the rollout. Every other drain belongs to an operator and is never lifted automatically. Pure.
+"""
+
+from msgspec.structs import replace
+
+from standfast.cluster.proposal import SetDrained
+from standfast.cluster.state import ClusterState
+from standfast.ids import NodeId
+from standfast.services.placement import candidates
+from standfast.services.record import Goal, ServiceRecord, ServiceState
+from standfast.services.situation import Situation
+from standfast.wire.rollout import RolloutPhase
+
+_DOWN = (ServiceState.STOPPED, ServiceState.RECOVERING)
+
+
+def find_rollout_drain(state: ClusterState) -> NodeId | None:
+    """Return the node that is drained by a running or stopped rollout, if there is one."""
+    rollout = state.rollout
+    if rollout is None or rollout.is_over or rollout.phase is RolloutPhase.WAITING:
+        return None
+    return next((d.nodeid for d in state.drained if state.name_of(d.nodeid) == rollout.node), None)
+
+
+def lift_rollout_drain(state: ClusterState, situation: Situation) -> tuple[SetDrained, ...]:
+    """Propose to undrain the rollout's node if a service is down and no other node can run it.
+
+    A service that the rollout may stop counts only when no other node takes services at all.
+    """
+    nodeid = find_rollout_drain(state)
+    if state.rollout is None or nodeid is None or situation.locked or situation.returning:
+        return ()
+    if nodeid not in situation.drained or nodeid in situation.leaving:
+        return ()
+    others = situation.around
+    alone = replace(others, online=(nodeid,))
+    may_stop = state.rollout.order.may_stop if others.online else ()
+    for record in state.services:
+        if record.state not in _DOWN or record.name in may_stop or not _is_wanted(record):
+            continue
+        service = others.services.get(record.name)
+        if service and not candidates(service, record, others) and candidates(service, record, alone):
+            because = f"a rollout had drained it, and no other node is left to run {record.name}"
+            return (SetDrained(request="", nodeid=nodeid, drained=False, because=because),)
+    return ()
+
+
+def _is_wanted(record: ServiceRecord) -> bool:
+    """Whether the cluster would start this stopped service if it had a node for it."""
+    if record.intent is not None:
+        return record.intent.goal not in (Goal.STOP, Goal.DISABLE, Goal.REMOVE)
+    return not record.parked and not record.frozen
