@@ -12,7 +12,7 @@ from lxml import etree
 from standfast.conf.document import BLANKS, Comment, Document, Element, Instruction, Node, Text
 from standfast.conf.findings import NOWHERE, Finding, Spot, fatal, render_finding, warning
 from standfast.conf.model import Arguments
-from standfast.conf.redact import SECRET_NEARBY
+from standfast.conf.redact import contains_secret
 from standfast.conf.source_positions import (
     Lines,
     Places,
@@ -164,7 +164,7 @@ def _syntax_finding(bad: etree.XMLSyntaxError, text: str, begin: Spot) -> Findin
     typeset = None if said.startswith(_OF_TAGS) else typeset_sign(rows, spot)
     if typeset is not None:
         return typeset
-    if SECRET_NEARBY.search("\n".join(rows[max(0, spot.line - 2) : spot.line])):
+    if contains_secret("\n".join(rows[max(0, spot.line - 2) : spot.line])):
         # The parser quotes what it stumbled over, and that may be a piece of a password.
         said = "near a password; look here for a missing quote, or a bare & or <"
     return fatal(spot, "I01", f"not well-formed: {' '.join(said.split())}")

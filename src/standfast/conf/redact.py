@@ -16,23 +16,90 @@ QUOTES_MAX = 100  # of one finding; in one with more, everything between them is
 _SECRET = frozenset({"community", "key", "secret", "identity_file_contents"})
 _SECRET_OF_DEVICES = "token"  # of a service in the network; <totem> has one, too, which is a time
 _DEVICES = frozenset({"fencedevice", "device"})
-_SECRET_ENDS = ("passwd", "password", "_pass", "secret_key", "access_key", "apikey", "api_key", "api_token")
-_SECRET_NAME = (
-    rf"(?:[\w.-]*(?:{'|'.join(_SECRET_ENDS)})|community|key|secret|pass)"  # pass: in options of mounts
+_SECRET_ENDS = (
+    *("passwd", "password", "passphrase", "_pass", "_pwd", "_secret", "_token"),
+    *("secret_key", "access_key", "apikey", "api_key", "hexadecimal_kg"),
 )
+_SECRET_END = rf"[\w.-]*(?:{'|'.join(_SECRET_ENDS).replace('_', '[_-]')})"
+_SECRET_NAME = rf"(?:{_SECRET_END}|community|key|secret|pass)"  # pass: in options of mounts
 _QUOTED = rare(rf"""(?<![\w.-])({_SECRET_NAME}\s*=\s*)("[^"]*"?|'[^']*'?|[^\s"'<>]+)""", re.IGNORECASE)
 
 _TOKEN = r"token\s*=(?!\s*[\"']?\d+(?:[\"'\s/>]|$))"  # not the time, in text that is no element
 _QUOTED_TOKEN = rare(rf"""(?<![\w.-])({_TOKEN}\s*)("[^"]*"?|'[^']*'?|[^\s"'<>]+)""", re.IGNORECASE)
-_INSIDE = re.compile(rf"(?<![\w.-])({_SECRET_NAME}=)([^\s,;]+)", re.IGNORECASE)
 
-SECRET_NEARBY = re.compile(rf"(?<![\w.-])(?:{_SECRET_NAME}\s*=|{_TOKEN})", re.IGNORECASE)
-"""Found in any text that writes a secret attribute."""
+_IN_QUOTES = r""""(?:[^"\\]|\\.)*"|'[^']*'|\\."""
+_WORD = rf"(?:{_IN_QUOTES}|\S)+"  # one word of a command line
+_LATER = (
+    r"\s(?:.{0,500}?\s)??"  # between a program and its option; bounded, so that matching takes linear time
+)
+_EMBEDDED = tuple(
+    (hint, rare(pattern, re.IGNORECASE))
+    for hint, pattern in (
+        (
+            "-",
+            rf"(?<![\w.-])(-(?!-(?:no|ask|skip)-)(?:{_SECRET_END}|-?(?:token|secret|community|requirepass|masterauth))(?:=|\s+(?!--)))({_WORD})",
+        ),
+        ("=", rf"(?<![\w.-])((?:{_SECRET_NAME}|token(?!=[\"']?\d+\b))=)((?:{_IN_QUOTES}|[^\s,;])+)"),
+        ("://", r"(://[^\s/:]*:)([^\s/]+)(?=@)"),
+        (":", r"""(authorization:\s*(?:(?:basic|bearer|token)\s+)?)([^\s"']+)"""),
+        ("-p", rf"(\b(?:mysql|mariadb)[\w-]{{0,20}}{_LATER}(?-i:-p))({_WORD})"),
+        ("-p", rf"(\b(?:sshpass\s+|fence_\w+{_LATER})(?-i:-p)\s*)({_WORD})"),
+        ("-P", rf"(\bipmitool{_LATER}(?-i:-P)\s*)({_WORD})"),
+        ("-a", rf"(\bredis-cli{_LATER}-a\s+)({_WORD})"),
+        ("-u", rf"(\bcurl{_LATER}(?:-u|--user)\s+[^\s:]*:)({_WORD})"),
+    )
+)
+"""Secrets inside a value. Group 1 precedes the secret, group 2 is the secret; a value without the hint cannot match."""
+
+_MARKUP = rare(r"""((?<![\w.-])[\w.-]+="|"\s*/?>|<!--|-->)""")  # separates values in text that is not parsed
+_SECRET_ATTRIBUTE = rare(rf"(?<![\w.-])(?:{_SECRET_NAME}\s*=|{_TOKEN})", re.IGNORECASE)
+
+
+def contains_secret(text: str) -> bool:
+    """Whether unparsed configuration text contains a secret, as an attribute or inside a value."""
+    return _SECRET_ATTRIBUTE().search(text) is not None or any(
+        hint != "=" and hint in text and pattern().search(text) for hint, pattern in _EMBEDDED
+    )
+
+
+def find_embedded_secrets(value: str) -> list[str]:
+    """Return the secrets inside a value, such as a command line or a URL, without their quotes."""
+    return [_strip_quotes(value[start:end]) for start, end in _locate_embedded(value)]
+
+
+def _locate_embedded(value: str) -> list[tuple[int, int]]:
+    """Return the start and end of each secret inside a value, in order, with overlapping ones merged."""
+    if "=" not in value and " " not in value and ":" not in value:  # true of nearly all values
+        return []
+    spans: list[tuple[int, int]] = []
+    for start, end in sorted(
+        match.span(2) for hint, pattern in _EMBEDDED if hint in value for match in pattern().finditer(value)
+    ):
+        if spans and start <= spans[-1][1]:
+            spans[-1] = (spans[-1][0], max(end, spans[-1][1]))
+        else:
+            spans.append((start, end))
+    return spans
+
+
+def _strip_quotes(word: str) -> str:
+    return word.strip("\"'")
+
+
+def _replace_embedded(value: str, mask: Callable[[str], str]) -> str:
+    """Replace each secret inside a value by its `mask`, keeping the quotes around it."""
+    pieces, done = [], 0
+    for start, end in _locate_embedded(value):
+        if secret := _strip_quotes(value[start:end]):
+            at = value.index(secret, start)
+            pieces += [value[done:at], mask(secret)]
+            done = at + len(secret)
+    return "".join(pieces) + value[done:]
 
 
 def is_secret(name: str, element: str) -> bool:
     """Whether an attribute of this name holds a secret, in an element of that name."""
-    lowered = name.lower()
+    lowered = name.lower().replace("-", "_")
     return (
         lowered in _SECRET
         or lowered.endswith(_SECRET_ENDS)
@@ -54,18 +121,13 @@ def redact_arguments(arguments: Arguments, element: str) -> Arguments:
 
 def redact_value(value: str) -> str:
     """Return an attribute's value with a secret inside it hidden, such as a password in the options of a mount."""
-    return _INSIDE.sub(lambda match: f"{match[1]}{HIDDEN}", value) if "=" in value else value
+    return _replace_embedded(value, lambda _: HIDDEN)
 
 
 def replace_secrets(arguments: Arguments, element: str, mask: Callable[[str], str]) -> Arguments:
     """Return the attributes of an element with `mask` of each secret in its place."""
     return tuple(
-        (
-            name,
-            mask(value)
-            if is_secret(name, element)
-            else _INSIDE.sub(lambda match: f"{match[1]}{mask(match[2])}", value),
-        )
+        (name, mask(value) if is_secret(name, element) else _replace_embedded(value, mask))
         for name, value in arguments
     )
 
@@ -73,7 +135,8 @@ def replace_secrets(arguments: Arguments, element: str, mask: Callable[[str], st
 def redact_text(text: str) -> str:
     """Return free text, such as a comment, with what looks like a secret attribute hidden."""
     hidden = _QUOTED().sub(lambda match: f'{match[1]}"{HIDDEN}"', text)
-    return _QUOTED_TOKEN().sub(lambda match: f'{match[1]}"{HIDDEN}"', hidden)
+    hidden = _QUOTED_TOKEN().sub(lambda match: f'{match[1]}"{HIDDEN}"', hidden)
+    return "".join(redact_value(piece) for piece in _MARKUP().split(hidden))
 
 
 def redact_element(element: Element) -> Element:
@@ -101,8 +164,8 @@ def secrets_of(document: Document) -> frozenset[str]:
         for name, value in element.attributes:
             if is_secret(name, element.name):
                 found.add(value)
-            elif "=" in value:
-                found.update(match[2] for match in _INSIDE.finditer(value))
+            else:
+                found.update(find_embedded_secrets(value))
     return frozenset(found - {""})
 
 
@@ -111,6 +174,7 @@ def secrets_in_text(text: str) -> frozenset[str]:
     found = {
         match[2].strip("\"'") for pattern in (_QUOTED, _QUOTED_TOKEN) for match in pattern().finditer(text)
     }
+    found.update(secret for piece in _MARKUP().split(text) for secret in find_embedded_secrets(piece))
     return frozenset(found - {""})
 
 
@@ -119,7 +183,7 @@ def hide_secrets(text: str, arguments: Arguments, element: str) -> str:
     if not text:  # as with nearly every check
         return text
     found = {value for name, value in arguments if is_secret(name, element)}
-    found.update(match[2] for _, value in arguments for match in _INSIDE.finditer(value))
+    found.update(secret for _, value in arguments for secret in find_embedded_secrets(value))
     for secret in sorted(found - {""}, key=len, reverse=True):  # one may be the beginning of another
         text = text.replace(secret, HIDDEN)
     return text

@@ -14,7 +14,7 @@ from standfast.conf.findings import Finding, error, warning
 from standfast.conf.grammar_checks import unknown_attribute
 from standfast.conf.machine import Machine
 from standfast.conf.messaging_build import fence_devices, nodes_of, text_of, word_of
-from standfast.conf.redact import is_mask, is_secret, redact_value
+from standfast.conf.redact import HIDDEN, find_embedded_secrets, is_mask, is_secret
 from standfast.conf.resource_manager import GROUPS, SERVICE, read_time_s, service_name
 from standfast.conf.service_checks import check_left_out
 from standfast.conf.spelling import did_you_mean, nearest
@@ -126,7 +126,14 @@ def check_secrets(elements: Sequence[Element]) -> Iterator[Finding]:
             kind = known.get(name)
             if kind is None:
                 kind = known[name] = _kind(name, element.name)
-            if not kind.is_secret and "=" in value and redact_value(value) != value:
+            embedded = () if kind.is_secret else find_embedded_secrets(value)
+            if HIDDEN in embedded:
+                yield error(
+                    element.at(name),
+                    "I78",
+                    f"{element.name}/@{name} contains a masked password ({HIDDEN}); replace it with the real password",
+                )
+            elif any(embedded):
                 yield warning(
                     element.at(name),
                     "I72",

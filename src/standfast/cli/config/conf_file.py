@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 
-from standfast.conf.redact import SECRET_NEARBY
+from standfast.conf.redact import contains_secret
 from standfast.errors import StandfastError
 
 MODE = 0o640  # widest mode of a file that we write
@@ -37,7 +37,7 @@ def read_file(path: str, bytes_max: int) -> bytes:
 
 def mend_mode(path: str, text: str) -> str | None:
     """Take away what others may do with a file whose text has a password, and say so; None where nothing was wrong."""
-    if not SECRET_NEARBY.search(text):
+    if not contains_secret(text):
         return None
     target = Path(os.path.realpath(path))
     try:

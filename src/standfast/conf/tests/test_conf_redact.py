@@ -1,17 +1,22 @@
+from xml.sax.saxutils import quoteattr
+
 import pytest
 
 from standfast.conf.document import Comment, Element, Text
 from standfast.conf.findings import NOWHERE, Spot, warning
 from standfast.conf.parse import parse
 from standfast.conf.redact import (
-    SECRET_NEARBY,
+    contains_secret,
+    hide_secrets,
     is_secret,
     redact_arguments,
     redact_document,
     redact_findings,
     redact_text,
+    redact_value,
     secrets_of,
 )
+from standfast.conf.semantic_checks import check_secrets
 from standfast.conf.write import canonical
 
 SECRET = [
@@ -23,6 +28,9 @@ SECRET = [
     "secret",
     "Root_Password",
     "test_pass",
+    "hexadecimal_kg",
+    "secret-key",
+    "client_secret",
     "token",
 ]
 PLAIN = ["name", "login", "key_file", "keyfile", "passwd_script", "secretary", "identity_file"]
@@ -88,7 +96,7 @@ def test_token_of_a_device_is_a_secret_and_that_of_totem_a_time() -> None:
     ],
 )
 def test_file_with_a_secret_is_known_by_its_text(text: str, near: bool) -> None:
-    assert bool(SECRET_NEARBY.search(text)) is near
+    assert contains_secret(text) is near
 
 
 def test_unfinished_quotes_are_hidden_too() -> None:
@@ -104,3 +112,51 @@ def test_findings_do_not_quote_secrets() -> None:
     assert redact_findings((warning(NOWHERE, "I52", 'x: unknown value "b0gus" ignored'),), document) == (
         warning(NOWHERE, "I52", 'x: unknown value "****" ignored'),
     )
+
+
+@pytest.mark.parametrize(
+    ("template", "secret"),
+    [
+        ("/bin/app --password {} --port 80", "b0gus"),
+        ("/bin/app --db-password={} -v", "b0,gus;1"),
+        ("/bin/app --api-key '{}' -v", "b0 gus"),
+        ("/bin/app -token {}", "b0gus"),
+        ("APP_SECRET='{}' LANG=C", "b0 gus"),
+        ("user=a,pass={},ro", "b0gus"),
+        ("postgres://app:{}@db/app", "b0@gus"),
+        ("redis://:{}@db", "b0gus"),
+        ("https://host/?token={}", "b0gus"),
+        ("/usr/bin/mysqldump -P3306 -p{} shop", "b0gus"),
+        ("/usr/bin/sshpass -p {} ssh -p 22 host", "b0gus"),
+        ("/usr/bin/ipmitool -p 623 -P {}", "b0gus"),
+        ("/usr/bin/redis-cli -a {} ping", "b0gus"),
+        ("/usr/bin/curl -u app:{} host", "b0gus"),
+        ("/usr/bin/curl -H 'Authorization: Bearer {}' host", "b0gus"),
+    ],
+)
+def test_embedded_secret_is_masked_everywhere(template: str, secret: str) -> None:
+    value = template.format(secret)
+    text = f"<process command={quoteattr(value)}/>"
+    document = parse("f", text.encode())
+    assert redact_value(value) == template.format("****")
+    assert secrets_of(document) == {secret}
+    assert contains_secret(text)
+    assert "gus" not in redact_text(text)
+    assert hide_secrets(f"bad: {secret}", document.root.attributes, "process") == "bad: ****"
+    assert [one.code for one in check_secrets([document.root, redact_document(document).root])] == [
+        "I72",
+        "I78",
+    ]
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "/bin/app --password-file /etc/pw --key /etc/key.pem -p 80",
+        "/usr/bin/psql --no-password shop",
+        "/bin/app --password --verbose",
+        "http://host:8080/a@b ssh://git@host:22",
+    ],
+)
+def test_value_without_a_secret_is_shown(value: str) -> None:
+    assert redact_value(value) == value

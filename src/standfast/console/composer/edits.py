@@ -10,7 +10,7 @@ from standfast.conf.document import Document, Element
 from standfast.conf.edit.amend import add as added_child
 from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.edit.splice import apply_splices, change_attributes, move_child, remove_child
-from standfast.conf.redact import is_secret
+from standfast.conf.redact import is_secret, redact_value
 from standfast.conf.resource_manager import GROUPS, SECTIONS
 from standfast.console.composer.places import Found, at, children, label_of
 from standfast.console.composer.references import name_of, uses_of
@@ -49,7 +49,8 @@ def change(
     changes: dict[str, str | None] = {}
     for name, value in values.items():
         keeps = not value and is_secret(name, element.name)
-        if value != (element.get(name) or "") and not keeps:
+        current = element.get(name) or ""
+        if value not in {current, redact_value(current)} and not keeps:
             changes[name] = value or None
     changes |= {name: None for name in forgotten if not values.get(name)}
     splices = list(change_attributes(document, element, changes))

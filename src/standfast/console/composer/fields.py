@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from standfast.conf.document import BLANKS, Element
 from standfast.conf.edit.ccs_tool_edits import check_characters
 from standfast.conf.grammar import Attribute, Kind
-from standfast.conf.redact import is_secret
+from standfast.conf.redact import HIDDEN, is_secret, redact_value
 from standfast.conf.values import read_flag, read_integer
 from standfast.errors import ConfError
 
@@ -90,6 +90,9 @@ def complaints(fields: Sequence[Field], typed: Mapping[str, str]) -> Iterator[st
             continue
         if value == field.value:
             continue
+        if HIDDEN in value and HIDDEN in field.value:
+            yield f"{field.name} was changed and still contains {HIDDEN}; type the password again"
+            continue
         try:
             check_characters(value, field.name)
         except ConfError as failure:
@@ -114,7 +117,7 @@ def _filled(field: Field, value: str, kind: str) -> Field:
             value = str(int(flag))
     return replace(
         field,
-        value="" if secret else value,
+        value="" if secret else redact_value(value),
         choices=choices,
         is_secret=secret,
         is_kept=secret and bool(value),

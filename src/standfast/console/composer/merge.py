@@ -19,7 +19,7 @@ from standfast.conf.edit.splice import (
     remove_child,
 )
 from standfast.conf.parse import parse
-from standfast.conf.redact import HIDDEN, is_secret
+from standfast.conf.redact import HIDDEN, is_secret, redact_value
 from standfast.console.composer.edits import FILE
 from standfast.console.composer.places import Found, at, children
 from standfast.console.composer.references import name_of
@@ -137,4 +137,4 @@ def _comments(document: Document) -> Iterator[str]:
 def _shown(element: Element, name: str, value: str | None) -> str:
     if value is None:
         return "not set"
-    return HIDDEN if is_secret(name, element.name) else f'"{value}"'
+    return HIDDEN if is_secret(name, element.name) else f'"{redact_value(value)}"'

@@ -16,7 +16,7 @@ from queue import SimpleQueue
 from threading import Thread
 from typing import TypeVar
 
-from standfast.conf.redact import SECRET_NEARBY
+from standfast.conf.redact import contains_secret
 from standfast.node.control.control_socket import Reply
 from standfast.this_machine.agent_descriptions import Asker, what_it_prints
 from standfast.this_machine.facts import load_here
@@ -109,7 +109,7 @@ class ConfigCheck:
     def _check(self, call: CheckConfig) -> ConfigChecked:
         self._asker = _HastyAsker(self._asker.said)
         loaded = load_here(call.name, call.document.encode(), self._environ, self._asker)
-        has_secrets = SECRET_NEARBY.search(call.document) is not None
+        has_secrets = contains_secret(call.document)
         return ConfigChecked(valid=loaded.cluster is not None, secrets=has_secrets, findings=loaded.lines)
 
 

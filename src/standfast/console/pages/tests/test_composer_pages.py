@@ -160,3 +160,20 @@ def test_who_may_only_look_changes_nothing(tmp_path: Path) -> None:
     visitor = Visitor(tmp_path, ALL, NOW_MS, grants)
     assert visitor.get(f"{HERE}/services")[0] == 403
     assert visitor.send(f"{HERE}/remove", at=WEB)[0] == 403
+
+
+def test_form_masks_and_keeps_a_password_inside_a_command(visitor: Visitor) -> None:
+    place = f"{WEB}/process:w"
+
+    def submit(command: str) -> str:
+        return visitor.send(f"{HERE}/part", at=place, **{"a:name": "w", "a:command": command})[1]
+
+    submit("/bin/app --password b0gus")
+    (shown,) = page(visitor, "part", at=place).xpath("//*[@name='a:command']/@value")
+    assert shown == "/bin/app --password ****"
+    submit(shown)
+    assert "type the password again" in submit(f"{shown} -v")
+    assert '"/bin/app --password b0gus"' in visitor.console.drafts.get("votus", "jo").text
+    for path in ("configuration/text", "configuration/plan", f"compose/service?at={WEB}"):
+        status, text = visitor.get(f"/clusters/votus/{path}")
+        assert (status, "b0gus" in text) == (200, False)
