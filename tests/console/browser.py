@@ -41,6 +41,7 @@ class Browser:
         self.address = urlsplit(address)
         self.cookies: dict[str, str] = {}
         self.forgery_token = ""
+        self.bearer = ""  # an API token, sent instead of cookies
         self._certificate = certificate
         self._context = ssl.create_default_context(cafile=str(certificate))
 
@@ -53,7 +54,7 @@ class Browser:
         connection = self._connect()
         with contextlib.closing(connection):
             given = {name.replace("_", "-"): value for name, value in headers.items()}
-            connection.request(method, path, body, {**self._cookies(), **given})
+            connection.request(method, path, body, {**self._credentials(), **given})
             answer = connection.getresponse()
             for cookie in answer.msg.get_all("set-cookie", []):
                 name, _, value = cookie.partition(";")[0].partition("=")
@@ -66,7 +67,9 @@ class Browser:
             self.address.hostname, self.address.port, timeout=ANSWER_S_MAX, context=self._context
         )
 
-    def _cookies(self) -> dict[str, str]:
+    def _credentials(self) -> dict[str, str]:
+        if self.bearer:
+            return {"Authorization": f"Bearer {self.bearer}"}
         cookies = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
         return {"Cookie": cookies} if cookies else {}
 
@@ -91,7 +94,7 @@ class Browser:
         connection = self._connect()
         with contextlib.closing(connection):
             connection.request(
-                method, path, headers={**self._cookies(), "X-Forgery-Token": self.forgery_token}
+                method, path, headers={**self._credentials(), "X-Forgery-Token": self.forgery_token}
             )
             return connection.getresponse().status
 
@@ -100,7 +103,7 @@ class Browser:
         """Open a stream; give its events, each with its name and its data, until it ends."""
         connection = self._connect()
         with contextlib.closing(connection):
-            connection.request("GET", path, headers=self._cookies())
+            connection.request("GET", path, headers=self._credentials())
             answer = connection.getresponse()
             assert answer.status == 200, answer.read()
             yield _events(answer)

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from lxml import html
 from msgspec import to_builtins
 from tests.console.browser import Browser, running_console, signed_in
 from tests.console.stand_ins import StandIn, stand_ins, status_of
@@ -112,3 +113,90 @@ def test_stranger_reaches_only_the_login(admin: Browser, data: Path) -> None:
         is False
     }
     assert reached == {"/login"}
+
+
+def create_token(admin: Browser, grants: Grants | None) -> Browser:
+    """Return a client that authenticates with a new token of the administrator."""
+    client = admin.another()
+    client.bearer = admin.call("/api/tokens", name="test", grants=to_builtins(grants)).json["secret"]
+    return client
+
+
+def with_role(*names: str) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("role", names, indirect=True)
+
+
+@with_role("nothing")
+def test_token_without_permissions_gets_nothing_from_its_account(role: str, admin: Browser) -> None:
+    client = create_token(admin, ROLES[role])
+    reached = {one.path for one in (*PAGES, *API) if client.status(one.method, address(one, "x")) != 403}
+    assert {path for path in reached if "/tasks" not in path} == {  # these filter what they show
+        *("/", "/live/", "/login", "/logout"),
+        *("/api/me", "/api/clusters", "/api/events", "/api/metrics"),
+    }
+
+
+def test_limited_token_cannot_manage_credentials(role: str, admin: Browser) -> None:
+    client = create_token(admin, ROLES[role])
+    other = admin.get("/api/tokens").json[0]["id"]
+    answers = (
+        client.call("/api/password", new=PASSWORD),
+        client.send("/account/password", new=PASSWORD),
+        client.call("/api/users/admin/password", new=PASSWORD),
+        client.call(f"/api/tokens/{other}/remove"),
+        client.send(f"/account/tokens/{other}/remove"),
+        client.get("/api/tokens"),
+        client.get("/account"),
+    )
+    assert {answer.status for answer in answers} == {403}
+
+
+def test_unlimited_token_lists_tokens_but_creates_none(admin: Browser) -> None:
+    client = create_token(admin, None)
+    assert (client.get("/api/tokens").status, client.call("/api/tokens", name="x").status) == (200, 403)
+
+
+@with_role("view")
+def test_token_loses_a_removed_cluster_and_keeps_only_its_own_tasks(
+    role: str, admin: Browser, node: StandIn
+) -> None:
+    client = create_token(admin, ROLES[role])
+    own, foreign = (
+        one.call("/api/clusters/votus/run", arguments=["clustat"]).json["id"] for one in (client, admin)
+    )
+    admin.call("/api/clusters/votus/forget")
+    assert admin.call("/api/clusters", address=f"127.0.0.1:{node.port}", code="K7QF29XM").json == {
+        "id": "votus"
+    }
+    assert client.get("/api/clusters/votus").status == 403
+    assert [task["id"] for task in client.get("/api/tasks").json] == [own]
+    assert client.get(f"/api/tasks/{foreign}/output").status == 404
+
+
+@with_role("add")
+def test_adding_a_known_cluster_grants_nothing(role: str, admin: Browser, data: Path, node: StandIn) -> None:
+    fields = {"address": f"127.0.0.1:{node.port}", "code": "K7QF29XM"}
+    user = log_in(admin, data, role)
+    assert user.send("/clusters/add", **fields).status == 403
+    assert create_token(admin, ROLES[role]).call("/api/clusters", **fields).status == 403
+    assert user.get("/api/clusters").json == []
+
+
+@pytest.mark.parametrize("fields", [{"grant": {}}, {"grants": {"cluster": {}}}, {"day": 1}], ids=str)
+def test_misspelt_token_field_is_refused(admin: Browser, fields: dict[str, object]) -> None:
+    answer = admin.call("/api/tokens", name="misspelt", **fields)
+    assert (answer.status, "unknown field" in answer.text) == (400, True)
+
+
+@with_role("config")
+def test_token_form_is_read_only_by_default_and_survives_a_reload(
+    role: str, admin: Browser, data: Path
+) -> None:
+    user = log_in(admin, data, role)
+    (form,) = html.fromstring(user.get("/account").text).xpath("//form[@action='/account/tokens']")
+    fields = {**dict(form.form_values()), "name": "monitoring"}
+    assert [user.send("/account/tokens", **fields).status for _ in range(2)] == [200, 409]
+    assert user.send("/account/tokens", name="empty", days="1").status == 400
+    (token,) = user.get("/api/tokens").json
+    assert token["grants"] == {"administrator": False, "add": False, "clusters": {"votus": ["view"]}}
+    assert "votus: see it" in user.get("/account").text

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.console.refusals import RequestError, UnknownError
-from standfast.console.rights import Grants
+from standfast.console.rights import Grants, add_implied_rights, remove_cluster
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
 
@@ -30,6 +30,11 @@ class Token(Struct, frozen=True, kw_only=True):
     made_ms: int
     used_ms: int = 0
     until_ms: int
+
+    @property
+    def is_limited(self) -> bool:
+        """Whether the token is restricted to a list of permissions."""
+        return self.grants is not None and not self.grants.administrator
 
 
 class Tokens:
@@ -55,7 +60,7 @@ class Tokens:
             id=secrets.token_hex(6),
             account=account,
             name=name,
-            grants=grants,
+            grants=None if grants is None else add_implied_rights(grants),
             made_ms=now_ms,
             until_ms=now_ms + days * _DAY_MS,
         )
@@ -85,6 +90,12 @@ class Tokens:
         if not found:
             raise UnknownError(f'{account} has no token "{id}"; see the list', code="token-unknown")
         self._records.remove(found[0])
+
+    def forget_cluster(self, cluster: str) -> None:
+        """Remove a cluster from all tokens, because a different cluster may later get its id."""
+        for key, token in self._records.all().items():
+            if token.grants is not None and cluster in token.grants.clusters:
+                self._records.put(key, replace(token, grants=remove_cluster(token.grants, cluster)))
 
     def remove_all(self, account: str) -> None:
         """Remove all tokens of an account."""

@@ -8,7 +8,7 @@ from standfast.console.accounts.account import Account
 from standfast.console.accounts.sessions import Sessions
 from standfast.console.accounts.tokens import Tokens
 from standfast.console.refusals import ConflictError, RequestError, UnknownError
-from standfast.console.rights import Grants, rights_on_cluster
+from standfast.console.rights import Grants, add_implied_rights, remove_cluster
 from standfast.console.store.records import Records
 
 NAME_CHARS_MAX = 64
@@ -45,7 +45,7 @@ class Users:
             raise ConflictError(f'there is a user "{name}" already; choose another name', code="user-exists")
         account = Account(
             name=name,
-            grants=_whole(grants),
+            grants=add_implied_rights(grants),
             password=sealed,
             is_system_user=is_system_user,
             made_ms=self._clock_ms(),
@@ -57,7 +57,7 @@ class Users:
         account = self.get(name)
         if not grants.administrator:
             self._keep_administrator(account)
-        self._accounts.put(name, replace(account, grants=_whole(grants)))
+        self._accounts.put(name, replace(account, grants=add_implied_rights(grants)))
 
     def grant_cluster(self, name: str, cluster: str) -> None:
         """Give a user every right on a cluster that they have brought in."""
@@ -70,10 +70,10 @@ class Users:
         """Take all rights on a cluster away: another one may get its id."""
         for account in self.all():
             if cluster in account.grants.clusters:
-                left = {key: rights for key, rights in account.grants.clusters.items() if key != cluster}
                 self._accounts.put(
-                    account.name, replace(account, grants=replace(account.grants, clusters=left))
+                    account.name, replace(account, grants=remove_cluster(account.grants, cluster))
                 )
+        self._tokens.forget_cluster(cluster)
 
     def set_password(self, name: str, sealed: str, session: str = "") -> None:
         """Give a user a new password, and end all sessions but the one with this code; raises RequestError."""
@@ -99,8 +99,3 @@ class Users:
                 f"{account.name} is the only administrator; make another one first",
                 code="user-last-administrator",
             )
-
-
-def _whole(grants: Grants) -> Grants:
-    clusters = {key: rights_on_cluster(rights) for key, rights in grants.clusters.items() if rights}
-    return replace(grants, clusters=clusters)

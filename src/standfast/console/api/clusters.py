@@ -80,11 +80,7 @@ async def _one(visit: Visit) -> ClusterPicture:
 
 
 async def _add(visit: Visit, node: NodeToPair) -> Added:
-    address = read_address(node.address)
-    visit.deed = f"add the cluster of {address.shown}"
-    cluster = await visit.console.clusters.add(address, node.code)
-    visit.console.users.grant_cluster(visit.account, cluster.id)
-    return Added(cluster.id)
+    return Added(await visit.add_cluster(read_address(node.address), node.code))
 
 
 async def _pair(visit: Visit, node: NodeToPair) -> Added:

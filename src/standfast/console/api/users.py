@@ -32,28 +32,32 @@ class UserLine(Struct, frozen=True, kw_only=True):
     made_ms: int
 
 
-class NewUser(Struct, frozen=True, kw_only=True):
+class NewGrants(Grants, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Permissions to be granted. An administrator may do everything; `clusters` is keyed by cluster id."""
+
+
+class NewUser(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A user to be made. One of the machine's own (`is_system_user`) has its password there."""
 
     name: str
     password: str = ""
     is_system_user: bool = False
-    grants: Grants = Grants()
+    grants: NewGrants = NewGrants()
 
 
-class NewPassword(Struct, frozen=True, kw_only=True):
+class NewPassword(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A password in place of another. Who has signed in by a one-time login and has none yet leaves `old` empty."""
 
     new: str
     old: str = ""
 
 
-class NewToken(Struct, frozen=True, kw_only=True):
+class NewToken(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A token to be made. `grants` None: whatever you may."""
 
     name: str
     days: int = 365
-    grants: Grants | None = None
+    grants: NewGrants | None = None
 
 
 class MadeToken(Struct, frozen=True, kw_only=True):
@@ -173,11 +177,15 @@ def _in_words(grants: Grants) -> str:
 
 ENDPOINTS = (
     get("/me", Need.ACCOUNT, Me, _me, "Who you are, and what you may do."),
-    post("/password", Need.ACCOUNT, (NewPassword, Nothing), _set_password, "Change your own password."),
+    post("/password", Need.CREDENTIALS, (NewPassword, Nothing), _set_password, "Change your own password."),
     get("/users", Need.ADMINISTRATOR, tuple[UserLine, ...], _users, "All users."),
     post("/users", Need.ADMINISTRATOR, (NewUser, UserLine), _add_user, "Make a user."),
     post(
-        "/users/{user}/grants", Need.ADMINISTRATOR, (Grants, UserLine), _grant, "Say all that a user may do."
+        "/users/{user}/grants",
+        Need.ADMINISTRATOR,
+        (NewGrants, UserLine),
+        _grant,
+        "Say all that a user may do.",
     ),
     post(
         "/users/{user}/password",
@@ -187,11 +195,11 @@ ENDPOINTS = (
         "Give a user a password.",
     ),
     post("/users/{user}/remove", Need.ADMINISTRATOR, (Nothing, Nothing), _remove_user, "Remove a user."),
-    get("/tokens", Need.ACCOUNT, tuple[Token, ...], _tokens, "Your tokens."),
-    post("/tokens", Need.ACCOUNT, (NewToken, MadeToken), _add_token, "Make a token for a program."),
+    get("/tokens", Need.CREDENTIALS, tuple[Token, ...], _tokens, "Your tokens."),
+    post("/tokens", Need.CREDENTIALS, (NewToken, MadeToken), _add_token, "Make a token for a program."),
     post(
         "/tokens/{token}/remove",
-        Need.ACCOUNT,
+        Need.CREDENTIALS,
         (Nothing, Nothing),
         _remove_token,
         "Remove one of your tokens.",

@@ -89,9 +89,12 @@ class Clusters:
             watched.fencing = report
             self._changes.tell(f"cluster {key}")
 
-    async def add(self, address: Address, code: str) -> Cluster:
+    async def add(
+        self, address: Address, code: str, authorize: Callable[[str], None]
+    ) -> tuple[Cluster, bool]:
         """Pair a node and show its cluster, or see it with one more node where it is shown already.
 
+        Returns the cluster and whether it is new. `authorize` gets the id of a known cluster, and raises to refuse.
         Raises NodeError, RequestError, and ConflictError where the node belongs to no cluster.
         """
         node, report = await self.newcomers.meet(address, code)
@@ -100,7 +103,10 @@ class Clusters:
                 f"{node.name} is paired now, and belongs to no cluster; make one with it, or add it to one",
                 code="node-free",
             )
-        return self.take(node, report)
+        known = self._same_cluster(node, report)
+        if known is not None:
+            authorize(known.id)
+        return self.take(node, report), known is None
 
     async def add_node(self, key: str, address: Address, code: str) -> None:
         """Pair one more node of this cluster; raises NodeError, RequestError, and ConflictError for one of another."""

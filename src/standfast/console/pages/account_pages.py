@@ -6,7 +6,7 @@ from starlette.responses import Response
 
 from standfast.console.pages.page_rendering import clusters_seen, show
 from standfast.console.pages.template_functions import path_part
-from standfast.console.refusals import ForbiddenError, RequestError
+from standfast.console.refusals import ConflictError, ForbiddenError, RequestError
 from standfast.console.rights import Grants
 from standfast.console.store.audit import PAGE
 from standfast.console.web.visit import Visit
@@ -97,8 +97,26 @@ async def add_token(visit: Visit) -> Response:
         raise ForbiddenError("a token makes no other tokens; sign in for that", code="token-by-token")
     if not days.isascii() or not days.isdecimal() or len(days) > 6:
         raise RequestError(f'"{days}" is no number of days', code="token-days")
-    secret, token = visit.console.tokens.make(visit.account, name, int(days), None)
+    if any(token.name == name for token in visit.console.tokens.of(visit.account)):  # as after a page reload
+        raise ConflictError(
+            f'a token named "{name}" already exists; remove it, or choose another name', code="token-name"
+        )
+    secret, token = visit.console.tokens.make(
+        visit.account, name, int(days), _read_token_grants(visit, fields)
+    )
     return _account(visit, secret, token.name)
+
+
+def _read_token_grants(visit: Visit, fields: Mapping[str, str]) -> Grants | None:
+    """Return the permissions selected in the token form; None for all permissions of the account."""
+    if "unlimited" in fields:
+        return None
+    grants = grants_of(fields, _names(visit))
+    if grants == Grants():
+        raise RequestError(
+            "the token would have no permissions; select at least one", code="token-permissions"
+        )
+    return grants
 
 
 async def remove_token(visit: Visit) -> Response:
@@ -142,6 +160,8 @@ def _account(visit: Visit, secret: str = "", made: str = "") -> Response:
         tokens=visit.console.tokens.of(visit.account),
         secret=secret,
         made=made,
+        words=RIGHTS,
+        names=_names(visit),
     )
 
 

@@ -35,10 +35,7 @@ async def add(visit: Visit) -> Response:
     """Pair the node, and show its cluster."""
     fields = await visit.form()
     address = read_address(fields.get("address", ""))
-    visit.deed = f"add the cluster of {address.shown}"
-    cluster = await visit.console.clusters.add(address, fields.get("code", ""))
-    visit.console.users.grant_cluster(visit.account, cluster.id)
-    return visit.go(cluster_url(cluster.id))
+    return visit.go(cluster_url(await visit.add_cluster(address, fields.get("code", ""))))
 
 
 async def found_page(visit: Visit) -> Response:

@@ -57,12 +57,12 @@ async def _changes(visit: Visit) -> AsyncIterator[bytes]:
 
 async def _progress(visit: Visit, task: Task, since: int) -> AsyncIterator[bytes]:
     async for found in visit.console.tasks.follow(task.id, since, PAUSE_S):
+        visit.look_again()
+        if not visit.account or not visit.may_see(task):
+            return
         match found:
             case None:
                 yield b": still at work\n\n"
-                visit.look_again()
-                if not visit.account or not visit.may_see(task):
-                    return
             case Printed():
                 yield _event("printed", found, found.place + 1)
             case Task():

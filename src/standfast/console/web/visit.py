@@ -1,12 +1,14 @@
 """One request, of somebody who may make it."""
 
 from collections.abc import Mapping
+from functools import partial
 from typing import TypeVar
 
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from standfast.console.console import Console
+from standfast.console.nodes.connection import Address
 from standfast.console.refusals import ForbiddenError, RequestError, UnknownError
 from standfast.console.rights import Grants, Need
 from standfast.console.web.templates import Templates
@@ -62,21 +64,39 @@ class Visit:
     @property
     def asker(self) -> Asker:
         """For whom commands are run on the cluster that the request is about."""
-        return Asker(account=self.account, host=self.host, rights=self.grants.on(self.cluster))
+        return Asker(
+            account=self.account,
+            host=self.host,
+            rights=self.grants.on(self.cluster),
+            token_id=self.visitor.token_id,
+        )
 
     def may(self, need: Need | Right, cluster: str | None = None) -> bool:
         """Whether this user may do that, with this cluster or with the one that the request is about."""
+        if need is Need.CREDENTIALS and self.visitor.is_limited:
+            return False
         return self.grants.allow(need, self.cluster if cluster is None else cluster)
 
     def require(self, need: Need | Right, cluster: str | None = None) -> None:
         """Refuse the request unless this user may do that; raises ForbiddenError."""
-        if not self.may(need, cluster):
-            text = f'"{self.account}" has not the right "{need}" here; an administrator can grant it'
-            raise ForbiddenError(text, code="forbidden")
+        if self.may(need, cluster):
+            return
+        if self.visitor.is_limited:
+            raise ForbiddenError(
+                f'the token "{self.visitor.token}" lacks the permission "{need}"; sign in, or use another token',
+                code="forbidden",
+            )
+        text = f'"{self.account}" has not the right "{need}" here; an administrator can grant it'
+        raise ForbiddenError(text, code="forbidden")
 
     def may_see(self, task: Task) -> bool:
-        """Whether this user may see a task: their own, and those on clusters that they may see."""
-        return task.account == self.account or (bool(task.cluster) and self.may(Right.VIEW, task.cluster))
+        """Whether this user may see a task: their own, and those on clusters that they may see.
+
+        A limited token owns only the tasks that it started, not all tasks of its account.
+        """
+        visitor = self.visitor
+        is_own = task.token_id == visitor.token_id if visitor.is_limited else task.account == self.account
+        return is_own or (bool(task.cluster) and self.may(Right.VIEW, task.cluster))
 
     def task(self) -> Task:
         """Return the task that the path names as {task}; raises UnknownError."""
@@ -85,6 +105,19 @@ class Visit:
         if not self.may_see(task):
             raise UnknownError(f'there is no task "{key}" any more; see the list', code="task-unknown")
         return task
+
+    async def add_cluster(self, address: Address, code: str) -> str:
+        """Pair a node and return its cluster's id. Raises RequestError.
+
+        The user gets all permissions on a new cluster. A known one requires `membership` and grants nothing.
+        """
+        self.deed = f"add the cluster of {address.shown}"
+        cluster, is_new = await self.console.clusters.add(
+            address, code, partial(self.require, Right.MEMBERSHIP)
+        )
+        if is_new:
+            self.console.users.grant_cluster(self.account, cluster.id)
+        return cluster.id
 
     def look_again(self) -> None:
         """See who asks now: a long answer ends when its reader is signed out, or has lost a right."""

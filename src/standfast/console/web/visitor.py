@@ -18,6 +18,8 @@ class Visitor(Struct, frozen=True, kw_only=True):
     grants: Grants = Grants()
     forgery_token: str = ""
     token: str = ""
+    token_id: str = ""
+    is_limited: bool = False  # a token that may have fewer permissions than its account
 
 
 STRANGER = Visitor()
@@ -39,7 +41,13 @@ def visitor_of(console: Console, request: Request, *, is_used: bool = True) -> V
         grants = account.grants
         if token.grants is not None:
             grants = both(grants, token.grants, console.clusters.ids())
-        return Visitor(account=account.name, grants=grants, token=token.name)
+        return Visitor(
+            account=account.name,
+            grants=grants,
+            token=token.name,
+            token_id=token.id,
+            is_limited=token.is_limited,
+        )
     code = request.cookies.get(cookie_of(console), "")
     session = console.sessions.find(code, is_used=is_used) if code else None
     account = _account(console, session.account) if session else None

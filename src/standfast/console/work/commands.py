@@ -25,6 +25,7 @@ class Asker(Struct, frozen=True, kw_only=True):
     account: str
     host: str
     rights: frozenset[Right]
+    token_id: str = ""
 
 
 class Commands:
@@ -51,6 +52,7 @@ class Commands:
             title=shlex.join(arguments),
             account=asker.account,
             host=asker.host,
+            token_id=asker.token_id,
             node=node,
         )
 

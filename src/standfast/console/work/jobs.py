@@ -144,7 +144,12 @@ class Jobs:
 
     def _start(self, title: str, asker: Asker, job: Job) -> Task:
         return self._tasks.start(
-            partial(self._work, job), cluster=job.cluster, title=title, account=asker.account, host=asker.host
+            partial(self._work, job),
+            cluster=job.cluster,
+            title=title,
+            account=asker.account,
+            host=asker.host,
+            token_id=asker.token_id,
         )
 
     async def _meet(self, nodes: Sequence[tuple[Address, str]]) -> list[PairedNode]:

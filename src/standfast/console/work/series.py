@@ -51,7 +51,14 @@ class Series:
         async def work(progress: Progress) -> Outcome:
             return await _Work(self, cluster, tuple(turns), asker, progress).run(is_at_once=is_at_once)
 
-        return self._tasks.start(work, cluster=cluster, title=title, account=asker.account, host=asker.host)
+        return self._tasks.start(
+            work,
+            cluster=cluster,
+            title=title,
+            account=asker.account,
+            host=asker.host,
+            token_id=asker.token_id,
+        )
 
     async def take(self, cluster: str, turn: Turn, asker: Asker, progress: Progress) -> Outcome:
         """Take one turn to its end."""

@@ -38,6 +38,7 @@ class Task(Struct, frozen=True, kw_only=True):
     node: str = ""  # where a command was to run; "": anywhere
     text: str = ""  # why it failed
     steps: tuple[Step, ...] = ()
+    token_id: str = ""  # of the API token that started it; "": a browser session
 
 
 class Printed(Struct, frozen=True, kw_only=True):

@@ -111,7 +111,17 @@ class Tasks:
                 text = "the console was restarted meanwhile; the node may have gone on with it"
                 self._keep(replace(task, state=TaskState.LOST, text=text, ended_ms=self._clock_ms()))
 
-    def start(self, work: Work, *, cluster: str, title: str, account: str, host: str, node: str = "") -> Task:
+    def start(
+        self,
+        work: Work,
+        *,
+        cluster: str,
+        title: str,
+        account: str,
+        host: str,
+        node: str = "",
+        token_id: str = "",
+    ) -> Task:
         """Begin something; raises TooOftenError."""
         if len(self._running) >= RUNNING_MAX:
             raise TooOftenError(
@@ -123,6 +133,7 @@ class Tasks:
             title=title,
             account=account,
             host=host,
+            token_id=token_id,
             node=node,
             began_ms=self._clock_ms(),
         )

@@ -134,7 +134,7 @@ def test_user_gets_the_rights_that_are_ticked(visitor: Visitor) -> None:
 
 
 def test_token_is_shown_once(visitor: Visitor) -> None:
-    status, text = visitor.send("/account/tokens", name="backup", days="30")
+    status, text = visitor.send("/account/tokens", name="backup", days="30", unlimited="on")
     assert (status, "standfast_" in text) == (200, True)
     assert "standfast_" not in visitor.get("/account")[1]
 
