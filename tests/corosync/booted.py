@@ -66,6 +66,7 @@ class BootedMachine:
         """`switch`: a process in whose network the cables end."""
         self.switch = switch
         self.shown: tuple[Path, ...] = ()  # folders of this machine that it sees, too, and cannot change
+        self.shared: tuple[Path, ...] = ()  # directories of the host that it can write to
         self.name = f"vapp{number}"
         self.address = f"10.77.0.{number}"
         self._folder = folder / self.name
@@ -153,7 +154,7 @@ class BootedMachine:
             str(path)
             for path in (ROOT, Path(sys.prefix), Path(sys.base_prefix), *self.shown)
             if path != Path("/usr")
-        }
+        } | {f"{path}/" for path in self.shared}
         self._process = subprocess.Popen(
             (*ALONE, str(BOOT), str(self._folder), self.name, *sorted(shown)),
             stdin=subprocess.PIPE,
@@ -220,6 +221,17 @@ class BootedMachine:
         """What a unit has logged in this boot."""
         self.run("journalctl", "--sync")
         return self.must("journalctl", "--boot", "--no-pager", "--output", "short-precise", "--unit", unit)
+
+    def read_stored_journal(self, *units: str) -> str:
+        """Return what units have logged in all boots; the machine may be off."""
+        directory = self._disk / "var/log/journal"
+        words = (
+            "journalctl",
+            f"--directory={directory}",
+            "--output=short-precise",
+            *(f"--unit={u}" for u in units),
+        )
+        return subprocess.run(words, capture_output=True, check=False, text=True).stdout
 
     def await_end(self) -> None:
         """Wait until the machine is off."""

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Boots a machine with this system's own systemd as its first process, in namespaces; booted.py says more.
-# usage: booted.sh FOLDER NAME PATH...   FOLDER/disk keeps what it writes; the PATHs are shown to it, read only
+# usage: booted.sh FOLDER NAME PATH...   FOLDER/disk keeps what it writes; the PATHs are shown to it, read only unless they end in a slash
 # To be run in mount and cgroup namespaces of its own. It says "ready" when its network can be connected, and boots with the next line that it reads.
 set -eu
 folder=$1 name=$2
@@ -54,7 +54,7 @@ mount --bind "$root/run/boot_id" "$root/proc/sys/kernel/random/boot_id"
 for path in "$@"; do
   mkdir -p "$root$path"
   mount --bind "$path" "$root$path"
-  mount -o remount,bind,ro "$root$path"
+  [ "$path" != "${path%/}" ] || mount -o remount,bind,ro "$root$path"
 done
 
 hostname "$name"

@@ -2,7 +2,7 @@
 
 import asyncio
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Thread
@@ -13,17 +13,17 @@ from standfast.lab.power import Outlet, PowerController
 
 
 @contextmanager
-def power_strip(machines: Sequence[BootedMachine]) -> Iterator[Path]:
+def power_strip(machines: Sequence[BootedMachine], log: Callable[[str], None] = print) -> Iterator[Path]:
     """Connect machines that are switched off; gives the socket."""
     with tempfile.TemporaryDirectory(prefix="sf-power-", dir=MEMORY) as folder:
-        yield from _serve(Path(folder), machines)
+        yield from _serve(Path(folder), machines, log)
 
 
-def _serve(folder: Path, machines: Sequence[BootedMachine]) -> Iterator[Path]:
+def _serve(folder: Path, machines: Sequence[BootedMachine], log: Callable[[str], None]) -> Iterator[Path]:
     path = folder / "power.sock"
     for machine in machines:
         machine.shown = (folder,)
-    controller = PowerController({machine.name: _outlet(machine) for machine in machines}, print)
+    controller = PowerController({machine.name: _outlet(machine) for machine in machines}, log)
     loop = asyncio.new_event_loop()
     serving = loop.create_task(controller.serve(path))
 

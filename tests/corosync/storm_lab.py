@@ -143,11 +143,14 @@ def _switched(path: Path, lab: Lab, switch: Switch | None) -> Iterator[None]:
         yield
         return
     with power_socket(path) as controller:
-        controller.answer = lambda action, name: switch(action, name, partial(_ask_lab, lab.place.power))
+        controller.answer = lambda action, name: switch(
+            action, name, partial(ask_power_switch, lab.place.power)
+        )
         yield
 
 
-def _ask_lab(path: Path, action: str, name: str) -> str:
+def ask_power_switch(path: Path, action: str, name: str) -> str:
+    """Send one request to a power controller and return its answer."""
     with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rw") as lines:
         connection.settimeout(WAIT_S_MAX)
         connection.connect(str(path))

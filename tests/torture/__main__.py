@@ -1,0 +1,125 @@
+"""./run torture: random operations and faults on real clusters, judged by what their servers write."""
+
+import argparse
+import itertools
+import math
+import random
+import signal
+import sys
+import time
+import traceback
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
+from threading import Event
+
+from tests.corosync import booted, lone_node
+from tests.torture.judge import Violation
+from tests.torture.seeds import open_trial, run_rounds
+from tests.torture.trial import Interrupted
+from tests.torture.workload import Variant
+
+PROGRESS_S = 15
+
+
+class Campaign:
+    """Hands out consecutive seeds to the jobs and collects their results."""
+
+    def __init__(self, options: argparse.Namespace) -> None:
+        self.interrupt = Event()
+        self.violations: list[str] = []
+        self.errors: list[str] = []
+        self._options = options
+        self._began = time.monotonic()
+        self._deadline = self._began + 60 * options.minutes
+        self._seeds = itertools.islice(itertools.count(options.seed), options.seeds)
+        self._counts = Counter[str]()
+
+    def run_job(self) -> None:
+        for seed in self._seeds:
+            try:
+                self._run_seed(seed)
+            except Violation as violation:
+                self.violations.append(f"seed {seed}: {violation}")
+                again = f"./run torture --seed {seed} --seeds 1 --rounds {self._options.rounds}"
+                _print_lines(f"seed {seed}: FAILED", *violation.__notes__, f"To repeat: {again}")
+            except Interrupted:
+                return
+            except Exception as error:  # noqa: BLE001 - the other jobs continue
+                if not self.interrupt.is_set():
+                    self.errors.append(f"seed {seed}: the test itself failed: {error!r}")
+                    _print_lines(traceback.format_exc())
+                return
+            if time.monotonic() > self._deadline:
+                return
+
+    def _run_seed(self, seed: int) -> None:
+        def echo(line: str) -> None:
+            if self._options.verbose:
+                _print_lines(f"seed {seed}: {line}")
+
+        _print_lines(f"seed {seed}: {Variant.from_seed(seed)}")
+        with open_trial(seed, self._counts, self.interrupt, echo) as trial:
+            run_rounds(trial, seed, self._options.rounds, self._counts, self._deadline)
+        _print_lines(f"seed {seed}: passed")
+
+    def describe_progress(self) -> str:
+        counts = self._counts
+        return (
+            f"{(time.monotonic() - self._began) / 60:.1f} min: {counts['round']} rounds, {counts['operation']} operations,"
+            f" {counts['acknowledged']} acknowledged commands ({counts['update']} updates),"
+            f" {counts['launch']} server starts, {len(self.violations)} violations"
+        )
+
+
+def main() -> int:
+    """Return 0, or 1 after a violation, 2 if the test could not run, 130 if it was interrupted."""
+    options = _parse_options()
+    if reason := booted.reason_against() or lone_node.reason_against("corosync"):
+        print(f"torture: {reason}; run ./run torture as root", file=sys.stderr)
+        return 2
+    campaign = Campaign(options)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: campaign.interrupt.set())
+    with ThreadPoolExecutor(options.jobs) as executor:
+        jobs = [executor.submit(campaign.run_job) for _ in range(options.jobs)]
+        while wait(jobs, PROGRESS_S).not_done:
+            _print_lines(campaign.describe_progress())
+    _print_lines(*campaign.violations, *campaign.errors, campaign.describe_progress())
+    return 1 if campaign.violations else 2 if campaign.errors else 130 if campaign.interrupt.is_set() else 0
+
+
+def _parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="./run torture", description=__doc__.partition(": ")[2])
+    count = _require_positive(int)
+    add = parser.add_argument
+    add(
+        "--minutes",
+        type=_require_positive(float),
+        help="begin no round after this time (10; no limit with --seeds)",
+    )
+    add("--seed", type=int, default=random.randrange(1_000_000), help="the first seed (random)")
+    add("--seeds", type=count, help="stop after this many seeds; each has a cluster of its own")
+    add("--rounds", type=count, default=5, help="rounds of faults and recovery for each seed (5)")
+    add("--jobs", type=count, default=1, help="seeds that run side by side (1)")
+    add("--verbose", action="store_true", help="print the sequence as it happens")
+    options = parser.parse_args()
+    options.minutes = options.minutes or (math.inf if options.seeds else 10)
+    return options
+
+
+def _require_positive(convert: Callable[[str], float]) -> Callable[[str], float]:
+    def number(text: str) -> float:
+        if not 0 < convert(text) < sys.maxsize:
+            raise argparse.ArgumentTypeError(f"{text} is out of range; give a positive number")
+        return convert(text)
+
+    return number
+
+
+def _print_lines(*lines: str) -> None:
+    print("\n".join(lines) + "\n", end="", flush=True)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

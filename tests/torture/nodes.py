@@ -1,0 +1,163 @@
+"""One interface to the two kinds of test machines: those of the lab, and those that systemd boots."""
+
+import copy
+import os
+import signal
+import socket
+import struct
+import subprocess
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from subprocess import CompletedProcess
+
+from tests.corosync.booted import BootedMachine, some_machines
+from tests.corosync.power_strip import power_strip
+from tests.corosync.storm_lab import ask_power_switch
+from tests.daemon_calls import status_at
+from tests.torture.workload import Workload
+
+from standfast.conf.structural_edits import Services
+from standfast.lab.cluster import Lab, Wanted
+from standfast.wire.control import Status
+
+COMMAND_TIMEOUT_S = 120.0
+CONTROL_SOCKET = "/run/standfast/control.sock"
+
+
+class Nodes(ABC):
+    """The machines of one cluster. Fencing can switch any of them off at any moment."""
+
+    power: Path
+
+    @abstractmethod
+    def run_command(self, node: str, *words: str) -> CompletedProcess[str]:
+        """Raises OSError, StandfastError or TimeoutExpired if the command has no exit status."""
+
+    @abstractmethod
+    def cut_link(self, one: str, other: str) -> None:
+        """Drop all traffic between two nodes, also after they have rebooted."""
+
+    @abstractmethod
+    def restore_links(self) -> None: ...
+
+    @abstractmethod
+    def read_log(self, node: str) -> str: ...
+
+    @abstractmethod
+    def _locate_socket(self, node: str) -> Path: ...
+
+    @abstractmethod
+    def _locate_boot_id(self, node: str) -> Path: ...
+
+    def switch_power(self, node: str, action: str) -> bool:
+        """Perform on, off, reboot or status, and return whether the node is on."""
+        return ask_power_switch(self.power, action, node) == "ok on"
+
+    def read_boot_id(self, node: str) -> str:
+        """Return "" for a node that is off."""
+        with suppress(OSError):
+            if self.switch_power(node, "status"):
+                return self._locate_boot_id(node).read_text()
+        return ""
+
+    def read_status(self, node: str) -> Status | None:
+        with suppress(OSError):
+            return status_at(self._locate_socket(node))
+        return None
+
+    def find_daemon(self, node: str) -> int | None:
+        """Return the host's PID of the process that listens on the node's control socket."""
+        with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(COMMAND_TIMEOUT_S)
+            connection.connect(str(self._locate_socket(node)))
+            return struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
+        return None
+
+    def kill_daemon(self, node: str) -> None:
+        if pid := self.find_daemon(node):
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+
+class LabNodes(Nodes):
+    def __init__(self, lab: Lab) -> None:
+        self._lab = lab
+        self.power = lab.place.power
+
+    def run_command(self, node: str, *words: str) -> CompletedProcess[str]:
+        return self._lab.node(node).run(words, timeout_s=COMMAND_TIMEOUT_S)
+
+    def cut_link(self, one: str, other: str) -> None:
+        self._lab.cut(one, other)
+
+    def restore_links(self) -> None:
+        self._lab.heal()
+
+    def read_log(self, node: str) -> str:
+        files = (self._lab.place.log(node), self._lab.place.root(node) / "var/log/cluster/standfastd.log")
+        return "".join(file.read_text(errors="replace") for file in files if file.exists())
+
+    def _locate_socket(self, node: str) -> Path:
+        return self._lab.place.control_socket(node)
+
+    def _locate_boot_id(self, node: str) -> Path:
+        return self._lab.place.root(node) / "boot_id"
+
+
+class SystemdNodes(Nodes):
+    def __init__(self, machines: list[BootedMachine], power: Path) -> None:
+        self._machines = {machine.name: machine for machine in machines}
+        self._switch = machines[0].switch
+        self.power = power
+        self._run_nft(
+            "add table bridge cuts; add chain bridge cuts all { type filter hook forward priority 0; }"
+        )
+
+    def run_command(self, node: str, *words: str) -> CompletedProcess[str]:
+        return self._pin_boot(node).run(*words, timeout_s=COMMAND_TIMEOUT_S)
+
+    def cut_link(self, one: str, other: str) -> None:
+        for source, target in ((one, other), (other, one)):
+            self._run_nft(f'add rule bridge cuts all iifname "{source}-*" oifname "{target}-*" drop')
+
+    def restore_links(self) -> None:
+        self._run_nft("flush chain bridge cuts all")
+
+    def read_log(self, node: str) -> str:
+        return self._machines[node].read_stored_journal("standfastd", "corosync")
+
+    def _locate_socket(self, node: str) -> Path:
+        return self._pin_boot(node).seen(CONTROL_SOCKET)
+
+    def _locate_boot_id(self, node: str) -> Path:
+        return self._pin_boot(node).seen("/run/boot_id")
+
+    def _pin_boot(self, node: str) -> BootedMachine:
+        """Return the machine in its current boot. Early in a boot it still has the host's root directory."""
+        machine = copy.copy(self._machines[node])
+        if not machine.is_on or not machine.seen("/run/boot_id").exists():
+            raise ConnectionError(f"{node} is off")
+        return machine
+
+    def _run_nft(self, commands: str) -> None:
+        subprocess.run(("nsenter", "--target", str(self._switch), "--net", "nft", commands), check=True)
+
+
+@contextmanager
+def boot_nodes(workload: Workload, services: Services, log: Callable[[str], None]) -> Iterator[Nodes]:
+    """Boot a cluster with these services as version 1, and remove it when the block ends."""
+    if not workload.variant.systemd:
+        directory = workload.directory.with_name("lab")
+        config = workload.write_configuration(1, services, directory / "power.sock")
+        with Lab.up(Wanted(directory=directory, config=config, corosync=True)) as lab:
+            yield LabNodes(lab)
+        return
+    with some_machines(len(workload.variant.nodes)) as machines, power_strip(machines, log) as power:
+        nodes = SystemdNodes(machines, power)
+        for machine in machines:
+            machine.shared = (workload.directory,)
+            machine.install(conf=workload.write_configuration(1, services, power).read_text())
+            nodes.switch_power(machine.name, "on")
+        yield nodes

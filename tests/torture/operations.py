@@ -1,0 +1,186 @@
+"""The random operations. None of them waits for the cluster to react, so their effects overlap."""
+
+from functools import partial
+from random import Random
+
+from tests.torture.expectations import DISABLED, DRAINED, FROZEN
+from tests.torture.trial import Trial
+from tests.torture.workload import TYPOS, map_servers, set_typos
+
+from standfast.conf.structural_edits import edit_services
+
+PAUSES_S = (0, 0.3, 1, 1, 2, 4, 8)
+ANSWER_WAIT_S = 6
+FENCING_WAIT_S = 25
+
+
+def apply_operation(trial: Trial, rng: Random) -> None:
+    """Apply one random operation, and pause for a random time."""
+    (operation,) = rng.choices(list(WEIGHTS), list(WEIGHTS.values()))
+    pause_s, awaits_answer = rng.choice(PAUSES_S), rng.random() < 0.6
+    operation(trial, rng)
+    trial.is_idle = False
+    if awaits_answer:
+        trial.watch(ANSWER_WAIT_S, until=lambda: not trial.pending)
+    trial.watch(pause_s)
+
+
+def slow_down_servers(trial: Trial, rng: Random) -> None:
+    """Make some starts and stops slow, so that other operations meet them in progress."""
+    for server in map_servers(trial.expected.services):
+        if rng.random() < 0.4:
+            _inject_fault(trial, server, "slow-stop")
+        if rng.random() < 0.25 and server.startswith("script"):
+            _inject_fault(trial, server, "slow-start")
+
+
+def _choose_node(trial: Trial, rng: Random) -> str:
+    """Prefer a node whose daemon runs."""
+    nodes = rng.sample(trial.names, len(trial.names))
+    return next(filter(trial.nodes.find_daemon, nodes), nodes[0])
+
+
+def _choose_service(trial: Trial, rng: Random) -> str:
+    return rng.choice(trial.expected.services).get("name")
+
+
+def _inject_fault(trial: Trial, subject: str, fault: str) -> None:
+    trial.log(f"inject {fault} into {subject}")
+    trial.workload.inject_fault(subject, fault)
+
+
+def edit_structure(trial: Trial, rng: Random) -> None:
+    tag = str(max(trial.expected.versions) + 1)
+    edited = edit_services(trial.expected.services, rng, tag, partial(trial.workload.create_resource, rng))
+    trial.update_services(_choose_node(trial, rng), edited.services, "; ".join(edited.edits))
+
+
+def mistype_parameter(trial: Trial, rng: Random) -> None:
+    typo = rng.choice(TYPOS)
+    trial.update_services(_choose_node(trial, rng), set_typos(trial.expected.services, typo), "=".join(typo))
+
+
+def toggle_service_flag(flag: str, trial: Trial, rng: Random) -> None:
+    service = _choose_service(trial, rng)
+    flagged = [one for one in trial.expected.list_subjects(flag) if trial.expected.get_flag(flag, one)]
+    if flagged and rng.random() < 0.5:
+        service = rng.choice(flagged)
+    node = _choose_node(trial, rng)
+    trial.set_flag(node, flag, service, value=service not in flagged, permanent=rng.random() < 0.5)
+
+
+def toggle_drain(trial: Trial, rng: Random) -> None:
+    """Drain at most one node, so that every service has a node to run on."""
+    drained = trial.expected.list_subjects(DRAINED)
+    subject = rng.choice(drained or trial.names)
+    trial.set_flag(_choose_node(trial, rng), DRAINED, subject, value=not drained, permanent=True)
+
+
+def relocate_service(trial: Trial, rng: Random) -> None:
+    service = _choose_service(trial, rng)
+    if trial.expected.get_flag(DISABLED, service) is False:
+        trial.start_command(service, _choose_node(trial, rng), f"clusvcadm -{rng.choice('rrR')} {service}")
+
+
+def crash_server(trial: Trial, rng: Random) -> None:
+    """Crash a server once or repeatedly; the next start of a script may fail or time out."""
+    server = rng.choice(list(map_servers(trial.expected.services)))
+    if server.startswith("script") and rng.random() < 0.6:
+        _inject_fault(trial, server, rng.choice(("failed-start", "hung-start")))
+    _inject_fault(trial, server, rng.choice(("crash", "crash", "crash-loop")))
+
+
+def crash_daemon(trial: Trial, rng: Random) -> None:
+    node = _choose_node(trial, rng)
+    trial.log(f"kill the daemon of {node}")
+    trial.nodes.kill_daemon(node)
+    trial.watch(rng.choice((0.3, 1, 3)))
+    if rng.random() < 0.7:
+        trial.start_node(node)
+    else:
+        _stop_node(trial, rng, node, "standfast down --force")
+
+
+def restart_daemons(trial: Trial, rng: Random) -> None:
+    for node in rng.choice((trial.names, [_choose_node(trial, rng)])):
+        trial.start_command(f"daemon {node}", node, "standfast daemon restart")
+
+
+def stop_node(trial: Trial, rng: Random) -> None:
+    _stop_node(trial, rng, _choose_node(trial, rng), "standfast down")
+
+
+def _stop_node(trial: Trial, rng: Random, node: str, command: str) -> None:
+    trial.stopped.add(node)
+    trial.start_command(f"daemon {node}", node, command)
+    _maybe_bring_back(trial, rng, node)
+
+
+def expel_node(trial: Trial, rng: Random) -> None:
+    node, victim = rng.sample(trial.names, 2)
+    trial.stopped.add(victim)
+    trial.start_command(f"daemon {victim}", node, f"cman_tool kill -n {victim}")
+    _maybe_bring_back(trial, rng, victim)
+
+
+def _maybe_bring_back(trial: Trial, rng: Random, node: str) -> None:
+    """Sometimes wait until the other nodes have taken over, and then start this one again."""
+    if rng.random() < 0.5:
+        writes = trial.judge.last_writes
+        servers = [server for server, place in trial.list_running().items() if place == node]
+        trial.watch(FENCING_WAIT_S, until=lambda: all(writes[server].node != node for server in servers))
+        trial.start_node(node)
+
+
+def start_nodes(trial: Trial, rng: Random) -> None:
+    for node in trial.names:
+        trial.start_node(node)
+
+
+def cut_power(trial: Trial, rng: Random) -> None:
+    node = rng.choice(trial.names)
+    trial.switch_power(node, rng.choice(("off", "off", "reboot")))
+    _maybe_bring_back(trial, rng, node)
+
+
+def cold_start(trial: Trial, rng: Random) -> None:
+    for action in ("off", "on"):
+        for node in rng.sample(trial.names, len(trial.names)):
+            trial.switch_power(node, action)
+            trial.watch(rng.choice((0, 0, 2)))
+
+
+def cut_links(trial: Trial, rng: Random) -> None:
+    """Isolate a node or cut one of its links, sometimes while the fence device is unavailable."""
+    node, *others = rng.sample(trial.names, len(trial.names))
+    if rng.random() < 0.4:
+        _inject_fault(trial, "fencing", "outage")
+    for other in rng.choice((others, others, others[:1])):
+        trial.log(f"cut the link between {node} and {other}")
+        trial.nodes.cut_link(node, other)
+    trial.watch(rng.choice((0, 4, 10)))
+
+
+def restore_links(trial: Trial, rng: Random) -> None:
+    trial.log("restore all links")
+    trial.nodes.restore_links()
+
+
+WEIGHTS = {
+    edit_structure: 12,
+    mistype_parameter: 1,
+    partial(toggle_service_flag, DISABLED): 4,
+    partial(toggle_service_flag, FROZEN): 4,
+    toggle_drain: 2,
+    relocate_service: 3,
+    crash_server: 6,
+    crash_daemon: 4,
+    restart_daemons: 2,
+    stop_node: 2,
+    expel_node: 1,
+    start_nodes: 1,
+    cut_power: 2,
+    cold_start: 1,
+    cut_links: 3,
+    restore_links: 1,
+}

@@ -1,0 +1,93 @@
+"""Runs one seed: a new cluster, and rounds of random operations that each end with a recovery."""
+
+import math
+import shutil
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from random import Random
+from threading import Event
+
+from tests.torture.judge import Violation
+from tests.torture.nodes import boot_nodes
+from tests.torture.operations import apply_operation, slow_down_servers
+from tests.torture.recovery import await_recovery
+from tests.torture.trial import Transcript, Trial
+from tests.torture.workload import Variant, Workload, map_servers
+
+COMMANDS_MAX = 32  # running at the same time
+
+
+@contextmanager
+def open_trial(
+    seed: int,
+    counts: Counter[str],
+    interrupt: Event,
+    echo: Callable[[str], None],
+    parent: Path = Path("/tmp"),
+) -> Iterator[Trial]:
+    """Boot the seed's cluster and wait for its servers.
+
+    A Violation leaves the block with the sequence as a note, and with the logs kept in a directory below `parent`.
+    """
+    transcript = Transcript(echo)
+    with tempfile.TemporaryDirectory(prefix="sf-torture-", dir="/tmp") as directory:
+        workload = Workload(Path(directory, "shared"), Variant.from_seed(seed))
+        services = workload.create_services(Random(seed))
+        transcript.add_line(f"{workload.variant}; servers {map_servers(services)}")
+        with (
+            ThreadPoolExecutor(COMMANDS_MAX) as executor,
+            boot_nodes(workload, services, lambda text: transcript.add_line(f"      power: {text}")) as nodes,
+        ):
+            trial = Trial(
+                nodes=nodes,
+                workload=workload,
+                services=services,
+                transcript=transcript,
+                counts=counts,
+                executor=executor,
+                interrupt=interrupt,
+            )
+            try:
+                await_recovery(trial)
+                yield trial
+            except Violation as violation:
+                transcript.add_line(f"VIOLATION: {violation}")
+                kept = Path(tempfile.mkdtemp(prefix=f"torture-seed-{seed}-", dir=parent))
+                _keep_evidence(trial, transcript, kept)
+                violation.add_note("\n".join((*transcript.lines, f"Logs and configurations: {kept}")))
+                raise
+
+
+def _keep_evidence(trial: Trial, transcript: Transcript, directory: Path) -> None:
+    (directory / "sequence").write_text("\n".join(transcript.lines) + "\n")
+    for file in (trial.workload.directory / "journal", *trial.workload.directory.glob("*.conf")):
+        shutil.copy(file, directory)
+    for node in trial.names:
+        (directory / f"{node}.log").write_text(trial.nodes.read_log(node))
+        (directory / f"{node}.status").write_text(f"{trial.nodes.read_status(node)}\n")
+
+
+def run_rounds(
+    trial: Trial, seed: int, rounds: int, counts: Counter[str], deadline: float = math.inf
+) -> None:
+    """Run rounds until the monotonic deadline; raises Violation.
+
+    Each step has its own generator, so a command that is refused in one run does not change later kinds of operations.
+    """
+    for number in range(1, rounds + 1):
+        rng = Random(f"{seed}/{number}")
+        steps = rng.randint(4, 9)
+        trial.log(f"round {number}")
+        slow_down_servers(trial, rng)
+        for step in range(steps):
+            apply_operation(trial, Random(f"{seed}/{number}/{step}"))
+            counts["operation"] += 1
+        await_recovery(trial)
+        counts["round"] += 1
+        if time.monotonic() > deadline:
+            return

@@ -1,0 +1,82 @@
+"""The torture test's rules accept what the guarantees allow and reject what they forbid."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.torture.expectations import DISABLED, DRAINED, Decision, Expectations
+from tests.torture.judge import Event, Judge, Violation
+
+from standfast.conf.model import ResourceElement
+
+
+def make_services(name: str = "a") -> tuple[ResourceElement, ...]:
+    script = ResourceElement(type="script", attributes=(("file", "/shared/db"),))
+    return (ResourceElement(type="service", attributes=(("name", name),), children=(script,)),)
+
+
+def judge_lines(lines: str, expected: Expectations | None = None) -> None:
+    judge = Judge((expected or Expectations(make_services())).find_prohibition)
+    for line in lines.split(";"):
+        judge.check_event(Event("0", *line.split()))
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "write n1 db 1; write n2 db 2; write n1 db 3",
+        "write n1 db 1; write n2 web 2; write n1 db 1",
+        "write n1 db 1; revoke n1; write n2 db 2; write n1 db 1; launch n1 db 3; write n2 db 2",
+        "revoke n1; new-daemon n1; grant n1; launch n1 db 1; mounted n1 db",
+    ],
+)
+def test_correct_journal_passes(lines: str) -> None:
+    judge_lines(lines)
+
+
+@pytest.mark.parametrize(
+    ("lines", "rule"),
+    [
+        ("write n1 db 1; write n2 db 2; write n1 db 1", "ran twice"),
+        ("write n1 db 1; write n1 db 2; write n1 db 1", "ran twice"),
+        ("write n1 db 1; revoke n1; write n2 db 2; grant n1; write n1 db 1", "ran twice"),
+        ("revoke n1; mounted n1 db", "unfenced too early"),
+        ("revoke n1; new-daemon n1; launch n1 db 1", "started while fenced"),
+    ],
+)
+def test_incorrect_journal_fails(lines: str, rule: str) -> None:
+    with pytest.raises(Violation, match=rule):
+        judge_lines(lines)
+
+
+@pytest.mark.parametrize("permanent", [False, True])
+@pytest.mark.parametrize("key", [(DISABLED, "a"), (DRAINED, "n1")])
+def test_decision_holds_for_its_lifetime(key: tuple[str, str], permanent: bool) -> None:
+    expected = Expectations(make_services())
+    expected.decisions[key] = Decision(True, permanent)
+    expected.confirm_state(1, {"n1": "first", "n2": "first"})
+    expected.expire_decisions({"n1": "second", "n2": "first"})
+    with pytest.raises(Violation, match="decision lost"):
+        judge_lines("launch n1 db 1", expected)
+    expected.expire_decisions({"n1": "second"})
+    assert bool(expected.list_differences({"version-1": "n2", "db": "n1"})) == permanent
+
+
+def test_update_binds_once_it_is_acknowledged() -> None:
+    expected = Expectations(make_services())
+    expected.versions[2] = ()
+    old = {"version-1": "n1", "db": "n1"}
+    assert expected.list_differences(old) == expected.list_differences({"version-2": "n1"}) == []
+    assert expected.list_differences({"version-1": "n1"}) == ["db of service a does not run"]
+    expected.acknowledged = 2
+    assert "version 2 was acknowledged" in expected.list_differences(old)[0]
+    assert expected.list_differences({"version-2": "n1", "db": "n1"}) == ["db runs but is not in version 2"]
+
+
+@pytest.mark.parametrize("option", ["--minutes=nan", "--jobs=0", "--rounds=x"])
+def test_invalid_option_is_refused(option: str) -> None:
+    words = (sys.executable, "-m", "tests.torture", option)
+    result = subprocess.run(words, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False)
+    assert result.returncode == 2
+    assert f"argument {option.partition('=')[0]}:" in result.stderr

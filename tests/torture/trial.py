@@ -1,0 +1,179 @@
+"""One cluster under torture: runs an operator's commands in the background while the judge follows the journal."""
+
+import subprocess
+import time
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import Executor, Future
+from threading import Event
+from typing import NamedTuple
+
+from tests.torture.expectations import DISABLED, DRAINED, FROZEN, Decision, Expectations
+from tests.torture.judge import Judge
+from tests.torture.nodes import Nodes
+from tests.torture.workload import Workload, map_servers
+
+from standfast.conf.structural_edits import Services
+from standfast.errors import StandfastError
+
+POLL_S = 0.25
+COMMANDS = {  # by flag and permanence: the commands that clear it and set it
+    (DISABLED, False): ("clusvcadm -e", "clusvcadm -d"),
+    (DISABLED, True): ("standfast service enable", "standfast service disable"),
+    (FROZEN, False): ("clusvcadm -U", "clusvcadm -Z"),
+    (FROZEN, True): ("standfast service unfreeze", "standfast service freeze"),
+    (DRAINED, True): ("standfast undrain", "standfast drain"),
+}
+
+
+class Interrupted(Exception):
+    """The user has ended the run."""
+
+
+class Transcript:
+    """The operations, their results, and the servers' reactions."""
+
+    def __init__(self, echo: Callable[[str], None]) -> None:
+        self.lines: list[str] = []
+        self._echo = echo
+
+    def add_line(self, text: str, time_s: float | None = None) -> None:
+        time_s = time_s or time.time()
+        line = f"{time.strftime('%T', time.localtime(time_s))}.{int(time_s % 1 * 1000):03} {text}"
+        self.lines.append(line)
+        self._echo(line)
+
+
+class Command(NamedTuple):
+    text: str
+    result: Future[subprocess.CompletedProcess[str]]
+    on_success: Callable[[], None]
+
+
+class Trial:
+    def __init__(
+        self,
+        *,
+        nodes: Nodes,
+        workload: Workload,
+        services: Services,
+        transcript: Transcript,
+        counts: Counter[str],
+        executor: Executor,
+        interrupt: Event,
+    ) -> None:
+        self.nodes = nodes
+        self.names = workload.variant.nodes
+        self.workload = workload
+        self.expected = Expectations(services)
+        self.judge = Judge(self.expected.find_prohibition)
+        self.log = transcript.add_line
+        self.pending: dict[str, Command] = {}  # by subject: one command each, so that their order is known
+        self.stopped: set[str] = set()  # nodes that were told to leave
+        self.is_idle = False  # nothing has happened since the last recovery
+        self.crashed: set[str] = set()  # servers, since the last recovery
+        self.boot_ids: dict[str, str] = {}  # of the nodes that are on, and neither stopped nor fenced
+        self._counts = counts
+        self._executor = executor
+        self._interrupt = interrupt
+
+    def observe(self) -> None:
+        """Judge new journal lines and collect finished commands; raises Violation or Interrupted.
+
+        The order matters: a line is judged by decisions that were acknowledged before it and still held after it.
+        """
+        if self._interrupt.is_set():
+            raise Interrupted
+        finished = [subject for subject, command in self.pending.items() if command.result.done()]
+        events = self.workload.read_events()
+        absent = self.stopped | self.judge.revoked | {one.node for one in events if one.kind == "revoke"}
+        self.boot_ids = {
+            node: boot
+            for node in self.names
+            if node not in absent and (boot := self.nodes.read_boot_id(node))
+        }
+        self.expected.expire_decisions(self.boot_ids)
+        for event in events:
+            if event.kind != "write":
+                self.log(f"      {event.node}: {event.kind} {event.server}", float(event.time))
+                self._counts[event.kind] += 1
+            if event.kind == "crash":
+                self.crashed.add(event.server)
+            self.judge.check_event(event)
+        for subject in finished:
+            self._finish_command(self.pending.pop(subject))
+
+    def watch(self, seconds: float, until: Callable[[], object] = lambda: False) -> None:
+        """Keep judging for this long, or until the condition holds."""
+        end = time.monotonic() + seconds
+        self.observe()
+        while not until() and (remaining := end - time.monotonic()) > 0:
+            self._interrupt.wait(min(POLL_S, remaining))
+            self.observe()
+
+    def list_running(self) -> dict[str, str]:
+        """Return the node of each server that has written during the last second."""
+        since_s = time.time() - 1
+        return {one.server: one.node for one in self.judge.last_writes.values() if float(one.time) > since_s}
+
+    def start_command(
+        self, subject: str, node: str, text: str, on_success: Callable[[], None] = lambda: None
+    ) -> None:
+        """Run a command in the background, unless one about the same subject is still running."""
+        if subject not in self.pending:
+            self.log(f"{node}# {text}")
+            result = self._executor.submit(self.nodes.run_command, node, *text.split())
+            self.pending[subject] = Command(f"{node}# {text}", result, on_success)
+
+    def _finish_command(self, command: Command) -> None:
+        try:
+            result = command.result.result()
+        except (OSError, StandfastError, subprocess.TimeoutExpired) as error:
+            self.log(f"   {command.text} -> no answer: {error}")
+            return
+        output = " ".join((result.stdout + result.stderr).split())
+        self.log(
+            f"   {command.text} -> exit {result.returncode}: {output[-300 if result.returncode else -80 :]}"
+        )
+        if result.returncode == 0:
+            self._counts["acknowledged"] += 1
+            command.on_success()
+
+    def set_flag(self, node: str, flag: str, subject: str, *, value: bool, permanent: bool) -> None:
+        """Disable, freeze or drain, or undo that; the decision binds once it is acknowledged."""
+        if subject in self.pending:
+            return
+        decision = Decision(permanent=permanent, forbids_launch=self.is_idle or flag == DISABLED)
+        self.expected.decisions[flag, subject] = decision
+        boot_id = self.boot_ids.get(node, "")
+
+        def acknowledge() -> None:
+            decision.value, decision.witnesses = value, {node: boot_id}
+
+        self.start_command(subject, node, f"{COMMANDS[flag, permanent][value]} {subject}", acknowledge)
+
+    def update_services(self, node: str, services: Services, description: str) -> None:
+        if "configuration" in self.pending:
+            return
+        version = max(self.expected.versions) + 1
+        self.expected.versions[version] = services
+        path = self.workload.write_configuration(version, services, self.nodes.power)
+
+        def acknowledge() -> None:
+            self.expected.acknowledged = version
+            self._counts["update"] += 1
+
+        self.log(f"version {version}: {description}; servers {map_servers(services)}")
+        self.start_command("configuration", node, f"ccs_tool update {path}", acknowledge)
+
+    def switch_power(self, node: str, action: str) -> None:
+        self.log(f"power {action} {node}")
+        self.nodes.switch_power(node, action)
+
+    def start_node(self, node: str) -> None:
+        """Switch the node on, or start its daemon, if that is needed."""
+        if not self.nodes.switch_power(node, "status"):
+            self.switch_power(node, "on")
+        elif f"daemon {node}" not in self.pending and not self.nodes.find_daemon(node):
+            self.workload.record_event("new-daemon", node)
+            self.start_command(f"daemon {node}", node, "standfast up --no-wait")

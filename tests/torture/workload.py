@@ -1,0 +1,143 @@
+"""The test servers: their shared directory, their faults, and the cluster.conf that runs them."""
+
+import os
+import shutil
+import sys
+import time
+from pathlib import Path
+from random import Random
+from typing import NamedTuple
+
+from msgspec.structs import replace
+from tests.torture.judge import Event
+
+from standfast.conf.model import ResourceElement
+from standfast.conf.structural_edits import INDEPENDENT, Services, remove_missing_agents
+
+MARKER = "version-"  # with a number: the server that shows which configuration is active
+START_TIMEOUT_S = 10
+TYPOS = (("stop_signal", "TREM"), ("shutdown_wait", "1O"))
+
+
+class Variant(NamedTuple):
+    """The kind of cluster. Any eight consecutive seeds cover all kinds."""
+
+    nodes: tuple[str, ...]
+    systemd: bool
+    storage_fencing: bool
+
+    @classmethod
+    def from_seed(cls, seed: int) -> "Variant":
+        return cls(("vapp1", "vapp2", "vapp3")[: 2 + seed % 2], bool(seed & 2), bool(seed & 4))
+
+    def __str__(self) -> str:
+        init = "systemd and cgroup v2" if self.systemd else "no systemd or cgroups"
+        return f"{len(self.nodes)} nodes, {init}, {'storage' if self.storage_fencing else 'power'} fencing"
+
+
+class Workload:
+    """A directory that all nodes share, with the test programs and their journal."""
+
+    def __init__(self, directory: Path, variant: Variant) -> None:
+        self.directory = directory
+        self.variant = variant
+        self._offset = 0
+        self._servers = 0
+        shutil.copytree(Path(__file__).with_name("programs"), directory)
+        (directory / "faults").mkdir()
+        (directory / "revoked").mkdir()
+        (directory / "journal").touch()
+        (directory / "fence_lab").symlink_to(Path(sys.prefix, "bin/fence_lab"))
+        os.mkfifo(directory / "idle")
+
+    def read_events(self) -> list[Event]:
+        """Return the complete journal lines that were added since the last call."""
+        with (self.directory / "journal").open("rb") as journal:
+            journal.seek(self._offset)
+            lines = journal.read().split(b"\n")[:-1]
+        self._offset += sum(len(line) + 1 for line in lines)
+        return [Event(*line.decode().split()) for line in lines]
+
+    def record_event(self, kind: str, node: str) -> None:
+        with (self.directory / "journal").open("a") as journal:
+            journal.write(f"{time.time()} {kind} {node}\n")
+
+    def inject_fault(self, subject: str, fault: str) -> None:
+        (self.directory / f"faults/{subject}.{fault}").touch()
+
+    def clear_faults(self) -> None:
+        for file in (self.directory / "faults").iterdir():
+            file.unlink(missing_ok=True)
+
+    def create_resource(self, rng: Random, name: str) -> ResourceElement:
+        """Return a script or a process that runs a new server."""
+        self._servers += 1
+        attributes = (("name", name), *([(INDEPENDENT, "1")] if rng.random() < 0.3 else []))
+        if rng.random() < 0.3:
+            command = f"{self.directory}/server process{self._servers}"
+            return ResourceElement(type="process", attributes=(*attributes, ("command", command)))
+        file = shutil.copy(self.directory / "init-script", self.directory / f"script{self._servers}")
+        return ResourceElement(type="script", attributes=(*attributes, ("file", str(file))))
+
+    def create_services(self, rng: Random) -> Services:
+        return tuple(
+            ResourceElement(
+                type="service",
+                attributes=(("name", name), ("recovery", rng.choice(("restart", "restart", "relocate")))),
+                children=tuple(self.create_resource(rng, f"{name}{number}") for number in (1, 2)),
+            )
+            for name in "abc"
+        )
+
+    def write_configuration(self, version: int, services: Services, power: Path) -> Path:
+        """Write a cluster.conf where all nodes can read it. `power` is the power controller's socket."""
+        storage = self.variant.storage_fencing
+        nodes = ""
+        for number, node in enumerate(self.variant.nodes, 1):
+            device = f'<device name="fence" port="{node}" action="%s"/>'
+            fence = f'<fence><method name="1">{device % ("off" if storage else "reboot")}</method></fence>'
+            unfence = f"<unfence>{device % 'on'}</unfence>" if storage else ""
+            nodes += f'<clusternode name="{node}" nodeid="{number}">{fence}{unfence}</clusternode>\n'
+        cman = '<cman two_node="1" expected_votes="1"/>' if len(self.variant.nodes) == 2 else "<cman/>"
+        agent, address = ("fence_storage", "") if storage else ("fence_power", f'ipaddr="{power}"')
+        path = self.directory / f"{version}.conf"
+        path.write_text(f"""<cluster name="torture" config_version="{version}">
+<clusternodes>{nodes}</clusternodes>
+{cman}<totem token="3000"/><fence_daemon post_join_delay="6"/>
+<fencedevices><fencedevice name="fence" agent="{self.directory / agent}" {address}/></fencedevices>
+<rm><service name="version"><process name="version" command="{self.directory}/server {MARKER}{version}"/></service>
+{"".join(map(_render_element, services))}</rm></cluster>
+""")
+        return path
+
+
+def _render_element(element: ResourceElement) -> str:
+    attributes = " ".join(f'{key}="{value}"' for key, value in element.attributes)
+    timeout = f'<action name="start" timeout="{START_TIMEOUT_S}"/>' if element.type == "script" else ""
+    children = "".join(map(_render_element, element.children))
+    return f"<{element.type} {attributes}>{timeout}{children}</{element.type}>\n"
+
+
+def map_servers(services: Services) -> dict[str, str]:
+    """Return the name of each server's service. A server keeps its name however its resource is renamed or moved."""
+    return {
+        Path(program).name.split()[-1]: service.get("name")
+        for service in services
+        for child in service.children
+        if (program := child.get("file") or child.get("command"))
+    }
+
+
+def set_typos(services: Services, *typos: tuple[str, str]) -> Services:
+    """Give each process exactly these of TYPOS."""
+
+    def edit(child: ResourceElement) -> ResourceElement:
+        valid = [pair for pair in child.attributes if pair not in TYPOS]
+        return replace(child, attributes=(*valid, *typos)) if child.type == "process" else child
+
+    return tuple(replace(service, children=tuple(map(edit, service.children))) for service in services)
+
+
+def correct_services(services: Services) -> Services:
+    """Remove the deliberate mistakes that keep a service from starting."""
+    return set_typos(remove_missing_agents(services))
