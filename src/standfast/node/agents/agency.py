@@ -9,6 +9,7 @@ import os
 import signal
 from contextlib import suppress
 from pathlib import Path
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -27,7 +28,7 @@ from standfast.node.agents.process import (
     group_is_gone,
     signal_group,
 )
-from standfast.node.agents.running_agents import note_intent, note_pid
+from standfast.node.agents.running_agents import end_leftovers, note_intent, note_pid
 from standfast.node.agents.turns import Turns, turns_here
 from standfast.node.files.files import remove_file
 from standfast.resources.agent_call import CANNOT_EXECUTE
@@ -81,6 +82,19 @@ class Outcome(Struct, frozen=True, kw_only=True):
     is_short: bool = False
     warnings: tuple[str, ...] = ()
     has_full_disk: bool = False  # so one of the warnings says
+
+
+class AgentProcesses(Protocol):
+    """What services need of the machine's processes. The daemon has an Agency; the simulator has its own."""
+
+    hung: Hung
+    turns: Turns
+
+    async def run(self, order: Order, give_up: asyncio.Future[None]) -> Outcome:
+        """Run one agent until it exits, times out or is given up."""
+
+    async def end_leftovers(self) -> None:
+        """Terminate the agents that an earlier daemon left running."""
 
 
 class Agency:
@@ -142,6 +156,10 @@ class Agency:
             warnings=_warnings(text) if order.program in SERVED_PROGRAMS else (),
             has_full_disk=order.program in SERVED_PROGRAMS and FULL_DISK in text.splitlines(),
         )
+
+    async def end_leftovers(self) -> None:
+        """Terminate the agents that an earlier daemon left running."""
+        await end_leftovers(self.left_over)
 
     def _new_note(self, record: str) -> Path:
         """Return a name that no other agent has, not even one that an earlier daemon could not end."""

@@ -1,8 +1,7 @@
 """From what the core wants done to what is done: the one place of the daemon that acts on effects."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from typing import assert_never
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -24,7 +23,6 @@ from standfast.cluster.participant_effects import (
     Restart,
     Send,
     StageConfig,
-    TakeInventory,
     UseConfig,
     UseVotes,
     WriteConfig,
@@ -40,12 +38,12 @@ from standfast.cluster.releases import PACKED_SINCE
 from standfast.cluster.replica import spoken
 from standfast.engine.contract import Engine
 from standfast.fencing.domain import CancelAttempt, StartAttempt
-from standfast.node.agents.newcomers import Newcomers
 from standfast.node.control.desk import Desk
 from standfast.node.corosync.live_reload import Follower
 from standfast.node.daemon.config_preparation import answer_by_s, prepare_activation, read_proposed
 from standfast.node.daemon.end_reason import Ending, Killed, Left, Refused, Restarting
 from standfast.node.daemon.sender import Sender
+from standfast.node.daemon.service_care import ServiceCare
 from standfast.node.fencing.attempts import Attempts
 from standfast.node.files.addressbook import AddressBook
 from standfast.node.files.boot_and_epoch import write_epoch
@@ -54,19 +52,7 @@ from standfast.node.files.conf_versions import has_drifted, keep_version
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.log_rate_limit import Streak
 from standfast.node.files.place import Place
-from standfast.node.services.all_services import Workshop
 from standfast.node.stall_detection import clock_ms
-from standfast.services.tasks import (
-    ChangeService,
-    GiveUpWork,
-    InitializeService,
-    MigrateService,
-    ReleaseService,
-    RepairService,
-    SeekService,
-    StartService,
-    StopService,
-)
 from standfast.wire.config import Updated, UpdateRejected
 from standfast.wire.control import Answer
 
@@ -82,7 +68,7 @@ class Actions:
         participant: Callable[[], Participant],
         engine: Engine,
         sender: Sender,
-        workshop: Workshop,
+        services: ServiceCare,
         addresses: AddressBook,
         follower: Follower | None,
         attempts: Attempts,
@@ -91,15 +77,14 @@ class Actions:
         tasks: asyncio.TaskGroup,
         tell: Callable[[Event], None],
         end: Callable[[Ending], None],
-        prepare: Callable[[], Awaitable[None]],
-        newcomers: Newcomers,
     ) -> None:
         self._place = place
         self._nodename = nodename
         self._participant = participant
         self._engine = engine
         self._sender = sender
-        self._workshop = workshop
+        self._services = services
+        self._workshop = services.workshop
         self._addresses = addresses
         self._follower = follower
         self._attempts = attempts
@@ -109,39 +94,17 @@ class Actions:
         self._tell = tell
         self._end = end
         self._unwritten = Streak()  # of tries to write cluster.conf
-        self._prepare = prepare
-        self._newcomers = newcomers
+        self._newcomers = services.newcomers
 
     def perform(self, effect: Effect) -> None:
         """Begin one thing."""
         match effect:
             case Send(entry=entry):
                 self._send(entry)
-            case StartService(service=service):
-                self._workshop.runner(service).start()
-            case ChangeService(service=service):
-                self._workshop.runner(service).change()
-            case StopService(service=service):
-                self._workshop.runner(service).stop()
-            case InitializeService(service=service):
-                self._workshop.runner(service).initialize()
-            case RepairService(service=service):
-                self._workshop.runner(service).repair()
-            case MigrateService(service=service, target=target):
-                # An earlier daemon may have known a target that is not configured any more; then the agent refuses.
-                self._workshop.runner(service).migrate(self._workshop.names.get(target, f"node-{target}"))
-            case SeekService(service=service, is_expected=is_expected):
-                self._workshop.runner(service).seek(is_expected=is_expected)
-            case ReleaseService(service=service):
-                self._workshop.runner(service).release()
-            case GiveUpWork(service=service):
-                self._workshop.runner(service).give_up()
             case StartAttempt(nodeid=nodeid, generation=generation, number=number):
                 self._attempts.begin((nodeid, generation, number))
             case CancelAttempt(nodeid=nodeid, generation=generation, number=number):
                 self._attempts.cancel((nodeid, generation, number))
-            case TakeInventory():
-                self._tasks.create_task(self._take_stock())
             case OfferConfig(document=document):
                 self._desk.offer_config(document, self._config_offered)
             case StageConfig(request=request, document=document):
@@ -171,7 +134,7 @@ class Actions:
             case Leave():
                 self._end(Left())
             case _:
-                assert_never(effect)
+                self._services.perform(effect)
 
     def _send(self, entry: Entry) -> None:
         if isinstance(entry, Request):
@@ -223,10 +186,6 @@ class Actions:
             f"this node started with version {answer.proposed}, which the cluster does not take: "
             f"{'; '.join(answer.findings) or answer.reason}; it is kept as {kept}"
         )
-
-    async def _take_stock(self) -> None:
-        await self._prepare()
-        self._workshop.take_stock()
 
     def _drop_staged(self) -> None:
         drop_staged(self._place.cluster_conf, self._nodename)

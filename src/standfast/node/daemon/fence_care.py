@@ -18,7 +18,6 @@ from standfast.node.fencing.devices import Devices
 from standfast.node.fencing.fencelog import FenceLog
 from standfast.node.fencing.latecomers import let_start
 from standfast.node.fencing.race import Race
-from standfast.node.fencing.unfencing import unfence_once
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.place import Place
 from standfast.node.services.gate import Gate
@@ -45,11 +44,9 @@ class FenceCare:
 
         `tell` is given what has become of an attempt or a check.
         """
-        self._me = me
-        self._booted = place.booted
         self._participant = participant
-        self._history = history
         self._devices = Devices(agency, gate, AgentBook(agency, agent_path(path), place.prefix))
+        self.unfence = self._devices.unfence
         self._log = FenceLog(place.fencings)
         self.desk = FenceDesk(
             me=me.nodeid,
@@ -95,12 +92,6 @@ class FenceCare:
         self.desk.moved()
         self._assurance.look(state)
         self._race.follow(state)
-
-    async def unfence(self) -> None:
-        """Give this node its access back, if it was fenced by taking that away."""
-        nodes = self._participant().session.config.nodes
-        node = next((node for node in nodes if node.nodeid == self._me.nodeid), None)
-        await unfence_once(node, self._devices, self._history, self._booted, self._me.boot_id)
 
     def _shared_state(self) -> ClusterState | None:
         """The state, while this node takes part in a quorate cluster."""

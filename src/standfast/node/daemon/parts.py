@@ -112,8 +112,6 @@ class Daemon:
         follower = None if self._care is None else self._care.follower
         self._server = ForkServer(server_environment(setup), tasks)
         agency = Agency(place.agents, self._server)
-        services = ServiceCare(setup, self._owner, agency, self._gate, history=history, tasks=tasks)
-        self._workshop, self._newcomers, self._links = services.workshop, services.newcomers, services.links
         self._fencing = FenceCare(
             me,
             place,
@@ -126,6 +124,20 @@ class Daemon:
             tasks=tasks,
             tell=self._owner.take,
         )
+        self._services = services = ServiceCare(
+            place,
+            setup.agents,
+            agency,
+            self._gate,
+            agent_folders=setup.agent_folders,
+            bus=setup.bus,
+            participant=lambda: self._owner.participant,
+            tell=self._owner.take,
+            note=history.add,
+            unfence=self._fencing.unfence,
+            tasks=tasks,
+        )
+        self._workshop, self._newcomers, self._links = services.workshop, services.newcomers, services.links
         self._desk = Desk(
             nodeid=me.nodeid,
             incarnation=me.incarnation,
@@ -191,8 +203,7 @@ class Daemon:
         setup = self._setup
         self._server.start()
         drop_staged(setup.place.cluster_conf, setup.me.name)
-        self._workshop.use(setup.config)
-        self._workshop.recover_notes()
+        self._services.begin()
         self._addresses.use(setup.config)
         self._override.look(None, setup.config)
         actions = Actions(
@@ -201,7 +212,7 @@ class Daemon:
             participant=lambda: self._owner.participant,
             engine=self._engine,
             sender=self._sender,
-            workshop=self._workshop,
+            services=self._services,
             addresses=self._addresses,
             follower=None if self._care is None else self._care.follower,
             attempts=self._fencing.attempts,
@@ -210,8 +221,6 @@ class Daemon:
             tasks=self._tasks,
             tell=self._owner.take,
             end=self._end,
-            prepare=self._prepare,
-            newcomers=self._newcomers,
         )
 
         def perform(effect: Effect) -> None:
@@ -358,8 +367,3 @@ class Daemon:
         """Let the state machine take a step, and return how many it has taken."""
         self._owner.take(TimePassed())
         return self._owner.steps
-
-    async def _prepare(self) -> None:
-        """Get ready to take part: the cluster may have another configuration than this node's disk had."""
-        await self._newcomers.learn(self._owner.participant.session.document)
-        await self._fencing.unfence()

@@ -1,19 +1,41 @@
-"""The daemon's parts for its services, put together: their agents, their trees, and what is noticed of them at once."""
+"""The daemon's parts for its services, put together: their agents, their trees, and what is noticed of them at once.
+
+The simulator runs this same class, with its own processes, clock and directories.
+"""
 
 import asyncio
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import assert_never
 
-from standfast.node.agents.agency import Agency
+from standfast.cluster.participant import Participant
+from standfast.cluster.participant_effects import TakeInventory
+from standfast.cluster.participant_events import Event
+from standfast.node.agents.agency import AgentProcesses
+from standfast.node.agents.installed_agents import Agents
 from standfast.node.agents.newcomers import Newcomers
 from standfast.node.control.status_line import is_frozen
-from standfast.node.daemon.participant_loop import Owner
-from standfast.node.daemon.startup_inputs import Setup
-from standfast.node.files.event_history import NodeHistory
+from standfast.node.fencing.unfencing import Unfence, unfence_once
+from standfast.node.files.place import Place
 from standfast.node.services.all_services import Workshop
 from standfast.node.services.gate import Gate
 from standfast.node.services.linkwatch import LinkWatch, concerns
+from standfast.node.services.runner_context import Note
 from standfast.node.services.trees import Definitions, TreeStore
 from standfast.node.services.unitwatch import UnitWatch, unit_of
 from standfast.node.services.walker import Walker
+from standfast.services.tasks import (
+    ChangeService,
+    GiveUpWork,
+    InitializeService,
+    MigrateService,
+    ReleaseService,
+    RepairService,
+    SeekService,
+    ServiceTask,
+    StartService,
+    StopService,
+)
 
 
 class ServiceCare:
@@ -21,46 +43,91 @@ class ServiceCare:
 
     def __init__(
         self,
-        setup: Setup,
-        owner: Owner,
-        agency: Agency,
+        place: Place,
+        agents: Agents,
+        agency: AgentProcesses,
         gate: Gate,
         *,
-        history: NodeHistory,
+        agent_folders: Sequence[Path],
+        bus: str,
+        participant: Callable[[], Participant],
+        tell: Callable[[Event], None],
+        note: Note,
+        unfence: Unfence,
         tasks: asyncio.TaskGroup,
     ) -> None:
-        place, me = setup.place, setup.me
-        self._owner = owner
-        self.newcomers = Newcomers(
-            setup.agents, setup.agent_folders, place.descriptions, changed=self._rebuild
-        )
+        """`bus` is the address of the system's D-Bus; `unfence` runs a node's unfence devices."""
+        me = participant().session.me
+        self._place = place
+        self._participant = participant
+        self._unfence = unfence
+        self.newcomers = Newcomers(agents, agent_folders, place.descriptions, changed=self._rebuild)
         self.workshop = Workshop(
             tasks=tasks,
             walker=Walker(
                 agency,
                 gate,
-                setup.agents.programs,
+                agents.programs,
                 output_folder=place.output,
                 prefix=place.prefix,
                 nodename=me.name,
             ),
             store=TreeStore(place.running, me.boot_id),
             definitions=Definitions(
-                setup.agents.metadata, lambda: self.newcomers.look_again(owner.participant.session.document)
+                agents.metadata, lambda: self.newcomers.look_again(participant().session.document)
             ),
-            units=UnitWatch(setup.bus, tasks, self._unit_fell),
-            left_over=agency.left_over,
+            units=UnitWatch(bus, tasks, self._unit_fell),
             booted=place.booted,
             boot_id=me.boot_id,
             prefix=place.prefix,
-            tell=owner.take,
-            note=history.add,
-            is_frozen=lambda service: is_frozen(owner.participant, service),
+            tell=tell,
+            note=note,
+            is_frozen=lambda service: is_frozen(participant(), service),
         )
         self.links = LinkWatch(lambda gone: self.workshop.check_now(lambda node: concerns(gone, node)))
+
+    def begin(self) -> None:
+        """Load the configuration that the daemon starts with, and the notes of earlier daemons. Raises OSError."""
+        self._rebuild()
+        self.workshop.recover_notes()
+
+    def perform(self, task: ServiceTask | InitializeService | TakeInventory) -> None:
+        """Begin a task; its result is reported as an event."""
+        match task:
+            case StartService(service=service):
+                self.workshop.runner(service).start()
+            case ChangeService(service=service):
+                self.workshop.runner(service).change()
+            case StopService(service=service):
+                self.workshop.runner(service).stop()
+            case InitializeService(service=service):
+                self.workshop.runner(service).initialize()
+            case RepairService(service=service):
+                self.workshop.runner(service).repair()
+            case MigrateService(service=service, target=target):
+                # An earlier daemon may have known a target that is not configured any more; then the agent refuses.
+                self.workshop.runner(service).migrate(self.workshop.names.get(target, f"node-{target}"))
+            case SeekService(service=service, is_expected=is_expected):
+                self.workshop.runner(service).seek(is_expected=is_expected)
+            case ReleaseService(service=service):
+                self.workshop.runner(service).release()
+            case GiveUpWork(service=service):
+                self.workshop.runner(service).give_up()
+            case TakeInventory():
+                self.workshop.tasks.create_task(self._take_inventory())
+            case _:
+                assert_never(task)
+
+    async def _take_inventory(self) -> None:
+        # The cluster may have another configuration than this node's disk had.
+        await self.newcomers.learn(self._participant().session.document)
+        session = self._participant().session
+        node = next((node for node in session.config.nodes if node.nodeid == session.me.nodeid), None)
+        await unfence_once(node, self._unfence, self.workshop.note, self._place.booted, session.me.boot_id)
+        self.workshop.take_stock()
 
     def _unit_fell(self, unit: str) -> None:
         self.workshop.check_now(lambda node: unit_of(node) == unit)
 
     def _rebuild(self) -> None:
-        self.workshop.use(self._owner.participant.session.config)
+        self.workshop.use(self._participant().session.config)

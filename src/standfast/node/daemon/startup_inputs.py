@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.cluster.replica import Identity
 from standfast.cluster.state import PROTOCOL_VERSION, ConfigRequest
@@ -96,22 +97,19 @@ def prepare(
     if text is not None:
         raise ConfError(f"{place.cluster_conf}: {text}", code="conf-too-long")
     boot_id = BootId(read_boot_id(environ.get(BOOT_ID_VARIABLE, "")))
-    store = TreeStore(place.running, boot_id)
-    store.take_over(place.running_before)
-    found_running = any(True for _ in store.load()) or bool(store.damaged())
     version = release()
-    me = Identity(
-        cluster=config.name,
-        nodeid=node.nodeid,
-        name=node.name,
-        incarnation=Incarnation(os.urandom(8).hex()),
-        boot_id=boot_id,
-        epoch_seen=read_epoch(place.epoch),
-        decisions=read_decisions(place.decisions, boot_id),
-        release=version,
-        inherits=found_running,
+    incarnation = Incarnation(os.urandom(8).hex())
+    me = restore_identity(
+        place,
+        Identity(
+            cluster=config.name,
+            nodeid=node.nodeid,
+            name=node.name,
+            incarnation=incarnation,
+            boot_id=boot_id,
+            release=version,
+        ),
     )
-    _make_room(place.epoch)
     path = with_own_programs(environ.get("PATH") or PATH_DEFAULT)
     return Setup(
         place=place,
@@ -126,8 +124,22 @@ def prepare(
         notices=wanted_notices(environ, os.getpid()),
         privileges=take_privileges(),
         version=version,
-        found_running=found_running,
+        found_running=me.inherits,
     )
+
+
+def restore_identity(place: Place, me: Identity) -> Identity:
+    """Return `me` with what earlier daemons stored on this node; the simulator calls this too. Raises OSError."""
+    store = TreeStore(place.running, me.boot_id)
+    store.take_over(place.running_before)
+    me = replace(
+        me,
+        epoch_seen=read_epoch(place.epoch),
+        decisions=read_decisions(place.decisions, me.boot_id),
+        inherits=any(True for _ in store.load()) or bool(store.damaged()),
+    )
+    _make_room(place.epoch)
+    return me
 
 
 def _make_room(epoch: Path) -> None:

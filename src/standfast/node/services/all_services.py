@@ -10,7 +10,6 @@ from standfast.cluster.participant_events import Event, StockTaken
 from standfast.cluster.reconcile import INITIALIZED_AT_ONCE
 from standfast.conf.model import Cluster
 from standfast.ids import BootId, NodeId, ServiceName
-from standfast.node.agents.running_agents import end_leftovers
 from standfast.node.event_loop_yielding import Breath
 from standfast.node.files.done_this_boot import read_note, write_note
 from standfast.node.services.runner import Runner
@@ -35,7 +34,6 @@ class Workshop:
         store: TreeStore,
         definitions: Definitions,
         units: UnitWatch,
-        left_over: Collection[Path],
         booted: Path,
         boot_id: BootId,
         prefix: str,
@@ -43,7 +41,7 @@ class Workshop:
         note: Note,
         is_frozen: Callable[[ServiceName], bool],
     ) -> None:
-        """`left_over` are the notes of an earlier daemon's agents, `booted` says what was done in this boot.
+        """`booted` says what was done in this boot.
 
         `prefix` is that of all files, and `is_frozen` says whether the cluster leaves a service alone.
         """
@@ -58,7 +56,6 @@ class Workshop:
         self.breath = Breath()
         self.round_ms = 10_000
         self.names: Mapping[NodeId, str] = {}  # of the nodes that are configured, or were
-        self._left_over = left_over
         self._is_frozen = is_frozen
         self._rounds_max: int | None = None
         self._runners: dict[ServiceName, Runner] = {}
@@ -146,7 +143,7 @@ class Workshop:
         `for_goodbye`: the others are to believe that nothing runs here, so new services are looked for, too.
         """
         if self._stock is None:
-            await end_leftovers(self._left_over)
+            await self.walker.end_leftovers()
         else:
             await asyncio.wait([self._stock])
         results: dict[ServiceName, bool | None] = {}
@@ -170,7 +167,7 @@ class Workshop:
         return left
 
     async def _take_stock(self) -> None:
-        await end_leftovers(self._left_over)
+        await self.walker.end_leftovers()
         left = [self._adopted(service, root) for service, root in self._left()]
         note = read_note(self._booted, self._boot_id)
         may_run = frozenset(runner.service for runner in left)

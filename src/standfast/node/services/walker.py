@@ -10,7 +10,7 @@ from msgspec import Struct, structs
 from standfast.conf.model import Arguments
 from standfast.conf.redact import hide_secrets
 from standfast.ids import ServiceName
-from standfast.node.agents.agency import Agency, Order, Outcome
+from standfast.node.agents.agency import AgentProcesses, Order, Outcome
 from standfast.node.agents.installed_agents import Program
 from standfast.node.agents.output import last_line
 from standfast.node.files.log_rate_limit import Streak
@@ -97,7 +97,7 @@ class Walker:
 
     def __init__(
         self,
-        agency: Agency,
+        agency: AgentProcesses,
         gate: Gate,
         programs: Mapping[str, Program],
         *,
@@ -121,6 +121,10 @@ class Walker:
         self._shortage = Streak()
         self._shortage_s_max = shortage_s_max
         self._shared: dict[tuple[str, str], asyncio.Future[None]] = {}
+
+    async def end_leftovers(self) -> None:
+        """Terminate the agents that an earlier daemon left running."""
+        await self._agency.end_leftovers()
 
     async def carry_out(self, errand: Errand, stepped: Stepped) -> Walked:
         """Go on with a walk that has just begun until it is over, or given up.

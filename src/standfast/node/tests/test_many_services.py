@@ -31,7 +31,6 @@ def workshop_in(folder: Path, tasks: asyncio.TaskGroup, told: list[Event]) -> Wo
         store=TreeStore(place.running, BootId("one")),
         definitions=Definitions({}),
         units=UnitWatch("", tasks, lambda _: None),
-        left_over=agency.left_over,
         booted=place.booted,
         boot_id=BootId("one"),
         prefix=place.prefix,

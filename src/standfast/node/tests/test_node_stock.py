@@ -97,7 +97,6 @@ class Left:
                             store=self.store,
                             definitions=self.definitions,
                             units=UnitWatch("", work, lambda _: None),
-                            left_over=agency.left_over,
                             booted=self.place.booted,
                             boot_id=BOOT,
                             prefix=self.place.prefix,

@@ -149,7 +149,6 @@ def end(folder: Path, stop_status: int) -> tuple[Ending, bool, list[Answer], Pla
                     store=store,
                     definitions=definitions,
                     units=cast(UnitWatch, None),  # no unit runs here
-                    left_over=(),
                     booted=place.booted,
                     boot_id=BOOT,
                     prefix=place.prefix,
