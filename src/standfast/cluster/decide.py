@@ -30,6 +30,7 @@ from standfast.cluster.proposal import (
     Tick,
 )
 from standfast.cluster.releases import NEGOTIATION_SINCE
+from standfast.cluster.rollout_drain import lift_rollout_drain
 from standfast.cluster.service_situation import Look, look
 from standfast.cluster.state import (
     PROTOCOL_VERSION_MIN,
@@ -81,6 +82,7 @@ def decide(
     if (protocol := choose_protocol(state, seen)) != state.protocol:
         return (Tick(because=f"the oldest node speaks protocol version {protocol}", protocol=protocol),)
     some_leave = any(map(_is_leaving, state.members))
+    situation = (services or look(state, now_ms)).situation
     proposals: list[Proposal] = [
         *_daemons_that_stay_away(state, seen, now_ms),
         *(() if seen.synced == seen.members else _newcomers(state, seen)),
@@ -89,7 +91,7 @@ def decide(
         *(_cancelled_leaves(state) if some_leave else ()),
         *(_removals(state) if some_leave else ()),
         *distribution_end(state, now_ms),
-        *coordinator_decisions.decide((services or look(state, now_ms)).situation),
+        *(lift_rollout_drain(state, situation) or coordinator_decisions.decide(situation)),
     ]
     if not proposals and fencing.needs_stamp(state.fence):
         proposals.append(Tick(because="a fencing failed; the pause before the next attempt begins"))

@@ -22,6 +22,7 @@ from standfast.cluster.entry import (
     Snapshot,
 )
 from standfast.cluster.ledger_sharing_entries import LedgerAsked, LedgerPage
+from standfast.cluster.objection_entries import ObjectionsAnswered, ObjectionsAsked
 from standfast.cluster.proposal import Evict, Kill, Refuse
 from standfast.cluster.releases import get_kind_version
 from standfast.cluster.replica import (
@@ -99,7 +100,14 @@ def on_message(session: Session, sender: NodeId, entry: Entry, local_ms: int) ->
         case Barrier():
             mine = sender == session.me.nodeid and entry.incarnation == session.me.incarnation
             return replace(session, barrier=max(session.barrier, entry.number)) if mine else session
-        case LedgerAsked() | LedgerPage() | SupportAsked() | SupportPage():
+        case (
+            LedgerAsked()
+            | LedgerPage()
+            | SupportAsked()
+            | SupportPage()
+            | ObjectionsAsked()
+            | ObjectionsAnswered()
+        ):
             return session  # of what has happened, not of what is
         case _:
             assert_never(entry)

@@ -38,7 +38,7 @@ def look(state: ClusterState, now_ms: int, last: Look | None = None) -> Look:
 def situation(state: ClusterState, now_ms: int) -> Situation:
     """Return what service policy looks at."""
     found = _situation(state, now_ms, _neighbourhood(state.config))
-    return replace(found, around=counted(found.around))
+    return replace(found, around=counted(replace(found.around, drained=tuple(sorted(found.drained)))))
 
 
 def _neighbourhood(config: Cluster) -> Neighbourhood:

@@ -6,6 +6,7 @@ Pure.
 from msgspec import Struct
 
 from standfast.cluster.ledger_sharing_entries import LedgerTalk
+from standfast.cluster.objection_entries import ObjectionsAnswered, ObjectionsAsked
 
 
 class SupportAsked(Struct, frozen=True, tag=True, kw_only=True):
@@ -26,5 +27,5 @@ class SupportPage(Struct, frozen=True, tag=True, kw_only=True):
 
 
 SupportTalk = SupportAsked | SupportPage
-Talk = LedgerTalk | SupportTalk
+Talk = LedgerTalk | SupportTalk | ObjectionsAsked | ObjectionsAnswered
 """All entries of which no state comes."""

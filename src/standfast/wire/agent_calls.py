@@ -91,7 +91,7 @@ PRECAUTION_VARIABLE = "STANDFAST_PRECAUTION"
 """Set to 1 for the stop of a resource that the cluster has not started, or tried to start, on this node."""
 TARGET_VARIABLE = "STANDFAST_TARGET"  # gives a resource agent the node to migrate to
 UNIT_UP = frozenset(("active", "reloading", "refreshing"))  # states in which a unit of systemd serves
-CHECKS = frozenset(("status", "monitor"))  # operations that change nothing
+CHECKS = frozenset(("status", "monitor", "can-spare"))  # operations that change nothing
 DESCRIPTORS = 3  # of a RunAgent: standard input, output, error
 RUNS_MAX = 512  # agents at the same time; more are refused
 

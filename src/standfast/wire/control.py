@@ -15,6 +15,7 @@ from standfast.wire.daemon import DaemonCall, DaemonReport
 from standfast.wire.fencing import FenceAnswer, FenceCall
 from standfast.wire.forecast import Forecasts, GetForecast
 from standfast.wire.monitoring import GetMonitoring, Monitoring
+from standfast.wire.objections import GetObjections, Objection, Objections
 from standfast.wire.operations import Code, Operation
 from standfast.wire.rollout import RolloutCall, RolloutStanding
 from standfast.wire.support import GatherSupport, NodeParts
@@ -137,6 +138,7 @@ Call = (
     | DaemonCall
     | GetForecast
     | GetMonitoring
+    | GetObjections
     | GatherSupport
     | RolloutCall
     | FenceCall
@@ -280,6 +282,7 @@ class Moves(Struct, frozen=True, tag="moves"):
 
     moves: tuple[Move, ...]
     refusal: str = ""
+    objections: tuple[Objection, ...] = ()  # added by `standfast drain`: why the node must stay up
 
 
 class Acknowledged(Struct, frozen=True, tag="acknowledged"):
@@ -327,6 +330,7 @@ Answer = (
     | History
     | OtherPlaces
     | NodeParts
+    | Objections
     | RolloutStanding
     | Failure
     | Progress

@@ -34,6 +34,7 @@ from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.monitoring_desk import MonitoringDesk
 from standfast.node.control.move_plan import MovePlanner
 from standfast.node.control.naming import find_node
+from standfast.node.control.objection_desk import ObjectionDesk
 from standfast.node.control.operator_requests import Requests, Settle
 from standfast.node.control.own_notes import with_device_votes, with_notes, with_remarks
 from standfast.node.control.peer_credentials import Rights
@@ -71,6 +72,7 @@ from standfast.wire.daemon import GetDaemon, RestartDaemon, SetDebug
 from standfast.wire.fencing import CheckFencing, FenceNode, GetFencing
 from standfast.wire.forecast import GetForecast
 from standfast.wire.monitoring import GetMonitoring
+from standfast.wire.objections import GetObjections
 from standfast.wire.operations import Code
 from standfast.wire.rollout import BeginRollout, ChangeRollout, GetRollout
 from standfast.wire.support import GatherSupport
@@ -101,6 +103,7 @@ class Desk:
         forecaster: Forecaster,
         support: SupportDesk,
         rollout: RolloutDesk,
+        objections: ObjectionDesk,
     ) -> None:
         self._nodeid = nodeid
         self._history = history
@@ -113,6 +116,7 @@ class Desk:
         self._support = support
         self._monitoring = MonitoringDesk(participant)
         self._rollout = rollout
+        self._objections = objections
         self._requests = Requests(nodeid, incarnation, tell)
         self.status_watch = StatusWatch(self.status)
         self._leaving: list[Reply] = []
@@ -162,6 +166,8 @@ class Desk:
                 self._change_membership(call, reply)
             case FenceNode() | CheckFencing():
                 self._fencing.take_call(call, reply, self._ask_with)
+            case GetObjections(nodename=nodename):
+                self._ask_objections(nodename, reply)
             case GatherSupport():
                 self._support.take_call(call, reply)
             case GetRollout() | BeginRollout() | ChangeRollout():
@@ -345,6 +351,13 @@ class Desk:
                 self._ask(request, lambda done: reply(moves if done.code is Code.SUCCESS else failed(done)))
 
         self._move_planner.ask(request, reply, go_on)
+
+    def _ask_objections(self, nodename: str | None, reply: Reply) -> None:
+        nodeid = self._nodeid if nodename is None else self._find_node(nodename)
+        if nodeid is None:
+            reply(self._unknown_node(nodename or ""))
+        else:
+            self._objections.ask_node(nodeid, self._name_of(nodeid), reply)
 
     def _override(self, nodename: str, reply: Reply) -> None:
         victim = self._find_node(nodename)

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 from standfast.cluster import participant as core
 from standfast.cluster.cman_status import Addresses
+from standfast.cluster.entry import encode
 from standfast.cluster.participant_effects import AnswerRequest, Effect
 from standfast.cluster.participant_events import TimePassed, Woke
 from standfast.engine.contract import Engine
@@ -22,6 +23,7 @@ from standfast.node.control.desk import Desk, may_leave_in_order
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.last_status import LastWord
 from standfast.node.control.move_plan import MovePlanner
+from standfast.node.control.objection_desk import ObjectionDesk
 from standfast.node.control.override_file import OverrideFile
 from standfast.node.control.status_line import is_leaving, may_run, standing, takes_part
 from standfast.node.daemon.actions import Actions
@@ -54,6 +56,7 @@ from standfast.node.files.recorder import Record
 from standfast.node.files.rgmanager_log_lines import RgmanagerLog
 from standfast.node.services.event_scripts import EventScripts
 from standfast.node.services.gate import Gate
+from standfast.node.services.objections import collect_objections
 from standfast.node.stall_detection import Guard
 from standfast.node.startstop.service_manager import BOOTED
 from standfast.wire.control import Failure
@@ -138,6 +141,13 @@ class Daemon:
             tasks=tasks,
         )
         self._workshop, self._newcomers, self._links = services.workshop, services.newcomers, services.links
+        objections = ObjectionDesk(
+            lambda: self._owner.participant,
+            lambda entry: self._sender.put(encode(entry)),
+            lambda: collect_objections(self._workshop),
+            tasks,
+        )
+        self._owner.folded.append(objections.handle_event)
         self._desk = Desk(
             nodeid=me.nodeid,
             incarnation=me.incarnation,
@@ -160,6 +170,7 @@ class Daemon:
             forecaster=Forecaster(lambda: self._owner.participant, tasks),
             support=SupportCare(setup, self._owner, self._sender, tasks).desk,
             rollout=RolloutCare(setup, self._owner, self._sender, history, tasks).desk,
+            objections=objections,
         )
         self._override = OverrideFile(self._desk.take_call, self._history, setup.place.prefix)
         self._addresses = AddressBook()

@@ -146,6 +146,10 @@ class Walker:
                 return structs.replace(walked, walk=walk, ok=False, text=text)
             # It has ended meanwhile, and what it did may have come after the stop.
 
+    async def query(self, errand: Errand, node: ResourceNode, call: RunAgent) -> Outcome | None:
+        """Run one read-only action outside any walk. Returns None if the errand was given up first."""
+        return await self._persist(errand, node, call)
+
     async def _hanging(self, errand: Errand) -> list[str]:
         """Return what of the service hangs in the kernel; while nobody can look, for as long as an agent is tried."""
         until_s = self._loop.time() + self._shortage_s_max

@@ -23,6 +23,7 @@ from standfast.node.control.desk_context import Surroundings
 from standfast.node.control.fence_desk import FenceDesk
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.move_plan import MovePlanner
+from standfast.node.control.objection_desk import ObjectionDesk
 from standfast.node.control.peer_credentials import Rights
 from standfast.node.control.rollout_desk import RolloutDesk
 from standfast.node.control.support_desk import SupportDesk
@@ -130,6 +131,7 @@ def end(folder: Path, stop_status: int) -> tuple[Ending, bool, list[Answer], Pla
                 forecaster=cast(Forecaster, None),
                 support=cast(SupportDesk, None),  # nor for somebody outside
                 rollout=cast(RolloutDesk, None),
+                objections=cast(ObjectionDesk, None),
             )
             farewell = Farewell(
                 nodename="a",
