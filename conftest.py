@@ -61,6 +61,7 @@ LONGEST = (
     "test_nodes_without_disks",
     "test_console_journey",
     "test_console_makes_a_cluster",
+    "test_torture",
     "test_watched_cluster",
 )
 """Files of more than a minute, in the order in which they begin: begun last, one would keep a single process at work."""
@@ -116,6 +117,7 @@ THOROUGH = (
     "test_up_and_down",
     "test_up_outdated",
     "test_upgrade",
+    "test_torture",
     "test_watched_cluster",
 )
 """Files that take long, or look for what nobody thought of: marked, so that `./run test` can leave them to CI."""
