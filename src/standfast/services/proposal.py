@@ -19,6 +19,7 @@ class ServiceRequest(Struct, frozen=True, tag=True, kw_only=True):
     asked_by: NodeId
     target: NodeId | None = None
     by_domain: bool = False
+    permanent: bool = False  # the decision survives a cold start
 
 
 class Start(Struct, frozen=True, tag=True, kw_only=True):
