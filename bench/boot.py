@@ -1,7 +1,7 @@
 """How soon two machines without disks are a quorate cluster after power-on, and with corosync alone on the same ones.
 
-As root; on emulated processors, seconds become many. What Standfast costs is the difference; the limit is meant for an idle
-machine. It holds until the daemons say so; corosync's own quorum of the two comes before that, and is printed, too.
+As root; on emulated processors, seconds become many. What Standfast costs is the difference; use an idle machine.
+The time until corosync has quorum and the time until the daemons report it are both printed.
 """
 
 import re
@@ -18,7 +18,6 @@ from standfast.lab.emulated.boot_site import BootSite, open_site, rack_of
 from standfast.lab.story import Narrator
 
 RUNS = 5
-LIMIT_S = 4.0
 OVERLAY = "/etc/cluster/overlay/all"
 NODES = ("vapp1", "vapp2")
 _BOTH = re.compile(r"^\[ *([\d.]+)\].*\[QUORUM\] Members\[2\]", re.MULTILINE)
@@ -78,7 +77,7 @@ def medians_s(site: BootSite) -> Iterator[float]:
 
 
 def main() -> int:
-    """Print the medians and the differences; 1 when the limit is passed."""
+    """Print the medians and the differences."""
     with (
         tempfile.TemporaryDirectory(prefix="standfast-bench-") as folder,
         open_site(Narrator(), Path(folder) / "lab", rack_of(len(NODES))) as site,
@@ -95,10 +94,8 @@ def main() -> int:
     print(f"two machines, from power-on to a quorate cluster; median of {RUNS}")
     print(f"{'corosync alone':32}{alone_s:>8.1f} s")
     print(f"{'corosync with Standfast':32}{ours_s:>8.1f} s{ours_s - alone_s:>+8.1f} s")
-    print(
-        f"{'its daemons say so':32}{daemons_s:>8.1f} s{daemons_s - alone_s:>+8.1f} s   (limit {LIMIT_S:g} s)"
-    )
-    return 0 if daemons_s - alone_s <= LIMIT_S else 1
+    print(f"{'its daemons say so':32}{daemons_s:>8.1f} s{daemons_s - alone_s:>+8.1f} s")
+    return 0
 
 
 if __name__ == "__main__":

@@ -38,6 +38,11 @@ def set_version(site: BootSite, on: str) -> str:
     return str(int(version) + 1)
 
 
+def warns(site: BootSite, name: str) -> bool:
+    """Whether a node's status reports a configuration that no boot server has stored."""
+    return "only in RAM" in site.nodes[name].run(("standfast", "status"), timeout_s=WAIT_S).stdout
+
+
 def version_of(text: str) -> str:
     return text.partition('config_version="')[2].partition('"')[0]
 
@@ -72,7 +77,8 @@ def test_nodes_go_on_and_fence_while_the_boot_server_is_stopped(three: BootSite)
 def test_all_machines_lose_their_power_and_come_back_with_the_newest_configuration(three: BootSite) -> None:
     for _ in range(COLD_STARTS):
         version = set_version(three, "vapp1")
-        three.wait("the boot server has it", lambda v=version: version_of(three.do("cat", CONF)) == v)  # type: ignore[misc]
+        three.wait("no node warns", lambda: not warns(three, "vapp1"))
+        assert version_of(three.do("cat", CONF)) == version
         since = time.time()
         for name in three.nodes:
             three.hall.switch_off(name)
@@ -87,6 +93,7 @@ def test_nodes_that_boot_with_an_older_configuration_get_the_one_in_force(three:
         three.do("sh", "-c", f'kill -STOP "$(cut -d " " -f 1 {PATHS.run_dir}/standfast-boot.pid)"')
         version = set_version(three, "vapp1")
         assert version_of(three.do("cat", CONF)) != version
+        assert warns(three, "vapp1")
         for name in ("vapp2", "vapp3"):
             three.hall.switch_off(name)
         for name in ("vapp2", "vapp3"):
@@ -96,6 +103,8 @@ def test_nodes_that_boot_with_an_older_configuration_get_the_one_in_force(three:
         three.do("sh", "-c", f'kill -CONT "$(cut -d " " -f 1 {PATHS.run_dir}/standfast-boot.pid)"')
         three.await_members(*three.nodes)
         three.await_answer(*three.nodes)
+        three.wait("no node warns", lambda: not warns(three, "vapp1"))
+        assert version_of(three.do("cat", CONF)) == version
 
 
 def test_member_is_not_switched_off_by_mistake(three: BootSite) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from standfast.alerting.problem import Place, Problem, Severity
+from standfast.wire.boot_receipt import RAM_ONLY
 from standfast.wire.control import NodeState, NodeStatus, ServiceStatus, Status
 from standfast.wire.fencing import FenceReport, Proof
 
@@ -25,7 +26,7 @@ def problems_in(status: Status, fencing: FenceReport | None) -> list[Problem]:
         *_nodes(status),
         *_fencing(status, fencing),
         *(
-            Problem(severity=Severity.DANGER, text=text, place=Place("nodes"), about=text.partition(": ")[0])
+            Problem(severity=Severity.DANGER, text=text, place=Place("nodes"), about=_find_subject(text))
             for text in status.worries
         ),
     ]
@@ -53,6 +54,11 @@ def node_state(node: NodeStatus, *, quorate: bool) -> str:
     if node.manager:
         return "member"
     return "joining" if quorate else "no quorum"
+
+
+def _find_subject(warning: str) -> str:
+    """Return what a warning is about. An unstored configuration is one alert, separate from each node's other warnings."""
+    return RAM_ONLY if RAM_ONLY in warning else warning.partition(": ")[0]
 
 
 def _quorum(status: Status) -> Iterator[Problem]:

@@ -1,5 +1,6 @@
 """The boot server and the running cluster have one cluster.conf: what is in force there is kept here for the next boots."""
 
+import os
 import subprocess
 import threading
 from collections.abc import Callable
@@ -9,7 +10,8 @@ from typing import IO
 from msgspec import Struct
 
 from standfast.boot.cluster_conf_nodes import read_configuration, write_configuration
-from standfast.boot.node_ssh import find_member, run_on, ssh_command
+from standfast.boot.identity.identities import write_identities
+from standfast.boot.node_ssh import find_member, is_member, list_booted_nodes, run_on, ssh_command
 from standfast.boot.settings_store import alone, load_site
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site, refuse
@@ -18,10 +20,12 @@ from standfast.conf.parse import BYTES_MAX
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import ConfError, StandfastError
 from standfast.node.files.cluster_conf import version_of
-from standfast.node.files.files import read_file, replace_file
+from standfast.node.files.files import read_file, replace_file, sync_folder
+from standfast.wire.boot_receipt import make_receipt
 from standfast.wire.paths import VERSION_SUFFIX, paths_under
 
-AGAIN_S = 10.0  # between two looks for a member that answers
+AGAIN_S = 10.0  # between two attempts to connect to a node
+SCAN_S = 1.0  # between two scans for nodes that have finished booting
 LINE_BYTES_MAX = 2 * BYTES_MAX
 NEVER_IN_FORCE = ".never-in-force"  # the ending of a file that has lost against the one in force
 _UPDATE = "umask 077; f=/run/standfast/from-boot-server.conf; cat >$f && ccs_tool update $f"
@@ -56,21 +60,61 @@ def keep(paths: BootPaths, text: str) -> bool:
         return True
 
 
-def follow(
-    paths: BootPaths,
-    take: Callable[[str], None],
-    complain: Callable[[str], None],
-    ended: threading.Event,
-) -> None:
-    """Hear from one member after the other what is in force, until `ended` is set, whatever goes wrong meanwhile."""
+def store(paths: BootPaths, text: str, say: Callable[[str], None]) -> bool:
+    """Store an active cluster.conf; return whether nodes now boot with it, even after a power failure of this server.
+
+    Raises StandfastError, OSError.
+    """
+    is_new = keep(paths, text)
+    with alone(paths.state_dir):
+        if read_configuration(paths) != text:
+            return False
+        with Path(paths.cluster_conf).open("rb") as file:  # an editor or rsync may have written it
+            os.fsync(file.fileno())
+        sync_folder(Path(paths.cluster_conf).parent)
+        write_identities(paths, load_site(paths))
+    if is_new:
+        say(f"stored version {_version(text)} of cluster.conf; nodes have it at their next boot")
+    return True
+
+
+def follow(paths: BootPaths, say: Callable[[str], None], ended: threading.Event) -> None:
+    """Store and confirm the configurations that the nodes send, until `ended` is set. Errors are logged and retried.
+
+    Every member is followed: any of them may leave the cluster, and each needs its own receipt.
+    """
+    threads: dict[str, threading.Thread] = {}
+    turn = threading.Lock()
+    stored = ""
+
+    def store_once(text: str) -> bool:
+        nonlocal stored
+        with turn:  # all nodes send the same text at the same time
+            if not text == stored == read_configuration(paths):
+                stored = ""
+                if not store(paths, text, say):
+                    return False
+                stored = text
+            return True
+
+    def follow_node(node: BootNode) -> None:
+        try:
+            if is_member(paths, node):
+                _listen(paths, node, store_once)
+        except (StandfastError, OSError) as failure:
+            say(f"cannot store the cluster.conf of {node.name}: {failure}")
+        ended.wait(AGAIN_S)
+
     while not ended.is_set():
         try:
-            member = find_member(paths, load_site(paths))
-            if member is not None:
-                _listen(paths, member, take)
+            for node in list_booted_nodes(paths, load_site(paths)):
+                if node.name not in threads or not threads[node.name].is_alive():
+                    threads[node.name] = threading.Thread(target=follow_node, args=(node,), daemon=True)
+                    threads[node.name].start()
         except (StandfastError, OSError) as failure:
-            complain(f"the newest cluster.conf is not kept here: {failure}")
-        ended.wait(AGAIN_S)
+            say(f"cannot store the active cluster.conf: {failure}")
+            ended.wait(AGAIN_S)
+        ended.wait(SCAN_S)
 
 
 def activate(paths: BootPaths, member: BootNode, text: str) -> str:
@@ -147,15 +191,21 @@ def _version(text: str) -> int:
     return version_of(text.encode()) or 0
 
 
-def _listen(paths: BootPaths, member: BootNode, take: Callable[[str], None]) -> None:
+def _listen(paths: BootPaths, member: BootNode, take: Callable[[str], bool]) -> None:
     """Hear one member until it ends; it ends, too, when we do, since its standard input does."""
     words = ssh_command(paths, member, ("standfast", "boot", "follow-config"))
     with subprocess.Popen(
         words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
     ) as process:
         assert process.stdout is not None
+
+        def confirm(text: str) -> None:
+            assert process.stdin is not None
+            if take(text):
+                os.write(process.stdin.fileno(), make_receipt(text.encode()))
+
         try:
-            _take_lines(process.stdout, take)
+            _take_lines(process.stdout, confirm)
         finally:
             process.terminate()
 

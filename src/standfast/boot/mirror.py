@@ -17,6 +17,8 @@ from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import Site
 from standfast.boot.site.settings_file import read_settings
 from standfast.errors import StandfastError
+from standfast.node.files.cluster_conf import version_of
+from standfast.node.files.files import read_file, replace_file_durably
 
 COPY_S_MAX = 3600.0  # of images, over a slow line
 PULLED = "mirror-pulled"  # a file whose time is that of the last whole copy
@@ -39,11 +41,13 @@ def pull(paths: BootPaths, first: str, interface: str, address: str) -> Site:
     state = Path(paths.state_dir)
     state.mkdir(mode=0o700, parents=True, exist_ok=True)
     theirs = read_settings(_settings_of(paths, first), f"boot.toml of {first}")
+    own = (*OWN, Path(paths.last_in_force).name)
     with alone(paths.state_dir):
-        _copy(paths, first, f"{paths.state_dir}/", tuple(f"--exclude=/{name}" for name in OWN))
+        _copy(paths, first, f"{paths.state_dir}/", tuple(f"--exclude=/{name}" for name in own))
     for folder in (paths.additions, paths.overlays):
         _copy(paths, first, f"{folder}/", ())
-    _copy(paths, first, paths.cluster_conf, ("--ignore-missing-args",))
+    show = f"test ! -e {paths.cluster_conf} || cat {paths.cluster_conf}"
+    adopt_configuration(paths, _run((*_ssh(paths), f"root@{first}", show), paths, first))
     configuration = read_configuration(paths)
     if configuration:
         _copy(paths, first, str(cluster_key(paths, configuration)), ("--ignore-missing-args",))
@@ -54,6 +58,16 @@ def pull(paths: BootPaths, first: str, interface: str, address: str) -> Site:
         create_site(paths, site)
     (state / PULLED).touch()
     return site
+
+
+def adopt_configuration(paths: BootPaths, theirs: bytes) -> None:
+    """Use the first server's cluster.conf, unless this server has confirmed a newer one to the nodes. Raises OSError."""
+    files = Path(paths.cluster_conf), Path(paths.last_in_force)
+    with alone(str(Path(paths.settings).parent)):
+        ours, active = (read_file(file) if file.exists() else b"" for file in files)
+        is_ahead = ours == active and (version_of(ours) or 0) > (version_of(theirs) or 0)
+        if theirs and theirs != ours and not is_ahead:
+            replace_file_durably(files[0], theirs, mode=0o640)
 
 
 def behind_s(paths: BootPaths, site: Site) -> float:

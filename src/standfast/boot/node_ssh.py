@@ -78,21 +78,29 @@ def ssh_command(paths: BootPaths, node: BootNode, words: Sequence[str]) -> tuple
     )
 
 
-def find_member(paths: BootPaths, site: Site) -> BootNode | None:
-    """Return a node that takes part in a quorate cluster, None where none answers."""
-    nodes = [
+def list_booted_nodes(paths: BootPaths, site: Site) -> list[BootNode]:
+    """Return the nodes that may be running: their machines were admitted, and they are not booting."""
+    return [
         node
         for node in site.nodes
         if Path(paths.machines, node.name).exists() and not _is_booting(paths, node)
     ]
+
+
+def is_member(paths: BootPaths, node: BootNode) -> bool:
+    """Ask a node whether it is part of a quorate cluster."""
+    return run_on(paths, node, ("clustat", "-Q"), limit_s=ANSWER_S_MAX).exit_code == 0
+
+
+def find_member(paths: BootPaths, site: Site) -> BootNode | None:
+    """Return a node that takes part in a quorate cluster, None where none answers."""
+    nodes = list_booted_nodes(paths, site)
     if not nodes:
         return None
     pool = ThreadPoolExecutor(ASKED_AT_ONCE)
     try:
-        asked = {
-            pool.submit(run_on, paths, node, ("clustat", "-Q"), limit_s=ANSWER_S_MAX): node for node in nodes
-        }
-        return next((asked[answer] for answer in as_completed(asked) if answer.result().exit_code == 0), None)
+        asked = {pool.submit(is_member, paths, node): node for node in nodes}
+        return next((asked[answer] for answer in as_completed(asked) if answer.result()), None)
     finally:
         pool.shutdown(wait=False, cancel_futures=True)
 

@@ -51,11 +51,15 @@ class Reconfigure(Struct, frozen=True, tag="reconfigure"):
     document: str
 
 
-class Updated(Struct, frozen=True, tag="updated", kw_only=True):
-    """The configuration `new` is active and on the disk of every member."""
+class Updated(Struct, frozen=True, tag="updated", kw_only=True, omit_defaults=True):
+    """The configuration `new` is active and on the disk of every member.
+
+    `warning` is set if this node is diskless and no boot server has stored the configuration yet.
+    """
 
     old: int
     new: int
+    warning: str = ""
 
 
 class ConfigChecked(Struct, frozen=True, tag="config-checked", kw_only=True):

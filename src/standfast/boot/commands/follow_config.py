@@ -1,6 +1,6 @@
-"""standfast boot follow-config: runs on a node, for the boot server, and tells each cluster.conf as it comes in force.
+"""standfast boot follow-config: runs on a node, for a boot server, and sends it each cluster.conf that becomes active.
 
-One JSON object a line: `version` and `text`. It ends with its standard input.
+It writes one JSON object per line (`version` and `text`), reads the server's receipts from standard input, and ends at EOF.
 """
 
 import os
@@ -13,9 +13,13 @@ from typing import TextIO
 from msgspec import json
 
 from standfast.boot.commands.options import parser
-from standfast.node.files.files import read_file
+from standfast.node.files.cluster_conf import version_of
+from standfast.node.files.files import read_file, replace_file
 from standfast.node.folder_events import open_folder_events, read_folder_events, watch_folder
+from standfast.wire.boot_receipt import OFFER_NAME, RECEIPT_PATH, make_receipt
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, paths_under, versions_in
+
+RESEND_S = 10.0  # after which an unconfirmed configuration is sent again
 
 
 def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
@@ -23,19 +27,37 @@ def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
     parser(
         "follow-config", "Tell each cluster.conf as it comes in force here; boot servers ask this."
     ).parse_args(argv)
-    versions = Path(paths_under(os.environ.get(PREFIX_VARIABLE, "")).versions)
+    prefix = os.environ.get(PREFIX_VARIABLE, "")
+    versions, receipt_file = Path(paths_under(prefix).versions), Path(prefix or "/", RECEIPT_PATH)
     versions.mkdir(mode=0o700, parents=True, exist_ok=True)
     events = open_folder_events()
     watch_folder(events, versions)
-    told = 0
+    sent, received, is_pending = b"", b"", False
     while True:
-        newest = max(versions_in(file.name for file in versions.iterdir()), default=0)
-        if newest > told:
-            text = read_file(versions / f"{newest}{VERSION_SUFFIX}").decode(errors="replace")
-            out.write(json.encode({"version": newest, "text": text}).decode() + "\n")
+        document = _read_current(versions)
+        receipt = make_receipt(document)
+        if document and document != sent:
+            line = {"version": version_of(document) or 0, "text": document.decode(errors="replace")}
+            out.write(json.encode(line).decode() + "\n")
             out.flush()
-            told = newest
-        ready, _unused, _none = select.select((events, sys.stdin), (), ())
-        if sys.stdin in ready and not os.read(sys.stdin.fileno(), 4096):
-            return 0
+            # A boot server of an earlier release neither installs a receipt nor replies.
+            sent, received, is_pending = document, b"", receipt_file.exists()
+        elif is_pending and received.endswith(receipt):
+            replace_file(receipt_file, receipt)
+            is_pending = False
+        ready, _unused, _none = select.select((events, sys.stdin), (), (), RESEND_S if is_pending else None)
+        if not ready:
+            sent = b""
+        if sys.stdin in ready:
+            if not (data := os.read(sys.stdin.fileno(), 4096)):
+                return 0
+            received = received[-len(receipt) :] + data
         read_folder_events(events)
+
+
+def _read_current(versions: Path) -> bytes:
+    """Return the configuration that the daemon offers, else the newest archived one, else b""."""
+    if (versions / OFFER_NAME).exists():
+        return read_file(versions / OFFER_NAME)
+    newest = max(versions_in(file.name for file in versions.iterdir()), default=0)
+    return read_file(versions / f"{newest}{VERSION_SUFFIX}") if newest else b""

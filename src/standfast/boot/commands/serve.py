@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.boot.applying import apply_site, write_loader_files
-from standfast.boot.cluster_conf_sync import follow, keep
+from standfast.boot.cluster_conf_sync import follow
 from standfast.boot.commands.options import boot_paths, parser
 from standfast.boot.identity.admission import Caller, admit
 from standfast.boot.identity.identities import write_identities
@@ -68,12 +68,6 @@ def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
             stage = note_stage(paths, node.name, words)
         say(f"{node.name} {STAGES[stage.word]}{f': {stage.text}' if stage.text else ''}")
 
-    def keep_configuration(text: str) -> None:
-        if keep(paths, text):
-            with alone(paths.state_dir):
-                write_identities(paths, load_site(paths))
-            say("took over the cluster.conf that came in force; nodes have it at their next boot")
-
     def vacuum() -> None:
         words = (
             "journalctl",
@@ -96,7 +90,7 @@ def main(argv: Sequence[str], out: TextIO, _: TextIO) -> int:
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: ended.set())
     threading.Thread(target=service.serve_forever, daemon=True).start()
-    threading.Thread(target=follow, args=(paths, keep_configuration, say, ended), daemon=True).start()
+    threading.Thread(target=follow, args=(paths, say, ended), daemon=True).start()
     threading.Thread(target=follow_first, daemon=True).start()
     threading.Thread(target=vacuum, daemon=True).start()
     ended.wait()

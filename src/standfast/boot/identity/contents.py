@@ -9,6 +9,7 @@ from hashlib import sha256
 from msgspec import Struct
 
 from standfast.boot.site.settings import JOURNAL_PORT, BootNode, Site
+from standfast.wire.boot_receipt import RECEIPT_PATH, make_receipt
 
 PUBLIC, SECRET = 0o644, 0o600
 HOSTS = "etc/hosts"
@@ -57,6 +58,7 @@ def node_files(
         files["root/.ssh/authorized_keys"] = LaidFile(shared.authorized_keys, SECRET)
     if shared.cluster_conf:
         files["etc/cluster/cluster.conf"] = LaidFile(shared.cluster_conf, 0o640)
+        files[RECEIPT_PATH] = LaidFile(make_receipt(shared.cluster_conf), SECRET)
     if shared.authkey:
         files[shared.authkey_file] = LaidFile(shared.authkey, 0o400)
     return files

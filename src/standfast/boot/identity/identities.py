@@ -19,7 +19,7 @@ from standfast.conf.messaging import KEYFILE_DEFAULT
 from standfast.decoding import UnreadableError
 from standfast.errors import ConfError
 from standfast.node.files.cluster_conf import version_of
-from standfast.node.files.files import read_file, read_record, replace_file
+from standfast.node.files.files import read_file, read_record, replace_file, replace_file_durably
 
 FOLDER = "identity"  # below the HTTP root
 VERSION_PAGE = "cluster-version"  # by which nodes see whether the newest cluster.conf is here
@@ -116,6 +116,6 @@ def _write(paths: BootPaths, site: Site, node: BootNode, shared: Shared) -> bool
     record, target = Path(paths.sealed, node.name), Path(site.www, FOLDER, node.name)
     before, digest = _last_sealed(paths, node), _digest(secret, image, packed)
     number = before.number + 1
-    replace_file(target, seal(paths, Statement(node.name, number, image), packed, secret), mode=0o644)
-    replace_file(record, json.dumps({"digest": digest, "number": number}).encode())
+    replace_file_durably(target, seal(paths, Statement(node.name, number, image), packed, secret), mode=0o644)
+    replace_file_durably(record, json.dumps({"digest": digest, "number": number}).encode())
     return True

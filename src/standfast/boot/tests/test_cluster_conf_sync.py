@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from standfast.boot.cluster_conf_sync import follow, keep
+from standfast.boot.cluster_conf_sync import follow, keep, store
 from standfast.boot.commands import node
+from standfast.boot.mirror import adopt_configuration
 from standfast.boot.settings_store import create_site, load_site
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode, Site
@@ -24,7 +25,7 @@ def test_a_failure_is_told_and_the_next_look_follows(tmp_path) -> None:
         said.append(text)
         ended.set()
 
-    follow(boot_paths_under(str(tmp_path)), said.append, complain, ended)
+    follow(boot_paths_under(str(tmp_path)), complain, ended)
     assert len(said) == 1
     assert "standfast boot init" in said[0]
 
@@ -47,6 +48,23 @@ def test_the_file_in_force_wins_against_one_of_its_version_that_never_was(tmp_pa
     assert keep(paths, CONF.format(4))
     assert Path(paths.cluster_conf).read_text() == CONF.format(4)
     assert Path(f"{paths.cluster_conf}.never-in-force").read_text() == refused
+
+
+def test_configuration_that_nodes_would_not_boot_with_is_not_confirmed(tmp_path) -> None:
+    paths = boot_paths_under(str(tmp_path))
+    Path(paths.cluster_conf).parent.mkdir(parents=True)
+    assert keep(paths, CONF.format(4))
+    Path(paths.cluster_conf).write_text(CONF.format(9))
+    assert not store(paths, CONF.format(4), print)
+
+
+def test_second_server_keeps_a_confirmed_version_that_the_first_has_missed(tmp_path) -> None:
+    paths = boot_paths_under(str(tmp_path))
+    Path(paths.cluster_conf).parent.mkdir(parents=True)
+    assert keep(paths, CONF.format(5))
+    for theirs, expected in ((4, 5), (7, 7), (6, 6)):  # 7 is a draft that was withdrawn
+        adopt_configuration(paths, CONF.format(theirs).encode())
+        assert Path(paths.cluster_conf).read_text() == CONF.format(expected)
 
 
 def test_a_node_that_the_cluster_keeps_is_not_removed(tmp_path, monkeypatch) -> None:

@@ -52,7 +52,7 @@ def update(path: str, ask: Ask, see: See, out: TextIO, err: TextIO, *, verbose: 
         _check_file(path, proposal, status, see, err)
         if verbose:
             out.writelines(f"{line}\n" for line in _members(status))
-        version = _propose(proposal, status.config_version, ask)
+        version = _propose(proposal, status.config_version, ask, err)
     except _StopError as stop:
         err.writelines(f"{line}\n" for line in stop.args)
         return False
@@ -194,7 +194,7 @@ def _check_file(path: str, proposal: Proposal, status: Status, see: See, err: Te
         raise _StopError(render_finding(path, error(NOWHERE, "I65", text)))
 
 
-def _propose(proposal: Proposal, current: int, ask: Ask) -> int:
+def _propose(proposal: Proposal, current: int, ask: Ask, err: TextIO) -> int:
     try:
         answer = ask(UpdateConfig(proposal.document.text))
     except UnreachableError as gone:
@@ -206,7 +206,9 @@ def _propose(proposal: Proposal, current: int, ask: Ask) -> int:
             "'clustat' or the log of another node tells",
         ) from gone
     match answer:
-        case Updated(new=new):
+        case Updated(new=new, warning=warning):
+            if warning:
+                err.write(f"Warning: {warning}\n")
             return new
         case UpdateRejected():
             raise _StopError(*_rejection_lines(proposal, current, answer))

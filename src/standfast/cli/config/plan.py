@@ -99,6 +99,8 @@ def activate(order: Order, document: str, ask: Ask, confirm: Callable[[], bool],
     if not isinstance(answer, Updated):
         raise StopError(*_complaint(order.program, answer))
     done = f"Version {answer.new} is in force on every member; before it was version {answer.old}"
+    if answer.warning:
+        done += f"\nWarning: {answer.warning}"
     out.write(f"{json.encode(answer).decode() if as_json else done}\n")
     return 0
 

@@ -75,7 +75,7 @@ class EarlyProposal:
             answer = read_answer(first)
         except StandfastError:
             return None
-        if answer.get("type") != "updated":
+        if answer.get("type") != "updated" or answer.get("warning"):
             return None
         return read_answer(self._status).get("config_version"), answer.get("new")
 

@@ -48,6 +48,8 @@ def version(options: Options, daemon: Daemon, conf: str, out: TextIO, err: TextI
             raise stop(error) from error
         raise StopError(f"{PROGRAM}: can't set version: {reason(error)}") from error
     if answer.get("type") == "updated":
+        if warning := answer.get("warning"):
+            err.write(f"Warning: {warning}\n")
         return 0
     findings = answer.get("findings")
     lines = [str(line) for line in findings] if isinstance(findings, list) else []

@@ -23,6 +23,7 @@ from standfast.node.control.control_socket import Reply
 from standfast.node.control.operator_requests import Ask
 from standfast.node.corosync.live_reload import Follower, as_all_read_it
 from standfast.node.event_loop_yielding import aside_if_long
+from standfast.node.files.boot_server_copy import BootServerCopy
 from standfast.resources.resource import Forest
 from standfast.wire.config import (
     Changes,
@@ -54,6 +55,7 @@ class ConfigDesk:
         tasks: asyncio.TaskGroup,
         follower: Follower | None,
         path: str,
+        boot_copy: BootServerCopy | None = None,
         is_alone: bool = False,
     ) -> None:
         """`read` reads and checks a cluster.conf by the agents of this node; then `forest_of` knows those that it names.
@@ -68,6 +70,7 @@ class ConfigDesk:
         self._tasks = tasks
         self._follower = follower
         self._is_alone = is_alone
+        self._boot_copy = boot_copy
         self._check = ConfigCheck(path)
 
     def take_call(self, call: ConfigCall, reply: Reply, ask: Ask, when_left: Callable[[Reply], None]) -> None:
@@ -128,10 +131,23 @@ class ConfigDesk:
         if self._follower is not None:
             for line in announcements(self._running(), cluster):
                 reply(Progress(line))
-        ask(
-            lambda number: replace(request, id=number),
-            lambda outcome: reply(self._updated(outcome, proposed)),
-        )
+
+        def settle(outcome: Outcome) -> None:
+            answer = self._updated(outcome, proposed)
+            if isinstance(answer, Updated) and not brought:
+                self._await_boot_server(lambda warning: reply(replace(answer, warning=warning)))
+            else:
+                reply(answer)
+
+        ask(lambda number: replace(request, id=number), settle)
+
+    def _await_boot_server(self, callback: Callable[[str], None]) -> None:
+        """Call back with "" once the new configuration would survive a power failure, or with a warning."""
+        if self._boot_copy is None:
+            callback("")
+            return
+        self._boot_copy.follow(self._participant().session.state)
+        self._boot_copy.call_when_settled(callback)
 
     async def _plan(self, document: str, reply: Reply) -> None:
         cluster = await self._successor(document, reply)
@@ -210,6 +226,7 @@ class ConfigDesk:
                     f"version {proposed} is on the disk of every member; all services stop, all nodes leave"
                 )
             )
+            self._await_boot_server(lambda text: reply(Progress(f"Warning: {text}")) if text else None)
 
         ask(lambda number: replace(request, id=number), settle)
 

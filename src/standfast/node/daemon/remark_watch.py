@@ -1,4 +1,4 @@
-"""What this node tells the others for operators: disks that fill up, a root that is away, what agents warn of."""
+"""This node's warnings for operators: full disks, an unreachable root, a configuration only in RAM, agents' warnings."""
 
 import asyncio
 import re
@@ -10,6 +10,7 @@ from standfast.decoding import one_line
 from standfast.disk_room import Disk, see_disks
 from standfast.ids import ServiceName
 from standfast.node.daemon.shared_root_watch import SharedRootWatch, own_mounts
+from standfast.node.files.boot_server_copy import BootServerCopy
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.node.stall_detection import clock_ms
 from standfast.wire.paths import paths_under
@@ -23,13 +24,23 @@ CHARS_MAX = 300  # of one
 class RemarkWatch:
     """Looks again and again."""
 
-    def __init__(self, prefix: str, warnings: ResourceWarnings, tell: Callable[[Event], None]) -> None:
+    def __init__(
+        self,
+        prefix: str,
+        warnings: ResourceWarnings,
+        tell: Callable[[Event], None],
+        boot_copy: BootServerCopy | None = None,
+    ) -> None:
         """`prefix` is where this node's files are."""
         self._paths = paths_under(prefix)
         self._warnings = warnings
         self._tell = tell
         self._root = SharedRootWatch(own_mounts())
         self._told: tuple[frozenset[tuple[str, str]], int] | None = None
+        self._disks: list[Disk] = []
+        self._boot_copy = boot_copy
+        if boot_copy is not None:
+            boot_copy.on_change = lambda: self.look(self._disks)
 
     async def run(self) -> None:
         """Tell what is news, until cancelled."""
@@ -40,9 +51,12 @@ class RemarkWatch:
 
     def look(self, disks: list[Disk]) -> None:
         """Tell what is news now; `disks` are those of the node's own that have little room."""
+        self._disks = disks
         services = self._warnings.remarks()
         now_ms = clock_ms()
         alarms = [alarm] if (alarm := self._root.alarm(now_ms)) else []
+        if self._boot_copy is not None and self._boot_copy.warning:
+            alarms.append(self._boot_copy.warning)
         subjects = frozenset(
             {
                 *((disk.mount_point, str(disk.is_full)) for disk in disks),

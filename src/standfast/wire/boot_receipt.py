@@ -1,0 +1,16 @@
+"""The two files through which a diskless node learns that a boot server has stored its configuration.
+
+The daemon writes the offer. `standfast boot follow-config` sends it to the boot server and writes the server's reply into
+the receipt. A node boots with a receipt for the cluster.conf that it was given; a node with a disk has none.
+"""
+
+from hashlib import sha256
+
+RECEIPT_PATH = "etc/cluster/boot-server.receipt"  # relative to the node's root
+OFFER_NAME = "offered"  # in the directory of archived configuration versions
+RAM_ONLY = "cluster.conf exists only in RAM"  # identifies the warning about a missing receipt
+
+
+def make_receipt(document: bytes) -> bytes:
+    """Return the line with which a boot server confirms that it has stored exactly this cluster.conf."""
+    return f"{sha256(document).hexdigest()}\n".encode()
