@@ -11,6 +11,7 @@ from standfast.cluster.feature_level import describe_unmet, find_stored_requirem
 from standfast.cluster.founding import new_services
 from standfast.cluster.plan_staleness import MOVED, standing_of
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
+from standfast.cluster.releases import EXCLUSION_SINCE
 from standfast.cluster.request_outcomes import finish
 from standfast.cluster.sparing import by_new_delays
 from standfast.cluster.state import (
@@ -26,7 +27,8 @@ from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.membership.quorum import Configured, step
 from standfast.membership.votes import vote_table
-from standfast.services.moved_resources import exchange, givers, leftovers, taken_in
+from standfast.services.handover import mark_config_change
+from standfast.services.moved_resources import exchange, givers, mark_moved_resources, taken_in
 from standfast.services.record import ServiceRecord
 from standfast.services.restart_needed import definitions, redefined
 from standfast.wire.operations import Code
@@ -107,6 +109,8 @@ def exchanged(state: ClusterState, new: Cluster) -> str:
     after = definitions(new.rm)
     if guests := taken_in(state.services, after):
         return f"{' and '.join(guests)} may run, and would be started a second time inside a service; disable it first"
+    if state.protocol >= EXCLUSION_SINCE:
+        return ""
     circle = exchange(givers(state.services, definitions(state.config.rm), after))
     if not circle:
         return ""
@@ -119,13 +123,11 @@ def exchanged(state: ClusterState, new: Cluster) -> str:
 def _redefine(state: ClusterState, new: Cluster) -> tuple[ServiceRecord, ...]:
     """Carry the services over to a new configuration: changed ones are marked, new ones begin, removed ones end."""
     before, after = definitions(state.config.rm), definitions(new.rm)
-    taking = givers(state.services, before, after)
-    left = leftovers(state.services, before, after)
     others = redefined(before, after)
     records: list[ServiceRecord] = []
     for record in state.services:
         if record.name not in after:
-            records.append(replace(record, removed=True, leftovers=left.get(record.name, ())))
+            records.append(replace(record, removed=True))
             continue
         records.append(
             replace(
@@ -134,8 +136,6 @@ def _redefine(state: ClusterState, new: Cluster) -> tuple[ServiceRecord, ...]:
                 definition=new.config_version if record.name in others else record.definition,
                 parked=False,
                 retry_at_ms=None,
-                takes_from=taking.get(record.name, ()),
-                leftovers=left.get(record.name, ()),
             )
         )
     known = {record.name for record in records}
@@ -143,12 +143,11 @@ def _redefine(state: ClusterState, new: Cluster) -> tuple[ServiceRecord, ...]:
     # (or decides by itself in two-node mode).
     nodes = {m.nodeid for m in state.members} | {victim.nodeid for victim in state.fence.victims}
     added = new_services(new, may_run_on=tuple(sorted(nodes)))
-    records.extend(
-        replace(record, takes_from=taking.get(record.name, ()))
-        for record in added
-        if record.name not in known
-    )
-    return tuple(sorted(records, key=lambda r: r.name))
+    records.extend(record for record in added if record.name not in known)
+    records.sort(key=lambda record: record.name)
+    if state.protocol < EXCLUSION_SINCE:
+        return mark_moved_resources(state.services, records, before, after)
+    return mark_config_change(state.services, records, before, after, new.config_version)
 
 
 def written(state: ClusterState, fact: ConfigWritten, sender: NodeId) -> ClusterState:

@@ -46,7 +46,7 @@ from standfast.cluster.proposal import (
     SetVotes,
     Tick,
 )
-from standfast.cluster.releases import NEWS_SINCE, ROLLOUT_SINCE
+from standfast.cluster.releases import EXCLUSION_SINCE, NEWS_SINCE, ROLLOUT_SINCE
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.request_outcomes import finish
 from standfast.cluster.rollout_state import RolloutReported, after_report
@@ -70,12 +70,14 @@ from standfast.services.proposal import (
     Answer,
     Changed,
     Cleared,
+    Delayed,
     Evaluated,
     Failed,
     Forget,
     Found,
     Freeze,
     Gone,
+    LeftoversStopped,
     Migrate,
     Ran,
     Reduced,
@@ -146,6 +148,8 @@ def apply_observation(state: ClusterState, observation: Observation, sender: Nod
             return replace(state, kept=tuple(sorted((*state.kept, sender))))
         case Ran() | Changed() | Failed() | Found() | Gone() | Cleared() | Stuck() | Reduced() | Repaired():
             return _service_fact(state, fact, sender)
+        case LeftoversStopped() | Delayed():
+            return _service_fact(state, fact, sender) if state.protocol >= EXCLUSION_SINCE else state
         case FenceResult():
             return _fence_result(state, fact, sender)
         case ConfigStaged():
@@ -298,7 +302,10 @@ def _service_fact(state: ClusterState, fact: ServiceFact, sender: NodeId) -> Clu
     record = state.service(fact.service)
     if record is None:
         return state
-    return _with_service(state, record, transitions.report(record, fact, sender, state.wall_s))
+    changed = transitions.report(record, fact, sender, state.wall_s)
+    if state.protocol >= EXCLUSION_SINCE:
+        changed = transitions.complete_transition(record, changed)
+    return _with_service(state, record, changed)
 
 
 def _with_service(state: ClusterState, record: ServiceRecord, changed: ServiceRecord | None) -> ClusterState:

@@ -4,11 +4,17 @@ Pure.
 """
 
 from collections.abc import Iterator, Sequence
+from itertools import islice
+
+from msgspec.structs import replace
 
 from standfast.cluster.planned_actions import Action, Deed, by_service
 from standfast.cluster.request_forecast import Forecast
+from standfast.cluster.service_reason import describe_handover
 from standfast.cluster.state import ClusterState
+from standfast.services.handover import Handovers
 from standfast.services.record import ServiceRecord, ServiceState, is_guest
+from standfast.services.sorted_records import find
 from standfast.wire.config_plan import Plan, ServicePlan
 
 NAMES_SHOWN = 5  # of new services, in one sentence
@@ -32,14 +38,17 @@ def plan_of(state: ClusterState, forecast: Forecast, *, version: int) -> Plan:
 
 def _services(state: ClusterState, forecast: Forecast) -> Iterator[ServicePlan]:
     """What becomes of each service, in the order in which it begins."""
+    handovers = Handovers(forecast.activated)
     for name, deeds in by_service(forecast.deeds).items():
         record = state.service(name)
         if all(deed.action is Action.CHANGE for deed in deeds):
-            change = _changed(state, record, deeds[-1])
-            if change is not None:
-                yield change
+            planned = _changed(state, record, deeds[-1])
         else:
-            yield _moved(state, forecast, record, deeds)
+            planned = _moved(state, forecast, record, deeds)
+        if planned is not None:
+            activated = find(forecast.activated, name) if planned.after else None
+            holders = () if activated is None else islice(handovers.find_holders(activated), NAMES_SHOWN)
+            yield replace(planned, waits_for=tuple(holder.name for holder in holders))
 
 
 def _changed(state: ClusterState, record: ServiceRecord | None, deed: Deed) -> ServicePlan | None:
@@ -118,6 +127,9 @@ def _needs(state: ClusterState, forecast: Forecast) -> Iterator[str]:
         later = forecast.after.service(record.name)
         if record.frozen and later is not None and later.definition != record.definition:
             yield f"{record.name} is frozen, and is changed when it is unfrozen: clusvcadm -U {record.name}"
+    for record in forecast.after.services:
+        if record.owner is not None and (wait := describe_handover(record, forecast.after)):
+            yield f"{record.name} cannot start, change or fail over: it {wait}"
 
 
 def _listed(names: Sequence[str]) -> str:

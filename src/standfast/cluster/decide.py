@@ -10,6 +10,7 @@ from msgspec import Struct
 from standfast.cluster.configuring import HALTING, distribution_end, next_of_config
 from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.feature_level import find_requirement
+from standfast.cluster.hard_recovery import propose_hard_recovery
 from standfast.cluster.leaving import stuck_on
 from standfast.cluster.membership import may_run_anything
 from standfast.cluster.proposal import (
@@ -90,6 +91,7 @@ def decide(
         *_cluster_requests(state, seen, now_ms),
         *(_cancelled_leaves(state) if some_leave else ()),
         *(_removals(state) if some_leave else ()),
+        *propose_hard_recovery(state),
         *distribution_end(state, now_ms),
         *(lift_rollout_drain(state, situation) or coordinator_decisions.decide(situation)),
     ]

@@ -16,6 +16,7 @@ from standfast.cluster.surroundings import Surrounded
 from standfast.decoding import from_json
 from standfast.fencing.device_checks import CheckReport
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
+from standfast.resources.identity import Identity
 from standfast.services.proposal import ServiceFact
 from standfast.wire.fencing import AgentRun
 
@@ -90,6 +91,9 @@ class Inventory(Struct, frozen=True, tag=True, kw_only=True):
     broken: tuple[ServiceName, ...] = ()
     watchdog_ms: int = 0  # of the node's armed watchdog; 0: none
     newer_config: int = 0  # the version that it started with, where the cluster may want that; else 0
+    # Services that are still being probed or stopped. They are in `broken` too, which is safe for earlier releases.
+    pending: tuple[ServiceName, ...] = ()
+    resources: dict[ServiceName, tuple[Identity, ...]] = {}  # what an earlier daemon left that may still run
 
 
 class FenceResult(Struct, frozen=True, tag=True, kw_only=True):

@@ -10,10 +10,11 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from standfast.cluster.durable_store import DISABLED, ENABLED, FREEZE, SERVICE, Store
-from standfast.cluster.releases import STORE_SINCE
+from standfast.cluster.releases import EXCLUSION_SINCE, STORE_SINCE
 from standfast.cluster.state import PROTOCOL_VERSION_MIN, ClusterState
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
+from standfast.services.handover import Handovers
 
 
 class Requirement(Struct, frozen=True, order=True):
@@ -46,6 +47,11 @@ def describe_unmet(requirement: Requirement, state: ClusterState) -> str:
 
 def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
     yield find_stored_requirement(state.config, state.store)
+    if state.protocol >= EXCLUSION_SINCE:
+        for record in filter(Handovers(state.services).must_wait, state.services):
+            yield Requirement(
+                EXCLUSION_SINCE, f"{record.name} is waiting for another service to stop a resource"
+            )
 
 
 def _list_stored_features(config: Cluster, store: Store) -> Iterator[Requirement]:

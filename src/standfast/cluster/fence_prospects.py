@@ -1,6 +1,6 @@
 """Whether a node could be fenced if it had to be, and how long that takes, by what is known of its devices.
 
-Pure. Nothing is decided by it.
+Pure. The fencing of a lost node never depends on it.
 """
 
 from collections.abc import Collection

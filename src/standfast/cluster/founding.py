@@ -3,11 +3,14 @@
 Pure.
 """
 
+from msgspec.structs import replace
+
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState
 from standfast.conf.model import Cluster
 from standfast.fencing import domain as fencing
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, Present, step
+from standfast.services.handover import EARLIEST_VERSION
 from standfast.services.record import ServiceRecord, ServiceState
 
 
@@ -55,7 +58,10 @@ def form(
         config=cluster,
         ballot=step(ballot, Present(tuple(sorted(present)))),
         fence=domain,
-        services=new_services(cluster, may_run_on=uncertain),
+        # Nobody remembers which resources are new, so any may replace one that a node still runs.
+        services=tuple(
+            replace(r, added_in=EARLIEST_VERSION) for r in new_services(cluster, may_run_on=uncertain)
+        ),
         unheard=tuple(sorted(node.nodeid for node in cluster.nodes)),
     )
 

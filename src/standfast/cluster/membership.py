@@ -11,7 +11,14 @@ from standfast.cluster import staging
 from standfast.cluster.entry import Inventory, Joiner
 from standfast.cluster.feature_level import find_requirement
 from standfast.cluster.proposal import BeginEpoch, DeclareVictim
-from standfast.cluster.releases import BROUGHT_SINCE, NEGOTIATION_SINCE, NEWS_SINCE, reset_later_fields
+from standfast.cluster.releases import (
+    BROUGHT_SINCE,
+    EXCLUSION_SINCE,
+    NEGOTIATION_SINCE,
+    NEWS_SINCE,
+    reset_later_fields,
+)
+from standfast.cluster.service_inventory import has_failed_stops, merge_inventory
 from standfast.cluster.sparing import others_may_follow
 from standfast.cluster.state import (
     GRACE_MS,
@@ -240,25 +247,13 @@ def take_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) ->
         or member.status is not MemberStatus.SYNCED
     ):
         return state
-    records = []
-    running, broken = frozenset(inventory.running), frozenset(inventory.broken)
-    for record in state.services:
-        if record.name in running:
-            folded = transitions.adopted(record, sender)
-        elif record.name in broken:
-            folded = _broken(record, sender, state.wall_s)
-        else:
-            folded = transitions.not_found(
-                record, sender, "it did not run when the daemon joined", state.wall_s
-            )
-        records.append(folded)
     online = replace(
         member, status=MemberStatus.ONLINE, has_been_online=True, watchdog_ms=inventory.watchdog_ms
     )
-    state = replace(with_member(state, online), services=tuple(records))
+    state = replace(with_member(state, online), services=merge_inventory(state, sender, inventory))
     if state.unheard and not inventory.newer_config:
         state = replace(state, unheard=tuple(n for n in state.unheard if n != sender))
-    if not inventory.broken:
+    if not has_failed_stops(state, inventory):
         domain = remove_victim(
             state.fence,
             sender,
@@ -296,6 +291,8 @@ def depart(
     )
     domain = fencing.forget_attempts_by(domain, nodeid)
     services = tuple(transitions.owner_gone(s, nodeid, reason, state.wall_s) for s in state.services)
+    if state.protocol >= EXCLUSION_SINCE:
+        services = tuple(map(transitions.complete_transition, state.services, services))
     state = replace(_without_member(state, nodeid), fence=domain, services=services)
     if how != "left" or not state.members:  # otherwise the coordinator proposes it: the node may be rejoining
         return state
@@ -374,21 +371,6 @@ def _away(state: ClusterState, member: Member) -> ClusterState:
     state = with_member(state, away)
     services = tuple(_perhaps_started(s, member.nodeid) for s in state.services)
     return replace(state, fence=fencing.forget_attempts_by(state.fence, member.nodeid), services=services)
-
-
-def _broken(record: ServiceRecord, nodeid: NodeId, wall_s: int) -> ServiceRecord:
-    """A part of the service may run on the node and could not be stopped."""
-    if record.owner != nodeid:
-        return held(record, nodeid)
-    return replace(
-        held(record, nodeid),
-        state=ServiceState.FAILED,
-        owner=None,
-        last_owner=nodeid,
-        generation=record.generation + 1,
-        transition_s=wall_s,
-        because="a part of it could not be stopped when the daemon joined",
-    )
 
 
 def _others(state: ClusterState, nodeid: NodeId) -> tuple[Member, ...]:

@@ -19,7 +19,7 @@ from standfast.cluster.participant_effects import (
     Task,
     WriteConfig,
 )
-from standfast.cluster.participant_events import Noticed, Surveyed
+from standfast.cluster.participant_events import Noticed, StockTaken, Surveyed
 from standfast.cluster.remarks import Remark
 from standfast.cluster.state import OperatorRequest
 from standfast.decoding import one_line
@@ -137,7 +137,14 @@ def without(own_work: NodeWork, strangers: Collection[ServiceName]) -> NodeWork:
 
 
 def work_ended(
-    own_work: NodeWork, service: ServiceName, *, ok: bool, text: str, took_ms: int = 0, runs: bool = False
+    own_work: NodeWork,
+    service: ServiceName,
+    *,
+    ok: bool,
+    text: str,
+    took_ms: int = 0,
+    runs: bool = False,
+    unchanged: bool = False,
 ) -> NodeWork:
     """Agents have ended their work on a service (or were given up); `runs`: it goes on here, though it need not have."""
     work, text = own_work.service(service), one_line(text, REASON_CHARS_MAX)
@@ -152,10 +159,31 @@ def work_ended(
             return with_service(own_work, done)
         case _:
             return own_work
-    done = replace(work, phase=phase, text=text, warning="", took_ms=took_ms, failure=None, given_up=False)
+    done = replace(
+        work, phase=phase, text=text, warning="", took_ms=took_ms, failure=None, given_up=False, slow=""
+    )
+    if work.phase is Phase.CHANGING:
+        done = replace(done, unchanged=unchanged)
+    if phase is Phase.STOPPED or (work.phase is Phase.CHANGING and ok and not unchanged):
+        done = replace(done, found=())
     if work.phase is Phase.STOPPING and phase is Phase.STOPPED:
         done = replace(done, text="", warning=text)
     return with_service(own_work, done)
+
+
+def note_delay(own_work: NodeWork, service: ServiceName, text: str) -> NodeWork:
+    """Note a slow agent call. A probe that outlasts the inventory becomes work of its own."""
+    work = own_work.service(service)
+    phase = Phase.SEEKING if work.phase is Phase.STOPPED else work.phase
+    return with_service(own_work, replace(work, phase=phase, slow=one_line(text, REASON_CHARS_MAX)))
+
+
+def retry_change(own_work: NodeWork, service: ServiceName) -> NodeWork:
+    """Allow another try of a change that lacked an agent; it takes place if the change is still outstanding."""
+    work = own_work.service(service)
+    if work.phase is not Phase.RUNNING or not work.unchanged:
+        return own_work
+    return with_service(own_work, replace(work, definition=0))
 
 
 def part_stopped(own_work: NodeWork, service: ServiceName, text: str) -> NodeWork:
@@ -191,16 +219,16 @@ def is_idle(own_work: NodeWork) -> bool:
     return all(w.phase in (Phase.STOPPED, Phase.BROKEN) for w in own_work.services)
 
 
-def take_stock(
-    own_work: NodeWork, running: tuple[ServiceName, ...], broken: tuple[ServiceName, ...]
-) -> NodeWork:
+def take_stock(own_work: NodeWork, stock: StockTaken) -> NodeWork:
     """The daemon has looked what runs on its machine."""
-    for name in running:
+    for name in stock.running:
         own_work = with_service(own_work, ServiceWork(name=name, phase=Phase.RUNNING))
-    for name in broken:
+    for name in stock.broken:
         own_work = with_service(
             own_work, ServiceWork(name=name, phase=Phase.BROKEN, text="it could not be stopped")
         )
+    for name, found in stock.found.items():
+        own_work = with_service(own_work, replace(own_work.service(name), found=found))
     return replace(own_work, inventory_taken=True)
 
 
@@ -258,6 +286,15 @@ def begun(own_work: NodeWork, task: Task) -> NodeWork:
                 failure=None,
                 reduced="",
                 whole_again=False,
+                unchanged=False,
+            )
+            return with_service(own_work, work)
+        case ChangeService() if task.stop_only:
+            work = replace(
+                own_work.service(task.service),
+                phase=Phase.CHANGING,
+                definition=0,
+                trimmed_for=task.definition,
             )
             return with_service(own_work, work)
         case ChangeService():
@@ -267,7 +304,7 @@ def begun(own_work: NodeWork, task: Task) -> NodeWork:
             work = replace(
                 own_work.service(task.service), phase=Phase.STOPPING, generation=task.generation, failure=None
             )
-            return with_service(own_work, work)
+            return with_service(own_work, replace(work, retried_for=task.retry_for or work.retried_for))
         case InitializeService():
             return with_service(own_work, replace(own_work.service(task.service), phase=Phase.STOPPING))
         case RepairService():

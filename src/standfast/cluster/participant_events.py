@@ -13,6 +13,7 @@ from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.domain import AttemptId
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.view import View
+from standfast.resources.identity import Identity
 from standfast.wire.fencing import AgentRun
 
 
@@ -54,6 +55,20 @@ class WorkEnded(Struct, frozen=True, tag=True, kw_only=True):
     text: str = ""
     took_ms: int = 0  # 0: not measured
     runs: bool = False  # it goes on here after a migration, or after it was looked whether it runs
+    unchanged: bool = False  # of a change: the new definition cannot be loaded here, and nothing was done
+
+
+class WorkDelayed(Struct, frozen=True, tag=True):
+    """A probe or stop of a service is slow here; `text` names the agent call. WorkEnded follows."""
+
+    service: ServiceName
+    text: str
+
+
+class DefinitionLoaded(Struct, frozen=True, tag=True):
+    """The agents that a change of a running service lacked are installed now."""
+
+    service: ServiceName
 
 
 class CheckFailed(Struct, frozen=True, tag=True):
@@ -96,6 +111,7 @@ class StockTaken(Struct, frozen=True, tag=True, kw_only=True):
 
     running: tuple[ServiceName, ...] = ()
     broken: tuple[ServiceName, ...] = ()
+    found: dict[ServiceName, tuple[Identity, ...]] = {}  # the resources that may run here
 
 
 class ConfigLaidOut(Struct, frozen=True, tag=True, kw_only=True):
@@ -156,6 +172,8 @@ Event = (
     | Delivered
     | Asked
     | WorkEnded
+    | WorkDelayed
+    | DefinitionLoaded
     | CheckFailed
     | PartStopped
     | AttemptEnded

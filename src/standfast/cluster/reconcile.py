@@ -29,7 +29,7 @@ from standfast.cluster.participant_effects import (
     Task,
     WriteConfig,
 )
-from standfast.cluster.releases import NEWS_SINCE, WHOLE_AGAIN_SINCE
+from standfast.cluster.releases import EXCLUSION_SINCE, NEWS_SINCE, WHOLE_AGAIN_SINCE, get_kind_version
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.replica import Identity
 from standfast.cluster.services_to_reconcile import Comparison, compare
@@ -39,12 +39,12 @@ from standfast.cluster.surroundings import Surrounded
 from standfast.fencing import domain as fencing
 from standfast.fencing.finished import is_awaited
 from standfast.ids import NodeId
-from standfast.services.moved_resources import holding
+from standfast.services.handover import Handovers
 from standfast.services.placement import turn
-from standfast.services.proposal import Reduced
+from standfast.services.proposal import Reduced, ServiceFact
 from standfast.services.record import ServiceRecord, arrival
 from standfast.services.tasks import ChangeService, InitializeService, SeekService, ServiceTask, StopService
-from standfast.services.work import Phase, ServiceWork, needs_care, reconcile_service
+from standfast.services.work import Phase, ServiceWork, needs_care, reconcile_service, release_leftovers
 
 INITIALIZED_AT_ONCE = 16  # new services; the agents of hundreds would hold the node up until it is missed
 
@@ -90,7 +90,7 @@ def reconcile(
     requests = _requests(state, own_work) if own_work.asked else ()
     services = services or compare(state.services, own_work.services, me.nodeid)
     if member.status is MemberStatus.SYNCED:
-        return _introduce(services, me, own_work, requests)
+        return _introduce(state, services, me, own_work, requests)
     return _take_part(state, member, me, own_work, allowed, requests, services)
 
 
@@ -146,20 +146,26 @@ def _may_go(state: ClusterState | None, me: Identity, allowed: Permission) -> bo
     return state is None or state.halt is None or state.halt.asked_by != me.nodeid or allowed.is_last
 
 
-def _introduce(services: Comparison, me: Identity, own_work: NodeWork, requests: tuple[Entry, ...]) -> Wanted:
+def _introduce(
+    state: ClusterState, services: Comparison, me: Identity, own_work: NodeWork, requests: tuple[Entry, ...]
+) -> Wanted:
     if not own_work.inventory_taken:
         return Wanted(tasks=() if own_work.inventory_asked else (TakeInventory(),), entries=requests)
-    # The configuration may have got services since the inventory began.
-    if any(w.phase in (Phase.STOPPING, Phase.SEEKING) for w in own_work.services):
+    pending = [w for w in own_work.services if w.phase in (Phase.STOPPING, Phase.SEEKING)]
+    is_victim = state.fence.victim(me.nodeid) is not None  # it stays one until its old resources are stopped
+    if any(state.protocol < EXCLUSION_SINCE or not w.slow or (is_victim and w.found) for w in pending):
         return Wanted(entries=requests)
-    if unknown := _initialize(services):
+    if unknown := _initialize(services):  # the configuration has got services since the inventory began
         return Wanted(tasks=unknown, entries=requests)
-    running = tuple(w.name for w in own_work.services if needs_care(w) and w.phase is not Phase.BROKEN)
-    broken = tuple(w.name for w in own_work.services if w.phase is Phase.BROKEN)
+    unsure = (Phase.STOPPING, Phase.SEEKING, Phase.BROKEN)
+    running = tuple(w.name for w in own_work.services if needs_care(w) and w.phase not in unsure)
+    broken = tuple(w.name for w in own_work.services if w.phase in unsure)
     inventory = Inventory(
         incarnation=me.incarnation,
         running=running,
         broken=broken,
+        pending=tuple(w.name for w in pending),
+        resources={w.name: w.found for w in own_work.services if w.found},
         watchdog_ms=me.watchdog_ms,
         newer_config=0 if own_work.brought is None else own_work.brought.cluster.config_version,
     )
@@ -241,20 +247,23 @@ def _of_services(
     facts: list[Fact] = []
     protocol = min(state.protocol, allowed.spoken)
     may_begin = bool(unsettled) and allowed.may_act and is_kept(state)
+    handovers = Handovers(
+        state.services, [m.nodeid for m in state.members if m.status is MemberStatus.ONLINE]
+    )
     for record, work in unsettled:
-        is_migrating = record is not None and arrival(record) is not None  # as it may from a node that leaves
-        wanted = reconcile_service(
-            record,
-            work,
-            me,
-            may_start=may_begin
-            and (is_migrating or not member.leaving)
-            and not (record is not None and holding(record, state.services)),
-            must_stop="",
-        )
+        wanted: ServiceTask | ServiceFact | None = None
+        may_start = (
+            may_begin and record is not None and arrival(record) is not None
+        )  # also from a node that leaves
+        if may_begin and not may_start and record is not None and record.is_held_only_by(me):
+            must_wait = handovers.must_wait(record)
+            may_start = not must_wait and not member.leaving
+            if protocol >= EXCLUSION_SINCE and (must_wait or work.trimmed_for):
+                wanted = release_leftovers(record, work, must_stop=handovers.must_release_first(record))
+        wanted = wanted or reconcile_service(record, work, me, may_start=may_start, must_stop="")
         if isinstance(wanted, ServiceTask):
             due.append(wanted)
-        elif wanted is not None and not (_is_whole_again(wanted) and protocol < WHOLE_AGAIN_SINCE):
+        elif wanted is not None and _get_fact_version(wanted) <= protocol:
             facts.append(wanted)
     if len(due) > 1:
         configured = {service.name: service for service in state.config.rm.services}
@@ -274,8 +283,9 @@ def _of_services(
     return tasks, facts
 
 
-def _is_whole_again(fact: Fact) -> bool:
-    return isinstance(fact, Reduced) and not fact.text
+def _get_fact_version(fact: ServiceFact) -> int:
+    """Return the first protocol version that understands the report."""
+    return WHOLE_AGAIN_SINCE if isinstance(fact, Reduced) and not fact.text else get_kind_version(fact)
 
 
 def _initialize(services: Comparison) -> tuple[InitializeService, ...]:
@@ -302,6 +312,7 @@ def _lets_go(
         work.phase in (Phase.CHANGING, Phase.STOPPING)
         or (record is not None and record.removed and record.owner == me and not record.frozen)
         for record, work in unsettled
+        if not work.slow
     )
 
 

@@ -23,6 +23,9 @@ SUPPORT_SINCE = 2  # nodes answer `standfast support`
 TOKEN_SINCE = 2  # the current defaults for corosync's token (conf/corosync/release_defaults.py)
 WHOLE_AGAIN_SINCE = 2  # a node reports that a stopped part of a service runs again
 CONTENT_SINCE = 3  # configurations are compared by content
+EXCLUSION_SINCE = (
+    3  # handovers by resource identity, inventories with pending probes, recovery of failed stops
+)
 NEGOTIATION_SINCE = 3  # the protocol rises when an old node leaves, and is lowered before one joins
 STORE_SINCE = 3  # the durable store
 
@@ -42,6 +45,12 @@ FIELDS_SINCE: dict[str, int] = {
     "Member.surroundings": 2,
     "Request.operator": 2,
     "ClusterState.store": 3,
+    "Inventory.pending": 3,
+    "Inventory.resources": 3,
+    "ServiceRecord.added_in": 3,
+    "ServiceRecord.delays": 3,
+    "ServiceRecord.failed_stop": 3,
+    "ServiceRecord.removed_in": 3,
     "ServiceRequest.permanent": 3,
     "Tick.protocol": 3,
 }
@@ -64,6 +73,9 @@ KINDS_SINCE: dict[str, int] = {
     "SupportPage": 2,
     "Surrounded": 2,
     "Toured": 2,
+    "Delayed": 3,
+    "FailedStop": 3,
+    "LeftoversStopped": 3,
     "RecordVersion": 3,
     "StoredRecord": 3,
 }

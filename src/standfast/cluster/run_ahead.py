@@ -3,7 +3,7 @@
 Pure. `decide`, `apply` and `reconcile` are those of the real cluster; nothing here knows how a service is moved, or why.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import groupby, islice
 from typing import TypeVar
 
@@ -28,7 +28,7 @@ from standfast.services.coordinator_decisions import AT_ONCE
 from standfast.services.proposal import Evaluated, ServiceFact, Start
 from standfast.services.record import ServiceState, arrival
 from standfast.services.sorted_records import part_of, with_part
-from standfast.services.tasks import InitializeService, SeekService, ServiceTask, StartService
+from standfast.services.tasks import ChangeService, InitializeService, SeekService, ServiceTask, StartService
 from standfast.services.work import Phase, ServiceWork
 
 ROUNDS_MAX = 10_000  # of all nodes in turn; more is a cluster that never comes to rest
@@ -62,13 +62,17 @@ class ClusterAhead:
         new: Trees | None = None,
         fence_ms: FenceMs = nobody_is_fenced,
         decisions_max: int = 1,
+        unloadable: Collection[ServiceName] = (),
     ) -> None:
         """Of decisions that only start services, or leave them where they are, `decisions_max` are made in a row.
 
         More than one saves time with thousands of services; the same starts are then among the `deeds` in another order.
+        The `unloadable` services lack an agent: those that run are not changed.
         """
         self._decisions_max = decisions_max
+        self._unloadable = unloadable
         self.state = state
+        self.activated = state  # the first state that had the present configuration
         self.works = {m.nodeid: _work_of(state, m) for m in state.members if _is_online(m)}
         if works is not None:
             self.works = dict(works)
@@ -173,7 +177,10 @@ class ClusterAhead:
             if self._passes_time and record is not None and isinstance(task, Deedful):
                 took_ms = record.start_ms if isinstance(task, StartService) else record.stop_ms
             self._at_work.append((self.now_ms + took_ms, nodeid, task.service))
-            if isinstance(task, Deedful):
+            is_skipped = (
+                isinstance(task, ChangeService) and not task.stop_only and task.service in self._unloadable
+            )
+            if isinstance(task, Deedful) and not is_skipped:
                 self.deeds.append(deed_of(nodeid, task, record, self._old, self._new))
 
     def _decide(self) -> tuple[Proposal, ...]:
@@ -188,6 +195,8 @@ class ClusterAhead:
                 view_id=self._view_id, now_ms=self.now_ms, wall_s=self.state.wall_s, proposals=proposals
             )
             self.state = folding.apply_decision(self.state, decision, synced[0])
+            if self.state.config is not self.activated.config:
+                self.activated = self.state
         return proposals
 
     def _wait(self) -> bool:
@@ -215,7 +224,9 @@ class ClusterAhead:
         runs = record is not None and record.owner == nodeid and arrival(record) == nodeid
         if self.works[nodeid].service(service).phase is Phase.STARTING:
             self.started_ms[service] = self.now_ms
-        self.works[nodeid] = node_work.work_ended(self.works[nodeid], service, ok=True, text="", runs=runs)
+        self.works[nodeid] = node_work.work_ended(
+            self.works[nodeid], service, ok=True, text="", runs=runs, unchanged=service in self._unloadable
+        )
 
 
 def _service_of_task(task: Task) -> ServiceName | None:

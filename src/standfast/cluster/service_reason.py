@@ -3,20 +3,40 @@
 Pure.
 """
 
+from itertools import islice
+
 from standfast.cluster.state import ClusterState
-from standfast.services.moved_resources import holding
+from standfast.services.handover import Handovers
 from standfast.services.occupancy import Occupancy
 from standfast.services.operator_advice import command, in_the_way, why_failed
 from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.remembered import remembered
 from standfast.services.situation import Situation
 from standfast.services.waiting import awaited
+
+NAMES_SHOWN = 5
+
+_index_handovers = remembered(Handovers)  # a status asks for each of thousands of services
+
+
+def describe_handover(record: ServiceRecord, state: ClusterState) -> str:
+    """Return for which services this one waits and what ends the wait, as a predicate; "" if it does not wait."""
+    holders = list(islice(_index_handovers(state.services, ()).find_holders(record), NAMES_SHOWN))
+    if not holders:
+        return ""
+    clauses = [f"waits until the old resources of {', '.join(holder.name for holder in holders)} are stopped"]
+    for holder in holders:
+        if holder.frozen:
+            clauses.append(f"{holder.name} is frozen, unfreeze it with: {command('-U', holder.name)}")
+        elif holder.state in (ServiceState.FAILED, ServiceState.DISABLED) and not holder.is_new:
+            clauses.append(f"retry the stop with: {command('-d', holder.name)}")
+    return "; ".join(clauses)
 
 
 def reason_of(record: ServiceRecord, state: ClusterState, around: Situation, occupied: Occupancy) -> str:
     """Return the sentence; `occupied` is that of the situation, which is that of the state."""
-    givers = holding(record, state.services) if record.owner is not None else ()
-    if givers:
-        return f"it gets a resource of {', '.join(givers)}, and waits until that has let go of it"
+    if record.owner is not None and (wait := describe_handover(record, state)):
+        return f"it {wait}"
     if record.owner in around.victims and record.state is not ServiceState.FAILED:
         return f"{state.name_of(record.owner)} is lost, and it waits until that is fenced"
     if record.is_partial and record.state is ServiceState.STARTED:

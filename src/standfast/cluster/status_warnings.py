@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from standfast.cluster.replica import Session
 from standfast.cluster.rollout_state import rollout_warning
+from standfast.cluster.service_reason import describe_handover
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.fencing.device_checks import CheckReport
@@ -26,7 +27,13 @@ def worries(session: Session, time_s: int) -> tuple[str, ...]:
     if state is None:
         return ()
     remarks = _remarks(state, session.me.nodeid)
-    return (*_relapses(state, time_s), *remarks, *_releases(session, state), *rollout_warning(state.rollout))
+    return (
+        *_relapses(state, time_s),
+        *_list_blocked_services(state),
+        *remarks,
+        *_releases(session, state),
+        *rollout_warning(state.rollout),
+    )
 
 
 def releases(session: Session) -> dict[NodeId, str]:
@@ -62,6 +69,14 @@ def lasting(seconds: int) -> str:
         if seconds >= 2 * length:
             return f"{seconds // length} {unit}"
     return f"{max(1, seconds)} s"
+
+
+def _list_blocked_services(state: ClusterState) -> Iterator[str]:
+    """Yield a warning for each service that appears started and is waiting for a handover."""
+    for record in state.services:
+        is_marked = record.state is ServiceState.STARTED and (record.added_in or record.takes_from)
+        if is_marked and (wait := describe_handover(record, state)):
+            yield f"{record.name}: it cannot change or fail over yet: it {wait}"
 
 
 def _relapses(state: ClusterState, time_s: int) -> Iterator[str]:

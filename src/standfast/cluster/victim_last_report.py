@@ -20,9 +20,11 @@ from standfast.cluster.surroundings import Surrounded
 from standfast.services.proposal import (
     Changed,
     Cleared,
+    Delayed,
     Failed,
     Found,
     Gone,
+    LeftoversStopped,
     Ran,
     Reduced,
     Repaired,
@@ -72,6 +74,10 @@ def _of_service(fact: ServiceFact) -> str:
             return "could not be stopped there"
         case Reduced():
             return "ran there without a part that had failed" if fact.text else "ran there whole again"
+        case LeftoversStopped():
+            return "had stopped its old resources there"
+        case Delayed():
+            return "was waiting for a slow agent there"
         case Repaired():
             return "was whole again there" if fact.ok else "could not be made whole there"
         case _:

@@ -16,17 +16,19 @@ from standfast.cluster.participant_events import (
     ConfigLaidOut,
     ConfigOffered,
     ConfigStored,
+    DefinitionLoaded,
     DevicesChecked,
     Noticed,
     PartStopped,
     StockTaken,
     Surveyed,
+    WorkDelayed,
     WorkEnded,
 )
 
 WorkEvent = (
     WorkEnded | CheckFailed | PartStopped | AttemptEnded | DevicesChecked | Noticed | Surveyed | StockTaken
-    | ConfigLaidOut | ConfigOffered | ConfigStored
+    | WorkDelayed | DefinitionLoaded | ConfigLaidOut | ConfigOffered | ConfigStored
 )  # fmt: skip
 
 
@@ -35,8 +37,18 @@ def after(own_work: NodeWork, event: WorkEvent, local_ms: int) -> NodeWork:
     match event:
         case WorkEnded():
             return node_work.work_ended(
-                own_work, event.service, ok=event.ok, text=event.text, took_ms=event.took_ms, runs=event.runs
+                own_work,
+                event.service,
+                ok=event.ok,
+                text=event.text,
+                took_ms=event.took_ms,
+                runs=event.runs,
+                unchanged=event.unchanged,
             )
+        case WorkDelayed():
+            return node_work.note_delay(own_work, event.service, event.text)
+        case DefinitionLoaded():
+            return node_work.retry_change(own_work, event.service)
         case CheckFailed():
             return node_work.check_failed(own_work, event.service, event.text, event.unseen_ms)
         case PartStopped():
@@ -56,7 +68,7 @@ def after(own_work: NodeWork, event: WorkEvent, local_ms: int) -> NodeWork:
         case Noticed() | Surveyed():
             return node_work.noticed(own_work, event)
         case StockTaken():
-            return node_work.take_stock(own_work, event.running, event.broken)
+            return node_work.take_stock(own_work, event)
         case ConfigLaidOut():
             return node_work.config_staged(own_work, event.request, ok=event.ok, text=event.text)
         case ConfigOffered():

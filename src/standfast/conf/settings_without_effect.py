@@ -19,8 +19,6 @@ NOT_YET = {
     "rm/@log_level": "only clulog obeys it; the daemon logs from level info",
     "rm/@log_facility": "only clulog obeys it; the daemon logs to standard error, which systemd keeps",
     "rm/@disabled": "services are managed wherever the daemon runs",
-    "service/@hardrecovery": "a service that cannot be stopped waits for the operator",
-    "vm/@hardrecovery": "a guest that cannot be stopped waits for the operator",
     "service/@nfs_client_cache": "export lists are not cached",
 }
 """Valid and meant to be obeyed some day; the value says what is so instead."""

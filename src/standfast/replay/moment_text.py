@@ -17,9 +17,11 @@ from standfast.membership.view import View
 from standfast.services.proposal import (
     Changed,
     Cleared,
+    Delayed,
     Failed,
     Found,
     Gone,
+    LeftoversStopped,
     Ran,
     Reduced,
     Repaired,
@@ -132,6 +134,10 @@ def _fact(fact: ServiceFact) -> str:
         case Ran(start=start, ok=ok, text=text, took_ms=took_ms):
             said = f"its {'start' if start else 'stop'} {'succeeded' if ok else 'failed'}"
             said += f" after {took_ms} ms" if took_ms else ""
+        case LeftoversStopped():
+            said, text = "it has stopped its old resources", ""
+        case Delayed(text=text):
+            said = "an agent is slow"
         case Repaired(ok=ok, text=text):
             said = f"its stopped parts {'run again' if ok else 'could not be started'}"
         case Changed(definition=definition):

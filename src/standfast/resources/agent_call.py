@@ -18,6 +18,7 @@ OWN_AGENT = (
 AGENT_PATH = "/sbin:/usr/sbin:/bin:/usr/bin"  # rgmanager gives none; scripts of other people need one
 CANNOT_EXECUTE = 1  # the exit code to report for an agent that is gone or cannot be executed
 UNIMPLEMENTED = 3  # exit code: the agent does not know the action
+BAD_PARAMETERS = frozenset((2, 6))  # exit codes: the agent rejects the resource's attributes
 NOT_INSTALLED = 5  # exit code: the program behind the resource is not installed
 NOT_RUNNING = 7  # exit code of a check: certainly nothing of the resource runs here
 LEADING = 8  # exit code of an OCF agent's check: it runs, and is the one that leads

@@ -34,7 +34,7 @@ SERVICE = AgentMetadata(
             reconfig=True,
             default="0",
             content="boolean",
-            shortdesc="Without effect",
+            shortdesc="Fence the node if a stop of the service fails",
         ),
         Parameter(
             name="exclusive",

@@ -143,6 +143,12 @@ VM = AgentMetadata(
             content="boolean",
             shortdesc="Run on a node without other services only",
         ),
+        Parameter(
+            name="hardrecovery",
+            reconfig=True,
+            content="boolean",
+            shortdesc="Fence the node if a stop of the guest fails",
+        ),
         Parameter(name="recovery", reconfig=True, shortdesc="What follows a failure"),
         Parameter(
             name="migration_mapping",

@@ -9,6 +9,7 @@ from enum import StrEnum
 from msgspec import Struct, structs
 
 from standfast.resources.agent_call import AgentOperation
+from standfast.resources.identity import Identifier, identify_node
 from standfast.resources.order import start_order, stop_order
 from standfast.resources.resource import ResourceKey, ResourceNode, resources_below
 from standfast.resources.walk import Purpose, Stepped, begin_walk, step_of
@@ -54,6 +55,22 @@ def with_old_instances(old: ResourceNode, new: ResourceNode) -> ResourceNode:
         return structs.replace(node, instance=before.get(node.key, node.instance), children=children)
 
     return told(new)
+
+
+def remove_resources(root: ResourceNode, identifiers: Collection[Identifier]) -> ResourceNode:
+    """Return the tree without the resources that have one of these identifiers, and without all below those."""
+    kept = (child for child in root.children if not any(one in identifiers for one in identify_node(child)))
+    return structs.replace(root, children=tuple(remove_resources(child, identifiers) for child in kept))
+
+
+def correct_parameters(old: ResourceNode, new: ResourceNode, keys: Collection[ResourceKey]) -> ResourceNode:
+    """Return the old tree in which the resources at `keys` have their new parameters, if their identity is unchanged."""
+    successors = {node.key: node for node in new.children}
+    children = tuple(
+        correct_parameters(child, successors.get(child.key, child), keys) for child in old.children
+    )
+    is_corrected = old.key in keys and identify_node(old) == identify_node(new)
+    return structs.replace(old, children=children, parameters=(new if is_corrected else old).parameters)
 
 
 def definition_changed(old: ResourceNode | None, new: ResourceNode | None) -> bool:

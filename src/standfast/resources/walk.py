@@ -20,7 +20,7 @@ from standfast.resources.agent_call import (
     time_limit_s,
 )
 from standfast.resources.builtin_yielding import YIELDING_TYPES
-from standfast.resources.checks import Schedule, begin_round, tolerate
+from standfast.resources.checks import Schedule, all_checks, begin_round, only, tolerate
 from standfast.resources.failure_reach import Subtree, independent_subtrees
 from standfast.resources.order import start_order, stop_order
 from standfast.resources.resource import ResourceKey, ResourceNode, resources_below
@@ -173,6 +173,13 @@ def status_walk(
         subtrees=independent_subtrees(root),
     )
     return _advance(walk)
+
+
+def probe_walk(root: ResourceNode, now_ms: int, among: Collection[ResourceKey] | None = None) -> Stepped:
+    """Begin to check all resources, or only these, without side effects: no agent is asked to recover."""
+    checks = all_checks(root) if among is None else only(all_checks(root), set(among))
+    walk, effects = status_walk(root, checks, now_ms)
+    return structs.replace(walk, recoveries=()), effects
 
 
 def begin_walk(purpose: Purpose, steps: tuple[Step, ...], started: tuple[ResourceKey, ...]) -> Stepped:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
+from standfast.services.failed_stop import is_recoverable, recover_failed_stop
 from standfast.services.immediate_requests import preempt
 from standfast.services.migration import has_room, has_stayed, move, outcome
 from standfast.services.operator_advice import in_the_way, why_failed
@@ -320,6 +321,8 @@ def _decide_resting(
             text=text,
             because=record.because,
         )
+    if service is not None and is_recoverable(record):
+        return recover_failed_stop(record, service)
     if head is not None:
         return _answer_or_wait(record, service, head, situation)
     if service is None and not record.may_run_on:

@@ -1,14 +1,17 @@
-"""Resources that a new configuration takes out of one service and puts into another: they stop there before they start here.
+"""Handovers of resources between services as protocol versions 1 and 2 compute them; handover.py has the current rules.
 
-Pure.
+Pure. A cluster with a node of an earlier release must reach the same state as that node, so the results may not change.
 """
 
 from collections.abc import Collection, Iterable, Mapping
 
+from msgspec.structs import replace
+
 from standfast.conf.model import ResourceElement
 from standfast.conf.resource_manager import plain_address
 from standfast.ids import ServiceName
-from standfast.services.record import RUNNING_STATES, ServiceRecord, Thing, is_guest
+from standfast.resources.identity import Identifier
+from standfast.services.record import RUNNING_STATES, ServiceRecord, is_guest
 from standfast.services.restart_needed import LEFT_OUT, redefined
 
 _TELLING = frozenset({"name", "address", "device", "vg_name"})
@@ -17,11 +20,26 @@ _TELLING = frozenset({"name", "address", "device", "vg_name"})
 Definitions = Mapping[ServiceName, ResourceElement]
 
 
+def mark_moved_resources(
+    old: Collection[ServiceRecord], new: Iterable[ServiceRecord], before: Definitions, after: Definitions
+) -> tuple[ServiceRecord, ...]:
+    """Return the `new` records with what each must release or wait for; `old` preceded them."""
+    taking, left = givers(old, before, after), leftovers(old, before, after)
+    return tuple(
+        replace(
+            r,
+            takes_from=r.takes_from if r.removed else taking.get(r.name, ()),
+            leftovers=left.get(r.name, ()),
+        )
+        for r in new
+    )
+
+
 def leftovers(
     records: Iterable[ServiceRecord], before: Definitions, after: Definitions
-) -> dict[ServiceName, tuple[Thing, ...]]:
+) -> dict[ServiceName, tuple[Identifier, ...]]:
     """Return for each running service the resources that it may still have, and that it has not in `after`."""
-    found: dict[ServiceName, tuple[Thing, ...]] = {}
+    found: dict[ServiceName, tuple[Identifier, ...]] = {}
     others = redefined(before, after)
     for record in records:
         kept = (
@@ -39,13 +57,13 @@ def givers(
 ) -> dict[ServiceName, tuple[ServiceName, ...]]:
     """Return for each service that gets a resource which running ones may still have which services those are, in order."""
     records = tuple(records)
-    holders: dict[Thing, set[ServiceName]] = {}
+    holders: dict[Identifier, set[ServiceName]] = {}
     for service, things in leftovers(records, before, after).items():
         for thing in things:
             holders.setdefault(thing, set()).add(service)
     if not holders:
         return {}
-    awaited = {r.name: holding(r, records) for r in records if r.takes_from}
+    awaited = {r.name: _holding(r, records) for r in records if r.takes_from}
     found: dict[ServiceName, tuple[ServiceName, ...]] = {}
     for service, element in after.items():
         wanted = _things(element) & holders.keys()
@@ -82,7 +100,7 @@ def taken_in(records: Iterable[ServiceRecord], after: Definitions) -> tuple[Serv
     return tuple(name for name in gone if name in inside)
 
 
-def holding(record: ServiceRecord, records: Iterable[ServiceRecord]) -> tuple[ServiceName, ...]:
+def _holding(record: ServiceRecord, records: Iterable[ServiceRecord]) -> tuple[ServiceName, ...]:
     """Return the services that have not yet let go of what this one gets from them."""
     if not record.takes_from:
         return ()
@@ -97,7 +115,7 @@ def _runs(record: ServiceRecord) -> bool:
     return record.state in RUNNING_STATES or bool(record.may_run_on)
 
 
-def _things(element: ResourceElement) -> frozenset[Thing]:
+def _things(element: ResourceElement) -> frozenset[Identifier]:
     """Return what is known of the resources below a service, as (type, attribute, value)."""
     children = [child for child in element.children if child.type != LEFT_OUT]
     own = {

@@ -42,6 +42,9 @@ def in_the_way(record: ServiceRecord, names: Mapping[NodeId, str], reachable: Co
 
     `reachable` are the nodes that can be asked.
     """
+    if record.delays:
+        calls = ", ".join(f"{text} on {names.get(n, n)}" for n, text in record.delays)
+        return f"it may still be running, and waits for a slow agent: {calls}"
     is_left_over = record.state is ServiceState.DISABLED and not record.is_new
     if not is_left_over or not set(record.may_run_on).issubset(reachable):
         return f"{_places(record, names)} has not said yet whether anything of it runs there"

@@ -208,7 +208,25 @@ class Repaired(Struct, frozen=True, tag=True, kw_only=True):
     text: str = ""
 
 
-ServiceFact = Ran | Changed | Failed | Found | Gone | Cleared | Stuck | Reduced | Repaired
+class LeftoversStopped(Struct, frozen=True, tag=True, kw_only=True):
+    """Report: the owner runs no resource of the service that config_version `definition` lacks."""
+
+    service: ServiceName
+    generation: int
+    definition: int
+
+
+class Delayed(Struct, frozen=True, tag=True, kw_only=True):
+    """Report: this node cannot tell yet whether the service runs there, because the agent call `text` is slow."""
+
+    service: ServiceName
+    generation: int
+    text: str
+
+
+ServiceFact = (
+    Ran | Changed | Failed | Found | Gone | Cleared | Stuck | Reduced | Repaired | LeftoversStopped | Delayed
+)
 
 
 def goal_of_stop(operation: Operation) -> Goal:

@@ -9,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
+from standfast.resources.identity import Identifier
 
 START_FAILED = "start failed: "  # begins the reason for which a service rests, or goes elsewhere, after that
 
@@ -79,8 +80,11 @@ class Flag(IntFlag):
 _FROZEN = int(Flag.FROZEN)  # an enumeration's own arithmetic is slow, and this is asked often
 
 
-Thing = tuple[str, str, str]
-"""A resource as it is known again: its type, an attribute, the value."""
+class FailedStop(Struct, frozen=True):
+    """What a failed stop was meant to achieve, and the service's owner then; None if it had none."""
+
+    goal: Goal
+    owner: NodeId | None
 
 
 class ServiceRecord(Struct, frozen=True, kw_only=True):
@@ -119,7 +123,13 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     because: str = ""
     sought: int = -1
     takes_from: tuple[ServiceName, ...] = ()
-    leftovers: tuple[Thing, ...] = ()
+    leftovers: tuple[Identifier, ...] = ()
+    removed_in: int = 0  # the config_version that removed a whole resource among the leftovers; 0: none
+    added_in: int = 0  # the last config_version that added a resource which has not been started yet; 0: none
+    failed_stop: FailedStop | None = None
+    delays: tuple[
+        tuple[NodeId, str], ...
+    ] = ()  # nodes in may_run_on that are slow to answer, each with the agent call
 
     @property
     def frozen(self) -> bool:
@@ -135,6 +145,10 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     def is_new(self) -> bool:
         """Whether nothing was decided about it yet."""
         return self.generation == 0
+
+    def is_held_only_by(self, nodeid: NodeId) -> bool:
+        """Return True if the node owns the service and no other node may be running any part of it."""
+        return self.owner == nodeid and self.may_run_on == (nodeid,)
 
 
 def is_guest(name: ServiceName) -> bool:

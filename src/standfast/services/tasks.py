@@ -6,6 +6,7 @@ Pure.
 from msgspec import Struct
 
 from standfast.ids import NodeId, ServiceName
+from standfast.resources.identity import Identifier
 
 
 class StartService(Struct, frozen=True, tag=True, kw_only=True):
@@ -19,12 +20,14 @@ class StartService(Struct, frozen=True, tag=True, kw_only=True):
 class ChangeService(Struct, frozen=True, tag=True, kw_only=True):
     """Task: stop, start and tell those parts of the running service that are others in the active configuration.
 
-    `definition` is the config_version whose tree is meant.
+    `definition` is the config_version whose tree is meant. With `stop_only`, these resources are stopped and nothing else is
+    done: a later task completes the change.
     """
 
     service: ServiceName
     generation: int
     definition: int
+    stop_only: tuple[Identifier, ...] = ()
 
 
 class StopService(Struct, frozen=True, tag=True, kw_only=True):
@@ -33,6 +36,7 @@ class StopService(Struct, frozen=True, tag=True, kw_only=True):
     service: ServiceName
     generation: int
     because: str
+    retry_for: int = 0  # the definition whose arrival makes a failed stop worth another try; 0: not a retry
 
 
 class InitializeService(Struct, frozen=True, tag=True, kw_only=True):

@@ -8,16 +8,20 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from standfast.ids import NodeId
+from standfast.services.failed_stop import remember_stop_goal
+from standfast.services.handover import clear_finished_handover
 from standfast.services.proposal import (
     Answer,
     Changed,
     Cleared,
+    Delayed,
     Evaluated,
     Failed,
     Forget,
     Found,
     Freeze,
     Gone,
+    LeftoversStopped,
     Migrate,
     Ran,
     Reduced,
@@ -176,8 +180,22 @@ def report(record: ServiceRecord, fact: ServiceFact, sender: NodeId, wall_s: int
             return replace(record, flags=record.flags | int(Flag.PARTIAL), because=fact.text)
         case Repaired():
             return _repaired(record, fact) if record.owner == sender else record
+        case LeftoversStopped():
+            is_current = record.may_run_on == (sender,) and fact.definition == record.definition
+            return replace(record, leftovers=()) if is_current and not record.removed else record
+        case Delayed():
+            return replace(record, delays=tuple(sorted({**dict(record.delays), sender: fact.text}.items())))
         case _:
             assert_never(fact)
+
+
+def complete_transition(before: ServiceRecord, after: ServiceRecord) -> ServiceRecord:
+    """Update what depends on a record's state, after a node has reported on the service or has departed."""
+    after = clear_finished_handover(remember_stop_goal(before, after))
+    if not after.delays:
+        return after
+    delays = tuple((n, text) for n, text in after.delays if n in after.may_run_on and n != after.owner)
+    return replace(after, delays=delays)
 
 
 def stopped(record: ServiceRecord, wall_s: int) -> ServiceRecord:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Service
 from standfast.ids import ServiceName
+from standfast.services.failed_stop import is_recoverable
 from standfast.services.placement import Neighbourhood, counted, dependency_met, recounted, turn
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.situation import Overview, Situation
@@ -61,7 +62,7 @@ def rests(record: ServiceRecord, service: Service | None, situation: Situation) 
     if state is ServiceState.STOPPED:
         waits_for_all_new = record.is_new and situation.looking
         return record.parked or waits_for_all_new or not dependency_met(service, situation.around)
-    return state in (ServiceState.DISABLED, ServiceState.FAILED)
+    return state in (ServiceState.DISABLED, ServiceState.FAILED) and not is_recoverable(record)
 
 
 def _news(before: Neighbourhood, after: Neighbourhood) -> list[ServiceRecord] | None:
@@ -105,5 +106,6 @@ def _dependents(services: Iterable[Service]) -> Mapping[ServiceName, tuple[Servi
 
 
 def _is_looked_for(record: ServiceRecord) -> bool:
-    """Whether a new service may run somewhere without the cluster's doing."""
-    return record.is_new and bool(record.may_run_on) and record.state is ServiceState.STOPPED
+    """Whether a new service may run somewhere without the cluster's doing, and the nodes will soon tell."""
+    is_unknown = record.is_new and bool(record.may_run_on) and record.state is ServiceState.STOPPED
+    return is_unknown and not record.delays

@@ -11,12 +11,16 @@ from typing import assert_never
 from msgspec import Struct
 
 from standfast.ids import NodeId, ServiceName
+from standfast.resources.identity import Identity
+from standfast.services.handover import has_leftovers
 from standfast.services.proposal import (
     Changed,
     Cleared,
+    Delayed,
     Failed,
     Found,
     Gone,
+    LeftoversStopped,
     Ran,
     Reduced,
     Repaired,
@@ -75,6 +79,15 @@ class ServiceWork(Struct, frozen=True, kw_only=True):
     whole_again: bool = False  # that part runs again without an operator's doing
     repaired: bool = False  # how the last repair ended
     unseen_ms: int = 0
+    found: tuple[
+        Identity, ...
+    ] = ()  # the resources that an earlier daemon left, until they are stopped or changed
+    slow: str = ""  # the agent call that delays the probe or stop in progress
+    unchanged: bool = False  # `definition` cannot be loaded here, so the service still runs as before
+    trimmed_for: int = (
+        0  # the definition for which the leftovers were stopped ahead of the rest of the change
+    )
+    retried_for: int = 0  # the definition for which a failed stop was last retried
 
 
 def reconcile_service(
@@ -107,6 +120,28 @@ def reconcile_service(
             return None  # it is on its way: whatever is here now says nothing
         case _:
             return _want_nothing(record, work, me)
+
+
+def release_leftovers(
+    record: ServiceRecord, work: ServiceWork, *, must_stop: bool
+) -> ChangeService | LeftoversStopped | None:
+    """Return the owner's next step in releasing old resources while the service itself waits for a handover."""
+    if record.removed or not has_leftovers(record):
+        return None
+    is_running = record.state is ServiceState.STARTED and work.phase is Phase.RUNNING and work.failure is None
+    is_unstarted = record.state is ServiceState.STARTING and work.phase is Phase.STOPPED
+    if is_unstarted or (is_running and work.trimmed_for == record.definition):
+        return LeftoversStopped(
+            service=record.name, generation=record.generation, definition=record.definition
+        )
+    if is_running and must_stop:
+        return ChangeService(
+            service=record.name,
+            generation=record.generation,
+            definition=record.definition,
+            stop_only=record.leftovers,
+        )
+    return None
 
 
 def is_settled(record: ServiceRecord, work: ServiceWork, me: NodeId) -> bool:
@@ -243,11 +278,14 @@ def _want_definition(
 ) -> ChangeService | Changed | None:
     """A running service follows the configuration: only what is another in it is touched."""
     wanted = record.definition
+    if record.removed:
+        return None
     if (work.definition or record.running_definition) != wanted:
         if not may_start:
             return None
         return ChangeService(service=record.name, generation=record.generation, definition=wanted)
-    if record.running_definition != wanted:
+    holds_on = record.leftovers and (work.unchanged or len(record.may_run_on) > 1)
+    if record.running_definition != wanted and not holds_on:
         return Changed(service=record.name, generation=record.generation, definition=wanted)
     return None
 
@@ -309,9 +347,22 @@ def _want_nothing(record: ServiceRecord, work: ServiceWork, me: NodeId) -> Servi
         return Found(service=record.name, generation=record.generation)
     if work.phase is Phase.BROKEN:
         if record.state in (ServiceState.FAILED, ServiceState.DISABLED) and not record.is_new:
-            return None  # an operator must look at it; it stays in may_run_on
+            return _retry_stop(record, work)  # until that succeeds, it stays in may_run_on
         return Stuck(service=record.name, generation=record.generation, text=work.text)
+    if work.slow and me in record.may_run_on and (me, work.slow) not in record.delays:
+        return Delayed(service=record.name, generation=record.generation, text=work.slow)
     return _stop_if_needed(work, record.generation, "it is not to run here")
+
+
+def _retry_stop(record: ServiceRecord, work: ServiceWork) -> StopService | None:
+    """Retry a failed stop once after each change of the service's definition, which may have corrected the cause."""
+    definition = -record.definition if record.removed else record.definition
+    if record.intent is not None or definition in (record.running_definition, work.retried_for):
+        return None
+    because = "its definition has changed since its stop failed"
+    return StopService(
+        service=record.name, generation=record.generation, because=because, retry_for=definition
+    )
 
 
 def _stop_if_needed(work: ServiceWork, generation: int, because: str) -> ServiceTask | None:

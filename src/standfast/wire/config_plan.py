@@ -14,7 +14,8 @@ class ServicePlan(Struct, frozen=True, kw_only=True):
     `starts` and `tells` are resources in the order in which it is done, and empty where the whole service is meant.
     `outage_ms` is how long clients miss it, by what its last stop and start took; None: that was never measured, or it does
     not come back. `is_bound`: it is less, since a part is stopped. `endings`: how long its programs may take to end, and
-    what happens then; a sentence for each resource that is stopped.
+    what happens then; a sentence for each resource that is stopped. `waits_for`: services that stop their old resources
+    before this one starts any (the first few).
     """
 
     service: str
@@ -28,6 +29,7 @@ class ServicePlan(Struct, frozen=True, kw_only=True):
     outage_ms: int | None = None
     is_bound: bool = False
     endings: tuple[str, ...] = ()
+    waits_for: tuple[str, ...] = ()
 
 
 class Plan(Struct, frozen=True, tag="plan", kw_only=True):

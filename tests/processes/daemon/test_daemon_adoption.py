@@ -29,7 +29,7 @@ def test_service_that_still_runs_is_adopted_without_a_restart() -> None:
         cluster.wait_online(owner)
         assert cluster.owner("web") is owner
         assert (owner.runs("web"), owner.pid_of("web")) == (True, pid)
-        assert owner.calls("web")[len(before) :] == ["status"]
+        assert eventually(lambda: owner.calls("web")[len(before) :]) == ["status"]
         assert "start" not in cluster.other(owner).calls("web")
 
 

@@ -125,7 +125,10 @@ def render_plan(file: str, found: Plan) -> Iterator[str]:
     yield from _section("What corosync takes of it:", found.messaging)
     if not found.refusals:
         steps = tuple(f"{number}. {_step(each)}" for number, each in enumerate(found.services, 1))
-        yield from _section("What is done to services, in this order:", steps or ("nothing",))
+        yield from _section(
+            "What is done to services (a step does not wait for earlier ones unless it says so):",
+            steps or ("nothing",),
+        )
         endings = tuple(f"{each.service}: {line}" for each in found.services for line in each.endings)
         yield from _section("How what runs is ended:", endings)
         yield from _section("Not interrupted:", (", ".join(found.untouched),) if found.untouched else ())
@@ -162,7 +165,8 @@ def _step(each: ServicePlan) -> str:
         case _:
             done = f"on {each.after}: {', '.join(parts)}"
     because = f" ({each.because})" if each.because and not parts else ""
-    return f"{each.service}: {done}{because}{_outage(each)}"
+    wait = f"; starts only after the stops of {', '.join(each.waits_for)}" if each.waits_for else ""
+    return f"{each.service}: {done}{because}{wait}{_outage(each)}"
 
 
 def _outage(each: ServicePlan) -> str:

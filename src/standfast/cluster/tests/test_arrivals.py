@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.node_work import NodeWork, looked_at, take_stock
 from standfast.cluster.participant_effects import Task
+from standfast.cluster.participant_events import StockTaken
 from standfast.cluster.reconcile import Permission, reconcile
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId, ServiceName
@@ -40,7 +41,7 @@ def test_inventory_under_way_looks_for_it_alone() -> None:
 
 
 def test_it_is_looked_for_after_the_inventory() -> None:
-    done = take_stock(looked_at(NodeWork(inventory_asked=True), [GUEST]), (), ())
+    done = take_stock(looked_at(NodeWork(inventory_asked=True), [GUEST]), StockTaken())
     (task,) = tasks_of_target(done)
     assert isinstance(task, SeekService)
     assert (task.service, task.is_expected) == (GUEST, True)

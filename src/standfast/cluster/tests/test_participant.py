@@ -20,7 +20,15 @@ from standfast.cluster.epoch import Epoch
 from standfast.cluster.node_work import NodeWork, check_failed, part_stopped, take_stock, work_ended
 from standfast.cluster.participant import Participant, create, next_wake_ms, step
 from standfast.cluster.participant_effects import KeepEpoch, Send, TakeInventory
-from standfast.cluster.participant_events import AttemptEnded, Delivered, QuorumSeen, TimePassed, Viewed, Woke
+from standfast.cluster.participant_events import (
+    AttemptEnded,
+    Delivered,
+    QuorumSeen,
+    StockTaken,
+    TimePassed,
+    Viewed,
+    Woke,
+)
 from standfast.cluster.reconcile import Permission, reconcile
 from standfast.cluster.replica import Identity
 from standfast.cluster.tests.cluster_story import ClusterStory
@@ -113,14 +121,14 @@ def test_end_of_an_attempt_that_nobody_makes_is_no_news(fenced: bool) -> None:
 
 
 def test_end_of_work_that_is_not_under_way_is_no_news() -> None:
-    rests = take_stock(NodeWork(), (WEB,), ())
+    rests = take_stock(NodeWork(), StockTaken(running=(WEB,)))
     assert work_ended(rests, WEB, ok=False, text="late") == rests
     assert work_ended(NodeWork(), WEB, ok=True, text="late") == NodeWork()
 
 
 def test_failed_check_of_what_does_not_run_is_no_news() -> None:
     assert check_failed(NodeWork(), WEB, "late") == NodeWork()
-    failing = check_failed(take_stock(NodeWork(), (WEB,), ()), WEB, "")
+    failing = check_failed(take_stock(NodeWork(), StockTaken(running=(WEB,))), WEB, "")
     assert failing.service(WEB).failure == "failed"
     assert failing.service(WEB).phase is Phase.RUNNING
 

@@ -7,7 +7,7 @@ from standfast.conf.load import load
 from standfast.conf.resource_manager import SERVICE
 from standfast.conf.settings_without_effect import IN_PART, NEVER, NOT_YET
 from standfast.conf.spelling import did_you_mean, nearest
-from standfast.conf.tests.conf_texts import NODES, cluster, lines, rm, service
+from standfast.conf.tests.conf_texts import NODES, cluster, lines, rm
 
 START = (
     '<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes>\n'
@@ -115,22 +115,8 @@ def test_nearest_name_ignores_case_and_is_none_for_a_stranger() -> None:
             ),
         ),
         (
-            rm('<vm name="v" hardrecovery="1"/>'),
-            (
-                "f:9:14: warning: vm/@hardrecovery is kept but not acted upon yet: "
-                "a guest that cannot be stopped waits for the operator [I80]"
-            ),
-        ),
-        (
             rm('<events><event name="e" file="/e.sl"/></events>'),
             "f:9:9: warning: event e: /e.sl is an S-Lang script and is not run; write it in Python [I80]",
-        ),
-        (
-            service("", 'name="s" hardrecovery="1"'),
-            (
-                "f:9:19: warning: service/@hardrecovery is kept but not acted upon yet: "
-                "a service that cannot be stopped waits for the operator [I80]"
-            ),
         ),
     ],
 )

@@ -32,7 +32,9 @@ def make_plan(
     """Return the plan of a document that was read as `cluster`; `forest_of` makes the resource trees. May take a while."""
     request = ConfigRequest(id="plan", asked_by=nodeid, document=document, cluster=cluster)
     old, new = forest_of(state.config), forest_of(cluster)
-    forecast = forecast_request(state, request, _trees(old), _trees(new))
+    forecast = forecast_request(
+        state, request, _trees(old), _trees(new), {tree.service for tree in new.trees if tree.missing}
+    )
     plan = plan_of(state, forecast, version=cluster.config_version)
     before, after = read(state.document.encode()), read(document.encode())
     lines = changes(before, after) if isinstance(before, Document) and isinstance(after, Document) else ()

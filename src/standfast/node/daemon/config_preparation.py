@@ -15,7 +15,8 @@ from standfast.node.agents.newcomers import Newcomers, checker_of
 from standfast.node.corosync.live_reload import as_all_read_it
 from standfast.node.ledger.bookkeeper import changes_in_words
 from standfast.node.services.trees import Definitions
-from standfast.services.restart_needed import definitions, redefined
+from standfast.services.handover import identify_changes
+from standfast.services.restart_needed import definitions
 
 MARGIN_S = 5.0  # for the answer's way: a node that says nothing in time fails the update
 
@@ -52,7 +53,7 @@ async def prepare_activation(
         return
 
     def work_out() -> None:  # each keeps what it returns
-        redefined(definitions(state.config.rm), definitions(request.cluster.rm))
+        identify_changes(definitions(state.config.rm), definitions(request.cluster.rm))
         trees.build(request.cluster)
         changes_in_words(state.document, request.document)
 

@@ -77,9 +77,10 @@ class Owner:
             await asyncio.sleep(0)
 
     def close(self) -> None:
-        """Take nothing any more; agents may run without the cluster's consent, since it is for stopping only."""
+        """Take nothing any more; agents may still stop resources, and none may start one."""
         self._is_closed = True
         self._events.clear()
+        self._gate.restrict_starts(lambda _: False)
         self._gate.open()
         if self._timer is not None:
             self._timer.cancel()

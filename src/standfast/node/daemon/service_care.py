@@ -5,17 +5,19 @@ The simulator runs this same class, with its own processes, clock and directorie
 
 import asyncio
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import assert_never
 
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_effects import TakeInventory
 from standfast.cluster.participant_events import Event
+from standfast.cluster.start_permission import may_start_resources
 from standfast.node.agents.agency import AgentProcesses
 from standfast.node.agents.installed_agents import Agents
 from standfast.node.agents.newcomers import Newcomers
 from standfast.node.control.status_line import is_frozen
-from standfast.node.fencing.unfencing import Unfence, unfence_once
+from standfast.node.fencing.unfencing import Unfence, unfence_node
 from standfast.node.files.place import Place
 from standfast.node.services.all_services import Workshop
 from standfast.node.services.gate import Gate
@@ -61,6 +63,7 @@ class ServiceCare:
         self._place = place
         self._participant = participant
         self._unfence = unfence
+        gate.restrict_starts(lambda service: may_start_resources(participant(), service))
         self.newcomers = Newcomers(agents, agent_folders, place.descriptions, changed=self._rebuild)
         self.workshop = Workshop(
             tasks=tasks,
@@ -97,7 +100,7 @@ class ServiceCare:
             case StartService(service=service):
                 self.workshop.runner(service).start()
             case ChangeService(service=service):
-                self.workshop.runner(service).change()
+                self.workshop.runner(service).change(task.stop_only)
             case StopService(service=service):
                 self.workshop.runner(service).stop()
             case InitializeService(service=service):
@@ -123,8 +126,10 @@ class ServiceCare:
         await self.newcomers.learn(self._participant().session.document)
         session = self._participant().session
         node = next((node for node in session.config.nodes if node.nodeid == session.me.nodeid), None)
-        await unfence_once(node, self._unfence, self.workshop.note, self._place.booted, session.me.boot_id)
-        self.workshop.take_stock()
+        if node is None or not node.unfence:
+            self.workshop.take_stock()
+        else:
+            self.workshop.take_stock(partial(unfence_node, node, self._unfence, self.workshop.note))
 
     def _unit_fell(self, unit: str) -> None:
         self.workshop.check_now(lambda node: unit_of(node) == unit)

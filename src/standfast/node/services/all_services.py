@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from functools import partial
 from pathlib import Path
@@ -12,13 +13,17 @@ from standfast.conf.model import Cluster
 from standfast.ids import BootId, NodeId, ServiceName
 from standfast.node.event_loop_yielding import Breath
 from standfast.node.files.done_this_boot import read_note, write_note
-from standfast.node.services.runner import Runner
+from standfast.node.services.runner import DELAY_S, Runner
 from standfast.node.services.runner_context import Note
-from standfast.node.services.trees import Definitions, TreeStore
+from standfast.node.services.trees import Definitions, StoredTree, TreePhase, TreeStore
 from standfast.node.services.unitwatch import UnitWatch
 from standfast.node.services.walker import Walker
+from standfast.resources.identity import Identifier
 from standfast.resources.resource import ResourceKey, ResourceNode
 from standfast.services.first_look import Look, first_look, surely_stopped
+
+Probe = asyncio.Task[tuple[bool | None, str]]
+"""Finds out whether a service runs here (True), is stopped (None) or cannot be stopped (False, with the reason)."""
 
 logger = logging.getLogger(__name__)
 
@@ -54,6 +59,7 @@ class Workshop:
         self.tell = tell
         self.note = note
         self.breath = Breath()
+        self.in_use: Counter[Identifier] = Counter()
         self.round_ms = 10_000
         self.names: Mapping[NodeId, str] = {}  # of the nodes that are configured, or were
         self._is_frozen = is_frozen
@@ -109,22 +115,23 @@ class Workshop:
 
     def running(self) -> Iterator[tuple[ResourceNode, Collection[ResourceKey]]]:
         """The trees of all services that may run here, with what is started of them."""
-        return ((runner.root, runner.started) for runner in self._runners.values() if runner.root is not None)
+        trees = (runner.tree for runner in self._runners.values())
+        return ((tree.root, tree.started) for tree in trees if tree.root is not None)
 
     def note_known(self, services: Collection[ServiceName]) -> None:
         """Note that from here on these services run here only by the cluster's doing."""
         may_run = {
-            name for name in services if name in self._runners and self._runners[name].root is not None
+            name for name in services if name in self._runners and self._runners[name].tree.root is not None
         }
         self._stopped |= surely_stopped(services, may_run)
         self._write_note()
 
-    def keep(self, service: ServiceName, root: ResourceNode) -> None:
+    def keep(self, service: ServiceName, root: ResourceNode, phase: TreePhase) -> None:
         """Note that the service may run here from now on, with this tree. Raises OSError."""
         if service in self._stopped:
             write_note(self._booted, self._boot_id, self._stopped - {service})
             self._stopped.discard(service)
-        self.store.keep(service, root)
+        self.store.keep(service, root, phase)
 
     def forget(self, service: ServiceName) -> None:
         """Note that nothing of the service runs here. Raises OSError."""
@@ -133,9 +140,12 @@ class Workshop:
             self._stopped.add(service)
             self._write_note()
 
-    def take_stock(self) -> None:
-        """Begin to find out what runs here, to bring the rest to a known end, and to tell."""
-        self._stock = self.tasks.create_task(self._take_stock())
+    def take_stock(self, unfence: Callable[[], Awaitable[None]] | None = None) -> None:
+        """Begin to find out what runs here, to stop the rest, and to report it.
+
+        `unfence` restores this node's access to its storage; None if the node has no unfence devices.
+        """
+        self._stock = self.tasks.create_task(self._take_stock(unfence))
 
     async def stop_all(self, *, for_goodbye: bool = False) -> tuple[ServiceName, ...]:
         """Stop every service that may run here, all at once, without a report; returns those that may still run.
@@ -147,9 +157,9 @@ class Workshop:
         else:
             await asyncio.wait([self._stock])
         results: dict[ServiceName, bool | None] = {}
-        for service, root in self._left():
-            if service not in self._runners:
-                self._adopted(service, root)
+        for stored in self._left():
+            if stored.service not in self._runners:
+                self._runners[stored.service] = Runner(stored.service, self, stored)
         async with asyncio.TaskGroup() as tasks:
             for runner in self._runners.values():
                 tasks.create_task(self._find_out(results, runner.service, runner.end))
@@ -166,37 +176,79 @@ class Workshop:
             logger.error("service.not-stopped", extra={"service": service})
         return left
 
-    async def _take_stock(self) -> None:
+    async def _take_stock(self, unfence: Callable[[], Awaitable[None]] | None) -> None:
         await self.walker.end_leftovers()
-        left = [self._adopted(service, root) for service, root in self._left()]
         note = read_note(self._booted, self._boot_id)
-        may_run = frozenset(runner.service for runner in left)
-        stopped = frozenset(() if note is None else note.services)
-        services = self.definitions.services
-        looks = {service: first_look(service, may_run=may_run, stopped=stopped) for service in services}
+        left = {stored.service: Runner(stored.service, self, stored) for stored in self._left()}
+        self._runners.update(left)
+        if note is None:  # the node was shut down, so a tree is only left if that was forced
+            for runner in left.values():
+                runner.tree.set_phase(TreePhase.CHANGING if unfence else TreePhase.UNKNOWN)
+        probes = self._begin_probes(left, frozenset(() if note is None else note.services))
+        await _wait_while_progressing(probes.values())
+        if note is None and unfence is not None:
+            await self._unfence_if_clean(unfence, {name: probes[name] for name in left})
+        self._report_stock(probes)
+
+    def _begin_probes(
+        self, left: Collection[ServiceName], stopped: Collection[ServiceName]
+    ) -> dict[ServiceName, Probe]:
+        """Begin to examine every service; `left` have a stored tree, and `stopped` are known not to run here."""
+        services = (*left, *self.definitions.services)
+        looks = {service: first_look(service, may_run=left, stopped=stopped) for service in services}
         if new := sum(look is Look.STOP for look in looks.values()):
             logger.info("services.initializing", extra={"services": new})
-        results: dict[ServiceName, bool | None] = {}
-        async with asyncio.TaskGroup() as tasks:
-            for runner in left:
-                if self._is_frozen(runner.service):
-                    runner.adopt_unseen()
-                    results[runner.service] = True
-                else:
-                    tasks.create_task(self._find_out(results, runner.service, runner.adopt))
-            turns = asyncio.Semaphore(INITIALIZED_AT_ONCE)
-            for service, look in looks.items():
-                if look is not Look.ADOPT:
-                    runner = self.runner(service)
-                    find_out = runner.find if look is Look.SEEK else partial(_looked_once, runner, turns)
-                    tasks.create_task(self._find_out(results, service, find_out))
-        self.note_known([service for service in services if results.get(service) is not False])
+        turns = asyncio.Semaphore(INITIALIZED_AT_ONCE)
+        return {name: self.tasks.create_task(self._probe(name, look, turns)) for name, look in looks.items()}
+
+    async def _probe(
+        self, service: ServiceName, look: Look, turns: asyncio.Semaphore
+    ) -> tuple[bool | None, str]:
+        await self.breath.taken()
+        runner = self.runner(service)
+        if look is Look.ADOPT:
+            return await runner.adopt(is_frozen=self._is_frozen(service))
+        if look is Look.SEEK:
+            return await runner.find()
+        async with turns:
+            stop = self.tasks.create_task(runner.look_once())
+            await asyncio.wait([stop], timeout=DELAY_S)
+        return await stop
+
+    async def _unfence_if_clean(
+        self, unfence: Callable[[], Awaitable[None]], left: Mapping[ServiceName, Probe]
+    ) -> None:
+        """Restore access to the storage, unless a stale mount or process of this boot could write to it."""
+        remaining = [service for service, probe in left.items() if (await probe)[0] is not None]
+        for service in remaining:
+            text = "it may still be running here, so this node is not unfenced; reboot the node"
+            self.note("unfence.withheld", service, text)
+        if not remaining:
+            await unfence()
+
+    def _report_stock(self, probes: Mapping[ServiceName, Probe]) -> None:
+        """Report the results. A probe that is still running reports by itself, and holds up only its own service."""
+        results = {service: probe.result()[0] for service, probe in probes.items() if probe.done()}
+        for service, probe in probes.items():
+            if service not in results:
+                self.runner(service).follow_probe(probe)
+                self.runner(service).report_delay()
+        self.note_known([name for name in self.definitions.services if results.get(name, False) is not False])
+        running = tuple(sorted(name for name, runs in results.items() if runs is True))
+        roots = ((service, runner.tree.root) for service, runner in self._runners.items())
         self.tell(
             StockTaken(
-                running=tuple(sorted(name for name, runs in results.items() if runs is True)),
+                running=running,
                 broken=tuple(sorted(name for name, runs in results.items() if runs is False)),
+                found={
+                    name: self.definitions.identify_resources(root)
+                    for name, root in roots
+                    if root is not None
+                },
             )
         )
+        for service in running:
+            self.runner(service).resume_checks()
 
     async def _find_out(
         self,
@@ -207,7 +259,7 @@ class Workshop:
         await self.breath.taken()
         results[service] = await look()
 
-    def _left(self) -> Iterator[tuple[ServiceName, ResourceNode]]:
+    def _left(self) -> Iterator[StoredTree]:
         """Yield what an earlier daemon of this boot has left, as far as it may run here."""
         for service, root in self._recovered.items():
             try:
@@ -215,9 +267,9 @@ class Workshop:
             except OSError as failure:
                 fields = {"service": service, "reason": failure.strerror}
                 logger.error("tree.not-kept", extra=fields)
-                yield service, root
+                yield StoredTree(boot_id=self._boot_id, service=service, root=root)
         self._recovered = {}
-        yield from self.store.load()
+        yield from self.store.load_trees()
 
     def _write_note(self) -> None:
         try:
@@ -226,17 +278,17 @@ class Workshop:
             fields = {"file": str(self._booted), "reason": failure.strerror}
             logger.error("boot.not-noted", extra=fields)
 
-    def _adopted(self, service: ServiceName, root: ResourceNode) -> Runner:
-        runner = self._runners[service] = Runner(service, self, root)
-        return runner
 
-
-async def _looked_once(runner: Runner, turns: asyncio.Semaphore) -> bool | None:
-    async with turns:
-        runs, _ = await runner.look_once()
-    return runs
+async def _wait_while_progressing(probes: Collection[Probe]) -> None:
+    """Wait until all probes have ended, or none has ended for DELAY_S."""
+    while probes:
+        ended, probes = await asyncio.wait(probes, timeout=DELAY_S)
+        if not ended:
+            return
 
 
 async def _ended_unseen(runner: Runner, turns: asyncio.Semaphore) -> bool:
     """Return whether nothing runs here any more of a service that nobody has looked for; a guest is stopped, too."""
-    return await _looked_once(runner, turns) is not False and await runner.end()
+    async with turns:
+        runs, _ = await runner.look_once()
+    return runs is not False and await runner.end()

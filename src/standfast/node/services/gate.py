@@ -1,32 +1,48 @@
-"""The gate in front of every agent of a service: closed while the node does not know what it missed."""
+"""The gate in front of every agent call.
+
+It is closed for all calls while the daemon catches up after a stall.
+`start` and `recover` also need the cluster's permission.
+"""
 
 import asyncio
 from collections.abc import Callable
 
+from standfast.ids import ServiceName
+
 
 class Gate:
-    """Open or closed; agents that are at work are not touched."""
+    """Holds back agent calls that may not begin; agents that are running are not affected."""
 
     def __init__(self, look: Callable[[], None]) -> None:
-        """`look` notices a standstill of the daemon, and may close the gate."""
+        """`look` detects a stall of the daemon, and may close the gate."""
         self._look = look
-        self._opened: asyncio.Future[None] | None = None
+        self._is_closed = False
+        self._may_start: Callable[[ServiceName], bool] | None = None
+        self._changed: asyncio.Future[None] | None = None
+
+    def restrict_starts(self, may_start: Callable[[ServiceName], bool]) -> None:
+        """Ask this function before every start. Only programs that work outside a cluster have none."""
+        self._may_start = may_start
 
     def open(self) -> None:
-        """Let those that wait go on."""
-        if self._opened is not None:
-            self._opened.set_result(None)
-            self._opened = None
+        """Open the gate, and let waiting calls check their permission again."""
+        self._is_closed = False
+        if self._changed is not None:
+            self._changed.set_result(None)
+            self._changed = None
 
     def close(self) -> None:
         """Let nobody pass until `open`."""
-        if self._opened is None:
-            self._opened = asyncio.get_running_loop().create_future()
+        self._is_closed = True
 
-    async def passed(self, give_up: asyncio.Future[None]) -> bool:
-        """Wait until the gate is open; False as soon as `give_up` is done. The agent is to be started without any wait."""
+    def admits(self, starts: ServiceName | None = None) -> bool:
+        """Return True if a call may begin now; `starts` is the service of which it starts a resource."""
         self._look()
-        while self._opened is not None and not give_up.done():
-            await asyncio.wait((self._opened, give_up), return_when=asyncio.FIRST_COMPLETED)
-            self._look()
+        return not self._is_closed and (starts is None or self._may_start is None or self._may_start(starts))
+
+    async def passed(self, give_up: asyncio.Future[None], starts: ServiceName | None = None) -> bool:
+        """Wait until the call may begin; False as soon as `give_up` is done. The result holds until the next await."""
+        while not self.admits(starts) and not give_up.done():
+            self._changed = self._changed or asyncio.get_running_loop().create_future()
+            await asyncio.wait((self._changed, give_up), return_when=asyncio.FIRST_COMPLETED)
         return not give_up.done()

@@ -31,7 +31,7 @@ async def collect_objections(workshop: Workshop) -> tuple[Objection, ...]:
         errand = Errand(service=service, root=root, running=workshop.running, give_up=give_up)
         limit_s = min(time_limit_s(node, _ACTION), int(AGENTS_S_MAX))
         call = RunAgent(key=node.key, agent=node.type, name=node.name, operation=_ACTION, timeout_s=limit_s)
-        outcome = await workshop.walker.query(errand, node, call)
+        outcome = await workshop.walker.query(errand, call)
         if outcome is None or outcome.given_up or outcome.timed_out:
             return Objection(
                 service, describe_exit(_ACTION, node.type, node.name, None, timed_out_after_s=limit_s)

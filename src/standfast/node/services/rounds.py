@@ -12,6 +12,8 @@ from standfast.node.services.partial_recovery import Mender
 from standfast.node.services.restart_pause import RestartPause
 from standfast.node.services.room_wait import RoomWait
 from standfast.node.services.runner_context import Shared
+from standfast.node.services.running_tree import RunningTree
+from standfast.node.services.trees import TreePhase
 from standfast.node.services.walker import Walked
 from standfast.resources.checks import (
     Schedule,
@@ -31,10 +33,9 @@ ROUND_GRACE_S = 1.0  # how long a round of checks may go on once the service is 
 
 
 class Checked(Protocol):
-    """The service whose checks these are. `root` is the tree that may run here, `started` what is started of it."""
+    """The service whose checks these are."""
 
-    root: ResourceNode | None
-    started: tuple[ResourceKey, ...]
+    tree: RunningTree
 
     async def walk(self, root: ResourceNode, stepped: Stepped, give_up: asyncio.Future[None]) -> Walked:
         """Take these steps through the tree, one after the other."""
@@ -78,6 +79,7 @@ class Rounds:
 
     def begin(self, root: ResourceNode) -> None:
         """Check the service from now on."""
+        self._checked.tree.set_phase(TreePhase.STARTED)
         self._schedule = begin_schedule(root, self._now_ms(), round_ms=self._around.round_ms)
         self._at_once = set()
         self.pause.started()
@@ -91,11 +93,11 @@ class Rounds:
 
     def check_at_once(self, keys: set[ResourceKey]) -> None:
         """Check these resources now, or as soon as the round that is under way is over."""
-        if self._checked.root is None or self._schedule is None:
+        if self._checked.tree.root is None or self._schedule is None:
             return
         self._at_once |= keys
         if self._at_once and self._round is None and self._around.may_check(self._service):
-            at_once = only(all_checks(self._checked.root), self._at_once)
+            at_once = only(all_checks(self._checked.tree.root), self._at_once)
             self._at_once = set()
             self._begin_round(structs.replace(at_once, tolerances=self._schedule.tolerances))
 
@@ -137,11 +139,11 @@ class Rounds:
         self._round = self._around.tasks.create_task(self._check(schedule))
 
     async def _check(self, schedule: Schedule) -> None:
-        root = self._checked.root
+        root = self._checked.tree.root
         assert root is not None
         now_ms = self._now_ms()
         stopped = self._mender.stopped_keys(root) | self._room_wait.keys
-        stepped = status_walk(root, schedule, now_ms, self._checked.started, stopped=stopped)
+        stepped = status_walk(root, schedule, now_ms, self._checked.tree.started, stopped=stopped)
         walked = await self._checked.walk(root, stepped, self._end_round)
         text = ""
         for key, why in walked.ailments.items():
@@ -164,6 +166,7 @@ class Rounds:
         else:  # a round beside the regular ones, whose clocks go on
             self._schedule = structs.replace(self._schedule, tolerances=after.tolerances)
         self._arm()
+        self._checked.tree.set_phase(TreePhase.FAILED if text else TreePhase.STARTED)
         if text:
             ailing = {failure.key for failure in walked.failures}
             since_ms = unseen_ms(schedule, ailing, now_ms, self._now_ms())

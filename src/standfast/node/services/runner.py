@@ -5,44 +5,60 @@ What is wanted comes from the cluster's reconcile; each start and each stop is a
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
+from typing import TypeVar
 
-from standfast.cluster.participant_events import WorkEnded
+from standfast.cluster.participant_events import CheckFailed, DefinitionLoaded, WorkDelayed, WorkEnded
 from standfast.cluster.state_change_text import STOP_WARNING
 from standfast.ids import ServiceName
 from standfast.node.services.partial_recovery import Mender
 from standfast.node.services.room_wait import RoomWait
 from standfast.node.services.rounds import Rounds
 from standfast.node.services.runner_context import Shared
+from standfast.node.services.running_tree import RunningTree
+from standfast.node.services.trees import LoadTree, StoredTree, TreePhase
 from standfast.node.services.walker import Errand, Walked
-from standfast.resources.agent_call import STILL_HERE, AgentOperation, find_action
+from standfast.resources.agent_call import BAD_PARAMETERS, STILL_HERE, AgentOperation, find_action
 from standfast.resources.checks import all_checks, only
-from standfast.resources.delta import compare_trees, down_walk, up_walk, with_old_instances
-from standfast.resources.order import stop_order
+from standfast.resources.delta import (
+    compare_trees,
+    correct_parameters,
+    down_walk,
+    remove_resources,
+    up_walk,
+    with_old_instances,
+)
+from standfast.resources.identity import Identifier
 from standfast.resources.resource import ResourceNode, resources_below
 from standfast.resources.walk import (
     Purpose,
     Stepped,
     begin_walk,
+    probe_walk,
     start_walk,
-    status_walk,
     step_of,
     stop_walk,
 )
 from standfast.services.record import is_guest
 from standfast.wire.ledger import PARTS_RUN, PARTS_STOP
 
+DELAY_S = 5.0  # a probe or stop that takes longer is reported, and other services no longer wait for it
+RELOAD_S = 30.0  # between two searches for the agents that a change lacks
+
+Result = TypeVar("Result")
+
 logger = logging.getLogger(__name__)
 
 
 class Runner:
-    """One service. `root` is the tree that may run here, None where nothing of the service does."""
+    """Carries out the tasks for one service."""
 
-    def __init__(self, service: ServiceName, around: Shared, root: ResourceNode | None = None) -> None:
-        """`root`: what an earlier daemon of this boot has started and not stopped."""
+    def __init__(self, service: ServiceName, around: Shared, stored: StoredTree | None = None) -> None:
+        """`stored`: what an earlier daemon of this boot has started and not stopped."""
         self.service = service
-        self.root = root
-        self.started = () if root is None else tuple(node.key for node in resources_below(root))
+        self.tree = RunningTree(service, around, stored)
+        self._is_trimmed = False  # a change has stopped resources, and waits to start the new ones
+        self._reload: asyncio.TimerHandle | None = None  # while a change lacks an agent
         self._around = around
         self._loop = asyncio.get_running_loop()
         self._give_up: asyncio.Future[None] = self._loop.create_future()
@@ -57,21 +73,31 @@ class Runner:
         return self._rounds.is_under_way
 
     def start(self) -> None:
-        """Begin to start the service."""
-        self._begin(self._start)
+        """Begin to start the service with the definition that is active now, which the cluster has authorised."""
+        load = self._around.definitions.pin_definition(self.service)
+        self._begin(lambda: self._start(load), is_start=True)
 
-    def change(self) -> None:
-        """Begin to change those parts of the running service that are others in the active configuration."""
-        self._begin(self._change)
+    def change(self, stop_only: Collection[Identifier] = ()) -> None:
+        """Begin to apply the definition that is active now to the running service, or only to stop these resources."""
+        load = self._around.definitions.pin_definition(self.service)
+        self._begin(lambda: self._change(load, frozenset(stop_only)))
 
     def stop(self) -> None:
         """Begin to stop the service."""
-        self._begin(self._stop)
+        self._begin(lambda: self._report_if_slow(self._stop()))
 
     def initialize(self) -> None:
         """Begin to stop what may run here without the cluster's doing: the service is new."""
+        self.follow_probe(self._report_if_slow(self.look_once()))
+
+    def follow_probe(self, probe: Awaitable[tuple[bool | None, str]]) -> None:
+        """Make a probe the work in progress, and report its end."""
         assert self._work is None, f"{self.service} is being worked on"
-        self._work = self._around.tasks.create_task(self._initialize())
+        self._work = self._around.tasks.create_task(self._report_probe(probe))
+
+    def report_delay(self) -> None:
+        """Tell the cluster which agent call the service is waiting for."""
+        self._around.tell(WorkDelayed(self.service, self.tree.describe_call()))
 
     def repair(self) -> None:
         """Begin to start the parts that a failure has stopped."""
@@ -94,57 +120,59 @@ class Runner:
         if not self._give_up.done():
             self._give_up.set_result(None)
 
-    async def adopt(self) -> bool | None:
-        """Find out what is true of the tree that an earlier daemon left: True if it runs, None if it is stopped.
+    async def adopt(self, *, is_frozen: bool = False) -> tuple[bool | None, str]:
+        """Take over the tree that an earlier daemon left, without starting anything; `resume_checks` must follow.
 
-        What does not run whole is stopped; False where that failed.
+        Return True if the service counts as running. One whose start or stop was interrupted is stopped, as is one in an
+        unknown phase that fails a probe: then return None, or False and the reason if that stop failed.
         """
-        root = self.root
+        root, phase = self.tree.root, self.tree.phase
         assert root is not None
-        never = self._loop.create_future()
-        looked = await self.walk(
-            root, status_walk(root, all_checks(root), self._now_ms(), self.started), never
-        )
-        if looked.ok and not await self.mend(root, looked, never):
-            logger.info("service.adopted", extra={"service": self.service})
-            self._rounds.begin(root)
-            return True
-        ok, _ = await self._stop()
-        return None if ok else False
+        runs = is_frozen or phase in (TreePhase.STARTED, TreePhase.FAILED)
+        if not runs and phase is TreePhase.UNKNOWN:
+            runs = (await self.walk(root, probe_walk(root, self._now_ms()), self._loop.create_future())).ok
+        if runs:
+            fields = {"text": "frozen, and not looked at"} if is_frozen else {}
+            logger.info("service.adopted", extra={"service": self.service, **fields})
+            return True, ""
+        ok, text = await self._stop()
+        return (None, "") if ok else (False, text)
 
-    def adopt_unseen(self) -> None:
-        """Take the tree that an earlier daemon left as it is: an operator works on the service, and has frozen it."""
-        assert self.root is not None
-        logger.info("service.adopted", extra={"service": self.service, "text": "frozen, and not looked at"})
-        self._rounds.begin(self.root)
+    def resume_checks(self) -> None:
+        """Check an adopted service at once and from then on. A failure is subject to the recovery policy."""
+        root = self.tree.root
+        if root is None or self._work is not None:
+            return
+        has_failed = self.tree.phase is TreePhase.FAILED
+        self._rounds.begin(root)
+        if has_failed:
+            self.tree.set_phase(TreePhase.FAILED)
+            self._around.tell(CheckFailed(self.service, "it had failed before the daemon restarted"))
+        else:
+            self.check_now(lambda _: True)
 
-    async def find(self) -> bool | None:
+    async def find(self) -> tuple[bool | None, str]:
         """Look for a guest that runs here although no daemon has started it: True if it does, and is adopted.
 
         Other services do not run unless they were started.
         """
-        tree = self._around.definitions.tree(self.service)
-        if tree is None or tree.root is None or not is_guest(self.service):
-            return None
-        root = tree.root
+        root = self._get_configured_root()
+        if root is None or not is_guest(self.service):
+            return None, ""
         errand = Errand(
             service=self.service,
             root=root,
             running=self._around.running,
             give_up=self._loop.create_future(),
             is_search=True,
+            tracker=self.tree,
         )
-        looked = await self._around.walker.carry_out(
-            errand, status_walk(root, all_checks(root), self._now_ms())
-        )
-        if not looked.ok:
-            return None
-        if why := self._keep(root):
-            logger.error("tree.not-kept", extra={"service": self.service, "reason": why})
-        self.root, self.started = root, tuple(node.key for node in resources_below(root))
+        if not (await self._around.walker.carry_out(errand, probe_walk(root, self._now_ms()))).ok:
+            return None, ""
+        self.tree.assume_started(root)
+        self.tree.set_phase(TreePhase.STARTED)
         logger.info("service.adopted", extra={"service": self.service})
-        self._rounds.begin(root)
-        return True
+        return True, ""
 
     async def look_once(self) -> tuple[bool | None, str]:
         """Stop a service that no daemon has started in this boot, but for what another service has running here.
@@ -154,44 +182,41 @@ class Runner:
         A guest that runs goes on: True.
         Differs from rgmanager, which ignores every failure: what is known to run must not be started elsewhere.
         """
-        if await self.find():
-            return True, ""
-        tree = self._around.definitions.tree(self.service)
-        if tree is None or tree.root is None:
-            return None, ""
-        root = tree.root
-        held = {
-            (node.type, node.name)
-            for other, started in self._around.running()
-            for node in resources_below(other)
-            if node.key in started
-        }
-        steps = tuple(
-            step_of(node, AgentOperation.STOP)
-            for node in stop_order(root)
-            if (node.type, node.name) not in held
-        )
+        root = self._get_configured_root()
+        runs, _ = await self.find()
+        if runs or root is None:
+            return runs, ""
         never = self._loop.create_future()
-        stopped = await self.walk(root, begin_walk(Purpose.STOP, steps, ()), never)
+        stopped = await self.walk(root, stop_walk(root), never)
         if stopped.ok:
             return None, ""
         if not stopped.failures or any(failure.exit_code == STILL_HERE for failure in stopped.failures):
             return False, stopped.text  # what may run here hangs in the kernel, or is known to be here
-        checks = only(all_checks(root), {failure.key for failure in stopped.failures})
-        for clock in checks.clocks:
-            alone = only(checks, {clock.key})
-            looked = await self.walk(root, status_walk(root, alone, self._now_ms()), never)
+        for clock in only(all_checks(root), {failure.key for failure in stopped.failures}).clocks:
+            looked = await self.walk(root, probe_walk(root, self._now_ms(), {clock.key}), never)
             if looked.ok and not looked.ailments:
                 return False, stopped.text
         return None, ""
 
-    async def _initialize(self) -> None:
-        runs, text = await self.look_once()
+    def _get_configured_root(self) -> ResourceNode | None:
+        tree = self._around.definitions.tree(self.service)
+        return None if tree is None else tree.root
+
+    async def _report_if_slow(self, work: Awaitable[Result]) -> Result:
+        timer = self._loop.call_later(DELAY_S, self.report_delay)
+        try:
+            return await work
+        finally:
+            timer.cancel()
+
+    async def _report_probe(self, probe: Awaitable[tuple[bool | None, str]]) -> None:
+        runs, text = await probe
         self._work = None
         if runs is not False:
             self._around.note_known([self.service])
-        ended = WorkEnded(service=self.service, ok=runs is not False, text=text, runs=runs is True)
-        self._around.tell(ended)
+        self._around.tell(WorkEnded(service=self.service, ok=runs is not False, text=text, runs=runs is True))
+        if runs:
+            self.resume_checks()
 
     async def end(self) -> bool:
         """Stop the service whatever is under way, without a report; True when nothing of it runs here any more."""
@@ -199,7 +224,7 @@ class Runner:
         if self._work is not None:
             await asyncio.wait([self._work])
         await self._rounds.end()
-        if self.root is None:
+        if self.tree.root is None:
             return True
         self._give_up = self._loop.create_future()
         ok, _ = await self._stop()
@@ -207,49 +232,52 @@ class Runner:
 
     def check_now(self, is_meant: Callable[[ResourceNode], bool]) -> None:
         """Check the resources that are meant at once, without waiting for their intervals."""
-        if self.root is not None:
-            self._rounds.check_at_once({node.key for node in resources_below(self.root) if is_meant(node)})
+        if self.tree.root is not None:
+            self._rounds.check_at_once(
+                {node.key for node in resources_below(self.tree.root) if is_meant(node)}
+            )
 
-    def _begin(self, work: Callable[[], Awaitable[tuple[bool, str]]]) -> None:
+    def _begin(self, work: Callable[[], Awaitable[tuple[bool, str]]], *, is_start: bool = False) -> None:
         assert self._work is None, f"{self.service} is being worked on"
         self._give_up = self._loop.create_future()
-        self._work = self._around.tasks.create_task(self._carry_out(work))
+        self._work = self._around.tasks.create_task(self._carry_out(work, is_start))
 
-    async def _carry_out(self, work: Callable[[], Awaitable[tuple[bool, str]]]) -> None:
+    async def _carry_out(self, work: Callable[[], Awaitable[tuple[bool, str]]], is_start: bool) -> None:
         await self._around.breath.taken()
         await self._rounds.end()
-        if work == self._start:
+        if is_start:
             await self._rounds.pause.wait(self._give_up)
         began_ms = self._now_ms()
         ok, text = await work()
         self._work = None
         took_ms = max(1, self._now_ms() - began_ms)
-        runs = self.root is not None
-        self._around.tell(WorkEnded(service=self.service, ok=ok, text=text, took_ms=took_ms, runs=runs))
+        runs, unchanged = self.tree.root is not None, self._reload is not None
+        self._around.tell(
+            WorkEnded(service=self.service, ok=ok, text=text, took_ms=took_ms, runs=runs, unchanged=unchanged)
+        )
 
-    async def _start(self) -> tuple[bool, str]:
-        root, why = await self._around.definitions.startable(self.service)
-        if root is None:
+    async def _start(self, load: LoadTree) -> tuple[bool, str]:
+        root, why = await load()
+        if root is None or (why := self.tree.store(root, TreePhase.CHANGING)):
             return False, why
-        if why := self._keep(root):
-            return False, why
-        self.started = ()
         self._mender.forget()
         self._room_wait.forget()
         return await self._go_up(root, start_walk(root))
 
-    async def _change(self) -> tuple[bool, str]:
+    async def _change(self, load: LoadTree, stop_only: frozenset[Identifier]) -> tuple[bool, str]:
         """Stop what is another or gone in the new tree, and start what is another or new in it; leave the rest alone.
 
         Differs from rgmanager, which goes on where a part could not be stopped: it could still run here, unknown to
         everybody, when the service is started elsewhere.
         What runs goes on as it is where the new tree lacks a part: nobody is served by a stop, nor by half a service.
         """
-        old = self.root
+        old = self.tree.root
         if old is None:
             return False, "it does not run here"
-        root, why = await self._around.definitions.startable(self.service)
+        self._cancel_reload()
+        root, why = (remove_resources(old, stop_only), "") if stop_only else await load()
         if root is None:
+            self._schedule_reload()
             self._around.note("service.not-changed", self.service, f"{why}; it runs on as it was")
             self._rounds.begin(old)
             return True, why
@@ -260,36 +288,48 @@ class Runner:
                 logger.info("service.changes", extra={"service": self.service, done: ", ".join(names)})
         if delta.stop:
             self._around.note(PARTS_STOP, self.service, ", ".join(delta.stop))
-        walked = await self.walk(old, down_walk(old, delta, self.started), self._give_up)
-        self.started = walked.walk.started
+        walked = await self.walk(old, down_walk(old, delta, self.tree.started), self._give_up)
         if not walked.ok:
             return False, walked.text
-        if why := self._keep(root):
+        if why := self.tree.store(root, TreePhase.CHANGING if delta.start else self.tree.phase):
             return False, why
         self._mender.follow(root, delta.start)
         self._room_wait.follow(root, delta.start)
-        ok, text = await self._go_up(root, up_walk(root, delta, self.started))
-        if delta.stop and ok and not self._room_wait.keys:
+        ok, text = await self._go_up(root, up_walk(root, delta, self.tree.started))
+        was_trimmed, self._is_trimmed = (
+            self._is_trimmed,
+            bool(stop_only) and (self._is_trimmed or bool(delta.stop)),
+        )
+        if (delta.stop or was_trimmed) and ok and not stop_only and not self._room_wait.keys:
             self._around.note(PARTS_RUN, self.service, "it is whole again")
         return ok, text
 
-    def _keep(self, root: ResourceNode) -> str:
-        """Note that this tree may run here from now on; return "" or why that was not possible."""
-        try:
-            self._around.keep(self.service, root)
-        except OSError as failure:
-            return f"its tree cannot be noted below /run, and so nothing was started: {failure.strerror}"
-        self.root = root
-        return ""
+    def _schedule_reload(self) -> None:
+        self._reload = self._loop.call_later(
+            RELOAD_S, lambda: self._around.tasks.create_task(self._try_reload())
+        )
+
+    def _cancel_reload(self) -> None:
+        if self._reload is not None:
+            self._reload.cancel()
+        self._reload = None
+
+    async def _try_reload(self) -> None:
+        """Search for the agents that the last change lacked: another service may be waiting for that change."""
+        timer = self._reload
+        root, _ = await self._around.definitions.pin_definition(self.service)()
+        if timer is None or timer is not self._reload:
+            return
+        if root is None or self._work is not None:
+            self._schedule_reload()
+        else:
+            self._around.tell(DefinitionLoaded(self.service))
 
     async def _go_up(self, root: ResourceNode, stepped: Stepped) -> tuple[bool, str]:
         walked = await self.walk(root, stepped, self._give_up)
-        self.started, text = walked.walk.maybe_started, walked.text
-        is_up = walked.ok
+        is_up, text = walked.ok, walked.text
         if not is_up and not walked.given_up:
-            self.started, text = await self._room_wait.take_failed_start(
-                root, walked, self._give_up, self._now_ms()
-            )
+            _, text = await self._room_wait.take_failed_start(root, walked, self._give_up, self._now_ms())
             is_up = not text
         if is_up:
             self._rounds.begin(root)
@@ -298,65 +338,66 @@ class Runner:
         return is_up, text
 
     async def _stop(self) -> tuple[bool, str]:
-        root = self.root
-        if root is None:
-            tree = self._around.definitions.tree(self.service)
-            root = None if tree is None else tree.root
+        self._cancel_reload()
+        configured = self._get_configured_root()
+        root = self.tree.root or configured
         if root is None:
             return True, ""
-        walked = await self.walk(root, stop_walk(root, self.started), self._give_up)
-        self.started = walked.walk.started
+        walked = await self.walk(root, stop_walk(root, self.tree.started), self._give_up)
+        rejected = {failure.key for failure in walked.failures if failure.exit_code in BAD_PARAMETERS}
+        if (
+            rejected
+            and not walked.ok
+            and (corrected := correct_parameters(root, configured or root, rejected)) != root
+        ):
+            walked = await self.walk(corrected, stop_walk(corrected, self.tree.started), self._give_up)
         if not walked.ok:
+            self.tree.set_phase(TreePhase.CHANGING)
             return False, walked.text
-        self._forget()
+        self.tree.forget()
+        self._is_trimmed = False
         return True, "; ".join(walked.warnings)
-
-    def _forget(self) -> None:
-        """Nothing of the service runs here any more, or it is not ours."""
-        self.root, self.started = None, ()
-        try:
-            self._around.forget(self.service)
-        except OSError as failure:
-            # The next daemon will find it, see that it does not run, and stop it once more.
-            fields = {"service": self.service, "reason": failure.strerror}
-            logger.error("tree.not-removed", extra=fields)
 
     async def _migrate(self, target: str) -> tuple[bool, str]:
         """Whatever the agent says when it fails, it is looked what is true: the guest may have left all the same."""
-        root = self.root
+        root = self.tree.root
         if root is None:
             return True, "it does not run"
         if find_action(root, AgentOperation.MIGRATE) is None:
             self._rounds.begin(root)
             return True, f"the agent {root.type} of this node cannot migrate"
-        move = begin_walk(Purpose.START, (step_of(root, AgentOperation.MIGRATE),), self.started)
+        move = begin_walk(Purpose.START, (step_of(root, AgentOperation.MIGRATE),), self.tree.started)
         walked = await self.walk(root, move, self._give_up, target)
         if walked.ok:
-            self._forget()
+            self.tree.forget()
             return True, ""
         self._give_up = self._loop.create_future()
-        return await self.adopt() is not False, walked.text
+        runs, _ = await self.adopt()
+        if runs:
+            self._rounds.begin(root)
+        return runs is not False, walked.text
 
     async def _seek(self, is_expected: bool) -> tuple[bool, str]:
-        if await self.find() or not is_expected:
-            return True, ""
-        return await self._stop()
+        runs, _ = await self.find()
+        if runs and self.tree.root is not None:
+            self._rounds.begin(self.tree.root)
+        return await self._stop() if is_expected and not runs else (True, "")
 
     async def _release(self) -> tuple[bool, str]:
-        if self.root is not None and self.root.children:
+        if self.tree.root is not None and self.tree.root.children:
             return await self._stop()  # what it has beside the guest would be in the way of others
         logger.info("service.released", extra={"service": self.service})
-        self._forget()
+        self.tree.forget()
         return True, ""
 
     async def _repair(self) -> tuple[bool, str]:
-        root = self.root
+        root = self.tree.root
         if root is None:
             return False, "it does not run"
-        self.started, text = await self._mender.repair(root, self.started, self._give_up)
+        _, text = await self._mender.repair(root, self.tree.started, self._give_up)
         if not text:
-            self.started, text = await self._room_wait.look(
-                root, self.started, self._give_up, self._now_ms(), is_asked=True
+            _, text = await self._room_wait.look(
+                root, self.tree.started, self._give_up, self._now_ms(), is_asked=True
             )
             text = text or self._room_wait.text
         self._rounds.begin(root)
@@ -365,14 +406,14 @@ class Runner:
     async def mend(self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None]) -> str:
         """Restart or stop the parts that a round of checks has found ailing; why the service has failed, or ""."""
         walk = await self._room_wait.take_ailing(root, walked, give_up)
-        self.started, text = await self._mender.mend(root, walk, give_up, self._now_ms())
+        _, text = await self._mender.mend(root, walk, give_up, self._now_ms())
         if not text:
-            self.started, text = await self._room_wait.look(root, self.started, give_up, self._now_ms())
+            _, text = await self._room_wait.look(root, self.tree.started, give_up, self._now_ms())
         return text
 
     async def bear(self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None]) -> str:
         """Go on after a failed check where that is only to wait for room on a disk; why the service has failed, or ""."""
-        self.started, text = await self._room_wait.take_failed_check(root, walked, give_up, self._now_ms())
+        _, text = await self._room_wait.take_failed_check(root, walked, give_up, self._now_ms())
         return text
 
     async def walk(
@@ -386,8 +427,10 @@ class Runner:
             give_up=give_up,
             target=target,
             note=self._around.note,
+            tracker=self.tree,
         )
         walked = await self._around.walker.carry_out(errand, stepped)
+        self.tree.record_progress(walked.walk)
         if walked.warnings and walked.walk.purpose is Purpose.STOP:
             self._around.note(STOP_WARNING, self.service, "; ".join(walked.warnings))
         return walked

@@ -1,15 +1,17 @@
 """What the services of a node share."""
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from typing import Protocol
 
 from standfast.cluster.participant_events import Event
 from standfast.ids import ServiceName
 from standfast.node.event_loop_yielding import Breath
-from standfast.node.services.trees import Definitions, TreeStore
+from standfast.node.services.trees import Definitions, TreePhase, TreeStore
 from standfast.node.services.unitwatch import UnitWatch
 from standfast.node.services.walker import Walker
+from standfast.resources.identity import Identifier
 from standfast.resources.resource import ResourceKey, ResourceNode
 
 
@@ -32,6 +34,7 @@ class Shared(Protocol):
     note: Note
     prefix: str
     breath: Breath
+    in_use: Counter[Identifier]  # by how many services each resource is started on this node
 
     @property
     def round_ms(self) -> int:
@@ -46,7 +49,7 @@ class Shared(Protocol):
         """The trees of all services that may run here, with what is started of them."""
         ...
 
-    def keep(self, service: ServiceName, root: ResourceNode) -> None:
+    def keep(self, service: ServiceName, root: ResourceNode, phase: TreePhase) -> None:
         """Note that the service may run here from now on, with this tree. Raises OSError."""
         ...
 

@@ -7,6 +7,8 @@ worthless, so it need not survive a loss of power. One that cannot be read still
 import logging
 import shutil
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from enum import StrEnum
+from functools import partial
 from pathlib import Path
 
 from msgspec import Struct, json, structs
@@ -17,6 +19,7 @@ from standfast.ids import BootId, ServiceName
 from standfast.node.files.files import put_in_place, read_record, remove_file, replace_file
 from standfast.resources.agent import Agents
 from standfast.resources.builtin_yielding import YIELDING
+from standfast.resources.identity import Identity, identify_tree
 from standfast.resources.resource import Forest, ResourceNode, Tree, startable, what_is_missing
 from standfast.resources.tree import build_trees
 from standfast.wire.agent_calls import NO_ROOM
@@ -24,7 +27,19 @@ from standfast.wire.paths import quoted
 
 _SUFFIX = ".json"
 
+LoadTree = Callable[[], Awaitable[tuple[ResourceNode | None, str]]]
+"""Returns the tree by which a service starts, or None and the reason why it cannot start on this node."""
+
 logger = logging.getLogger(__name__)
+
+
+class TreePhase(StrEnum):
+    """What was happening to a service when its tree was stored."""
+
+    UNKNOWN = "unknown"  # stored by an earlier release, restored from the configuration, or migrating
+    CHANGING = "changing"  # a start or stop had begun and not succeeded
+    STARTED = "started"
+    FAILED = "failed"  # a status check had failed, and the recovery policy is still to be applied
 
 
 class StoredTree(Struct, frozen=True, kw_only=True):
@@ -33,6 +48,7 @@ class StoredTree(Struct, frozen=True, kw_only=True):
     boot_id: BootId
     service: ServiceName
     root: ResourceNode
+    phase: TreePhase = TreePhase.UNKNOWN
 
 
 class TreeStore:
@@ -42,9 +58,9 @@ class TreeStore:
         self._folder = folder
         self._boot_id = boot_id
 
-    def keep(self, service: ServiceName, root: ResourceNode) -> None:
+    def keep(self, service: ServiceName, root: ResourceNode, phase: TreePhase = TreePhase.UNKNOWN) -> None:
         """Note that the service may run here from now on, with this tree. Raises OSError."""
-        data = json.encode(StoredTree(boot_id=self._boot_id, service=service, root=root))
+        data = json.encode(StoredTree(boot_id=self._boot_id, service=service, root=root, phase=phase))
         path = self._path(service)
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if path.is_dir():
@@ -71,6 +87,10 @@ class TreeStore:
             path.replace(_spare_of(path))
 
     def load(self) -> Iterator[tuple[ServiceName, ResourceNode]]:
+        """Yield each service that may run in this boot, with its resources. Raises OSError."""
+        return ((stored.service, stored.root) for stored in self.load_trees())
+
+    def load_trees(self) -> Iterator[StoredTree]:
         """Yield what may run in this boot; what another boot left is removed. Raises OSError.
 
         What cannot be read is left out: see `damaged`.
@@ -80,7 +100,7 @@ class TreeStore:
             if isinstance(stored, str):
                 continue
             if stored.boot_id == self._boot_id:
-                yield stored.service, stored.root
+                yield stored
             else:
                 remove_file(path)
 
@@ -152,6 +172,7 @@ class Definitions:
         """`find_agents` looks which agents were installed meanwhile, and has the trees made anew where there are some."""
         self._agents = agents
         self._find_agents = find_agents
+        self.active = ResourceManager()
         self._trees: dict[ServiceName, Tree] = {}
         self._built: tuple[ResourceManager, Agents, Forest] | None = None  # the last ones, and from what
 
@@ -163,6 +184,7 @@ class Definitions:
     def use(self, cluster: Cluster) -> None:
         """Take the trees of this configuration."""
         forest = self.build(cluster)
+        self.active = cluster.rm
         self._trees = {tree.service: tree for tree in forest.trees}
         for finding in (*forest.findings, *(finding for tree in forest.trees for finding in tree.findings)):
             logger.warning("config.resource", extra={"line": finding.line, "finding": finding.text})
@@ -187,10 +209,20 @@ class Definitions:
         """Return, for each service that cannot start here, what of it cannot be loaded."""
         return {name: what_is_missing(tree) for name, tree in self._trees.items() if tree.missing}
 
-    async def startable(self, service: ServiceName) -> tuple[ResourceNode | None, str]:
-        """Return the tree by which the service starts, or None and why it does not start here."""
-        root, why = startable(self.tree(service))
+    def identify_resources(self, root: ResourceNode) -> tuple[Identity, ...]:
+        """Return the identities of the resources in a tree, as the cluster compares them."""
+        return identify_tree(root, self._agents)
+
+    def pin_definition(self, service: ServiceName) -> LoadTree:
+        """Return a function that loads the service's tree as it is defined now, whatever is configured by then."""
+        return partial(self._load_tree, service, self.tree(service), self.active)
+
+    async def _load_tree(
+        self, service: ServiceName, tree: Tree | None, rm: ResourceManager
+    ) -> tuple[ResourceNode | None, str]:
+        root, why = startable(tree)
         if root is None and self._find_agents is not None:
             await self._find_agents()
-            root, why = startable(self.tree(service))
+            if rm is self.active:
+                root, why = startable(self.tree(service))
         return root, f"it cannot be loaded from cluster.conf here: {why}" if why else ""

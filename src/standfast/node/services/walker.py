@@ -3,7 +3,9 @@
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import ExitStack
 from pathlib import Path
+from typing import Protocol
 
 from msgspec import Struct, structs
 
@@ -39,7 +41,12 @@ from standfast.resources.walk import (
     Walk,
     step,
 )
-from standfast.wire.agent_calls import ADDRESSES_VARIABLE, DEADLINE_VARIABLE, SERVED_AGENTS
+from standfast.wire.agent_calls import (
+    ADDRESSES_VARIABLE,
+    DEADLINE_VARIABLE,
+    PRECAUTION_VARIABLE,
+    SERVED_AGENTS,
+)
 from standfast.wire.paths import PREFIX_VARIABLE, quoted
 
 TRIES_MAX = 2  # runs of an agent that is lost with the fork server; then it has failed
@@ -52,6 +59,8 @@ SLOW_S = 30.0  # an agent that runs for longer is noted, so that people know wha
 
 OCF_FOLDER_VARIABLE = "HA_RSCTMP"  # names a folder below /run for what OCF agents note; theirs need not exist
 
+_STARTING = frozenset({AgentOperation.START, AgentOperation.RECOVER})
+
 _DECISIVE = frozenset({Sequel.FAILED, Sequel.RECOVERED})
 """Failures that tell why a whole service has failed."""
 
@@ -59,6 +68,22 @@ logger = logging.getLogger(__name__)
 
 Running = Callable[[], Iterable[tuple[ResourceNode, Collection[ResourceKey]]]]
 """Return the trees of this node with the resources in them that are started."""
+
+
+class Tracker(Protocol):
+    """Keeps track of which resources of a service are started on this node."""
+
+    def record_progress(self, walk: Walk) -> None:
+        """Take note of a walk before each agent call, and at its end."""
+        ...
+
+    def has_started(self, node: ResourceNode) -> bool:
+        """Return True if this service has started the resource here, or has tried to."""
+        ...
+
+    def is_used_by_others(self, node: ResourceNode) -> bool:
+        """Return True if another service has started the same resource on this node."""
+        ...
 
 
 class Errand(Struct, frozen=True, kw_only=True):
@@ -75,6 +100,7 @@ class Errand(Struct, frozen=True, kw_only=True):
     target: str | None = None
     is_search: bool = False
     note: Callable[[str, str, str], None] | None = None
+    tracker: Tracker | None = None
 
 
 class Walked(Struct, frozen=True, kw_only=True):
@@ -146,9 +172,9 @@ class Walker:
                 return structs.replace(walked, walk=walk, ok=False, text=text)
             # It has ended meanwhile, and what it did may have come after the stop.
 
-    async def query(self, errand: Errand, node: ResourceNode, call: RunAgent) -> Outcome | None:
+    async def query(self, errand: Errand, call: RunAgent) -> Outcome | None:
         """Run one read-only action outside any walk. Returns None if the errand was given up first."""
-        return await self._persist(errand, node, call)
+        return await self._call(errand, call)
 
     async def _hanging(self, errand: Errand) -> list[str]:
         """Return what of the service hangs in the kernel; while nobody can look, for as long as an agent is tried."""
@@ -168,6 +194,8 @@ class Walker:
         ailments: dict[ResourceKey, str] = {}
         while True:
             (effect,) = effects
+            if errand.tracker is not None:
+                errand.tracker.record_progress(walk)
             if isinstance(effect, Finished):
                 return Walked(
                     walk=walk,
@@ -204,24 +232,12 @@ class Walker:
                 _tell(errand, effect, outcome, failures)
 
     async def _call(self, errand: Errand, call: RunAgent) -> Outcome | None:
-        """Run one agent; None where the walk was given up before."""
+        """Run one agent, again where its end says nothing about the resource; None if the walk was given up before."""
         node = find_resource(errand.root, call.key)
         assert node is not None, f"{call.key} is not in the tree"
-        if not node.shared or call.operation is AgentOperation.STATUS:
-            return await self._persist(errand, node, call)
-        key = (node.type, node.name)
-        if not await self._held(key, errand.give_up):
-            return None
-        try:
-            return await self._persist(errand, node, call)
-        finally:
-            self._release(key)
-
-    async def _persist(self, errand: Errand, node: ResourceNode, call: RunAgent) -> Outcome | None:
-        """Run it once more where its end says nothing of the resource; for how long is limited."""
         until_s = self._loop.time() + self._shortage_s_max
         lost = 0
-        while (outcome := await self._in_turn(errand, node, call)) is not None:
+        while (outcome := await self._run_when_permitted(errand, node, call)) is not None:
             lost += outcome.is_lost
             if outcome.is_short and self._loop.time() < until_s:
                 await self._pause(errand, last_line(outcome.output))
@@ -229,21 +245,34 @@ class Walker:
                 return outcome
         return None
 
-    async def _in_turn(self, errand: Errand, node: ResourceNode, call: RunAgent) -> Outcome | None:
-        if not await self._agency.turns.take(call.operation, errand.give_up):
-            return None
+    async def _run_when_permitted(self, errand: Errand, node: ResourceNode, call: RunAgent) -> Outcome | None:
+        """Run the agent once it has passed the gate. A call that waits there holds neither a turn nor a shared resource."""
+        starts = errand.service if call.operation in _STARTING else None
+        while await self._gate.passed(errand.give_up, starts):
+            with ExitStack() as taken:
+                if node.shared and call.operation is not AgentOperation.STATUS:
+                    if not await self._held((node.type, node.name), errand.give_up):
+                        break
+                    taken.callback(self._release, (node.type, node.name))
+                if not await self._agency.turns.take(call.operation, errand.give_up):
+                    break
+                taken.callback(self._agency.turns.end, call.operation)
+                if self._gate.admits(starts) and not errand.give_up.done():
+                    return await self._run_agent(errand, node, call)
+        return None
+
+    async def _run_agent(self, errand: Errand, node: ResourceNode, call: RunAgent) -> Outcome:
+        order, tracker = self._order(errand, node, call), errand.tracker
+        if tracker is not None and call.operation is AgentOperation.STOP and not tracker.has_started(node):
+            if tracker.is_used_by_others(node):
+                return Outcome(exit_code=0)
+            order = structs.replace(order, environment=(*order.environment, (PRECAUTION_VARIABLE, "1")))
+        slow = self._loop.call_later(self._slow_s, self._note_slow, errand, call)
         try:
-            if not await self._gate.passed(errand.give_up):
-                return None
-            slow = self._loop.call_later(self._slow_s, self._note_slow, errand, call)
-            try:
-                outcome = await self._agency.run(self._order(errand, node, call), errand.give_up)
-                said = hide_secrets(outcome.output, node.parameters, node.type)
-                return structs.replace(outcome, output=said)
-            finally:
-                slow.cancel()
+            outcome = await self._agency.run(order, errand.give_up)
         finally:
-            self._agency.turns.end(call.operation)
+            slow.cancel()
+        return structs.replace(outcome, output=hide_secrets(outcome.output, node.parameters, node.type))
 
     async def _pause(self, errand: Errand, reason: str) -> None:
         """Wait before the next try, and say why: for all services together, since it is the machine that lacks something."""

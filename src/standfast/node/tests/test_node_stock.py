@@ -138,7 +138,7 @@ def test_service_with_a_damaged_note_goes_on_or_is_stopped(tmp_path: Path, runs:
     write_note(left.place.booted, BOOT, [WEB])  # earlier releases noted what ran there, too
     next(left.place.running.iterdir()).write_text("")
     assert left.take_stock().running == ((WEB,) if runs else ())
-    assert left.calls("web") == (["status"] if runs else ["status", "stop"])
+    assert left.calls("web") == (["status", "status"] if runs else ["status", "stop"])
 
 
 def test_service_whose_note_is_gone_is_stopped(tmp_path: Path) -> None:

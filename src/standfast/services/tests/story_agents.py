@@ -90,6 +90,7 @@ class StoryAgents:
                 fails = self.start_fails
             case StopService():
                 changed = replace(work, phase=Phase.STOPPING, generation=task.generation, failure=None)
+                changed = replace(changed, retried_for=task.retry_for or work.retried_for)
                 line = f"node {nodeid} stops {name}"
                 fails = self.stop_fails
             case RepairService():

@@ -54,7 +54,7 @@ What differs in the file:
 What corosync takes of it:
   token 10000 becomes 8000: taken while the cluster runs
 
-What is done to services, in this order:
+What is done to services (a step does not wait for earlier ones unless it says so):
   1. new: started on b (it is to run)
   2. odd: cannot be started anywhere
   3. old: stopped on a, and stays so (it is gone)
@@ -135,9 +135,7 @@ def test_plan_that_cannot_be_done_says_why_and_not_how(tmp_path: Path) -> None:
 
 
 def test_plan_that_touches_no_service_says_so(tmp_path: Path) -> None:
-    assert (
-        "in this order:\n  nothing\n" in run(tmp_path, "plan", daemon=Daemon(Plan(id="1", old=1, new=2)))[1]
-    )
+    assert "says so):\n  nothing\n" in run(tmp_path, "plan", daemon=Daemon(Plan(id="1", old=1, new=2)))[1]
 
 
 @pytest.mark.parametrize("word", ["plan", "apply"])

@@ -1,0 +1,70 @@
+"""What a joining node's inventory changes in the records of the services.
+
+Pure; part of `apply`.
+"""
+
+from msgspec.structs import replace
+
+from standfast.cluster.entry import Inventory
+from standfast.cluster.releases import EXCLUSION_SINCE
+from standfast.cluster.state import ClusterState
+from standfast.ids import NodeId
+from standfast.services import transitions
+from standfast.services.handover import mark_found_resources
+from standfast.services.record import ServiceRecord, ServiceState, held, is_guest
+from standfast.services.restart_needed import definitions
+
+
+def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -> tuple[ServiceRecord, ...]:
+    """Return the records of all services after a node has reported what it runs."""
+    is_current = state.protocol >= EXCLUSION_SINCE
+    running, broken = frozenset(inventory.running), frozenset(inventory.broken)
+    pending = frozenset(inventory.pending if is_current else ())
+    records = []
+    for record in state.services:
+        if record.name in pending:
+            merged = held(record, sender)
+        elif record.name in running:
+            merged = transitions.adopted(record, sender)
+        elif record.name in broken:
+            merged = _mark_unstoppable(record, sender, state.wall_s)
+        else:
+            merged = transitions.not_found(
+                record, sender, "it did not run when the daemon joined", state.wall_s
+            )
+        records.append(transitions.complete_transition(record, merged) if is_current else merged)
+    if not is_current or not inventory.resources:
+        return tuple(records)
+    records += (
+        ServiceRecord(
+            name=name,
+            generation=1,
+            removed=True,
+            may_run_on=(sender,),
+            because="it is no longer in the configuration",
+        )
+        for name in inventory.resources
+        if state.service(name) is None and not is_guest(name)
+    )
+    records.sort(key=lambda record: record.name)
+    return mark_found_resources(records, inventory.resources, definitions(state.config.rm), sender)
+
+
+def has_failed_stops(state: ClusterState, inventory: Inventory) -> bool:
+    """Return True if the node reports a service that it could not stop."""
+    pending = inventory.pending if state.protocol >= EXCLUSION_SINCE else ()
+    return not frozenset(pending).issuperset(inventory.broken)
+
+
+def _mark_unstoppable(record: ServiceRecord, nodeid: NodeId, wall_s: int) -> ServiceRecord:
+    if record.owner != nodeid:
+        return held(record, nodeid)
+    return replace(
+        held(record, nodeid),
+        state=ServiceState.FAILED,
+        owner=None,
+        last_owner=nodeid,
+        generation=record.generation + 1,
+        transition_s=wall_s,
+        because="a part of it could not be stopped when the daemon joined",
+    )

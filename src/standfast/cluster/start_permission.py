@@ -1,0 +1,22 @@
+"""The one rule for calling an agent with `start` or `recover`.
+
+Pure.
+"""
+
+from standfast.cluster.participant import Participant, permission
+from standfast.cluster.state import MemberStatus, is_kept
+from standfast.ids import ServiceName
+from standfast.services.record import ServiceState
+
+_RUNNABLE = frozenset({ServiceState.STARTING, ServiceState.STARTED})
+
+
+def may_start_resources(node: Participant, service: ServiceName) -> bool:
+    """Return True if this node is the quorate owner of a service that is to run, and no other node may be running it."""
+    state, me = node.session.state, node.session.me
+    if state is None or node.ended or not permission(node).may_act or not is_kept(state):
+        return False
+    member, record = state.member(me.nodeid), state.service(service)
+    if member is None or member.incarnation != me.incarnation or member.status is not MemberStatus.ONLINE:
+        return False
+    return record is not None and record.state in _RUNNABLE and record.is_held_only_by(me.nodeid)

@@ -1,0 +1,99 @@
+"""What may be running of one service on this node, kept current after every agent call and stored for the next daemon."""
+
+import logging
+
+from standfast.ids import ServiceName
+from standfast.node.services.runner_context import Shared
+from standfast.node.services.trees import StoredTree, TreePhase
+from standfast.resources.agent_call import AgentOperation
+from standfast.resources.identity import Identifier, identify_node
+from standfast.resources.resource import ResourceKey, ResourceNode, resources_below
+from standfast.resources.walk import Purpose, RunAgent, Walk
+
+logger = logging.getLogger(__name__)
+
+
+class RunningTree:
+    """`root` is the tree that may run here, None if nothing does. A resource is `started` once its start has begun."""
+
+    def __init__(self, service: ServiceName, shared: Shared, stored: StoredTree | None = None) -> None:
+        """`stored` is what an earlier daemon of this boot has started and not stopped."""
+        self.root: ResourceNode | None = None
+        self.phase = TreePhase.UNKNOWN
+        self.started: tuple[ResourceKey, ...] = ()
+        self._service = service
+        self._shared = shared
+        self._call: RunAgent | None = None
+        self._identifiers: frozenset[Identifier] = frozenset()
+        if stored is not None:
+            self.assume_started(stored.root, stored.phase)
+
+    def assume_started(self, root: ResourceNode, phase: TreePhase = TreePhase.UNKNOWN) -> None:
+        """Treat all resources of a tree as started, although this daemon has not started them."""
+        self.root, self.phase = root, phase
+        self.set_started(tuple(node.key for node in resources_below(root)))
+
+    def store(self, root: ResourceNode, phase: TreePhase) -> str:
+        """Store that this tree may run here from now on; return "" or the reason why that failed."""
+        try:
+            self._shared.keep(self._service, root, phase)
+        except OSError as failure:
+            return f"its tree cannot be noted below /run, and so nothing was started: {failure.strerror}"
+        self.root, self.phase = root, phase
+        return ""
+
+    def set_phase(self, phase: TreePhase) -> None:
+        """Store the phase for the next daemon. A failure is only logged, since it must not prevent a stop."""
+        if self.root is not None and phase is not self.phase and (reason := self.store(self.root, phase)):
+            logger.error("tree.not-kept", extra={"service": self._service, "reason": reason})
+
+    def forget(self) -> None:
+        """Store that the cluster runs nothing of the service here."""
+        self.root, self.phase = None, TreePhase.UNKNOWN
+        self.set_started(())
+        try:
+            self._shared.forget(self._service)
+        except OSError as failure:  # the next daemon will find the tree and stop it again
+            logger.error("tree.not-removed", extra={"service": self._service, "reason": failure.strerror})
+
+    def set_started(self, keys: tuple[ResourceKey, ...]) -> None:
+        """Set the started resources, and update the node's reference counts."""
+        if keys == self.started:
+            return
+        nodes, wanted = (() if self.root is None else resources_below(self.root)), set(keys)
+        identifiers = frozenset(one for node in nodes if node.key in wanted for one in identify_node(node))
+        in_use = self._shared.in_use
+        in_use.update(identifiers - self._identifiers)
+        for identifier in self._identifiers - identifiers:
+            in_use[identifier] -= 1
+            if not in_use[identifier]:
+                del in_use[identifier]
+        self.started, self._identifiers = keys, identifiers
+
+    def record_progress(self, walk: Walk) -> None:
+        """Take note of a walk before each agent call, and at its end."""
+        self._call = call = walk.running
+        if self.root is None or walk.purpose is Purpose.STATUS:
+            return
+        self.set_started(walk.maybe_started)
+        if call is not None and call.operation is AgentOperation.MIGRATE:
+            self.set_phase(TreePhase.UNKNOWN)
+        elif (
+            call is not None
+            and call.operation is not AgentOperation.RECONFIG
+            and self.phase is not TreePhase.FAILED
+        ):
+            self.set_phase(TreePhase.CHANGING)
+
+    def has_started(self, node: ResourceNode) -> bool:
+        """Return True if this service has started the resource here, or has tried to."""
+        return node.key in self.started
+
+    def is_used_by_others(self, node: ResourceNode) -> bool:
+        """Return True if another service has started the same resource on this node."""
+        return any(self._shared.in_use[one] > (one in self._identifiers) for one in identify_node(node))
+
+    def describe_call(self) -> str:
+        """Return the agent call in progress, for an operator."""
+        call = self._call
+        return "a queued call" if call is None else f'{call.operation} of {call.agent} "{call.name}"'

@@ -1,0 +1,46 @@
+"""Recovery of a service whose stop failed, once no node can be running it any more.
+
+Pure.
+"""
+
+from msgspec.structs import replace
+
+from standfast.conf.model import Recovery, Service
+from standfast.services.operator_advice import command
+from standfast.services.proposal import Settle
+from standfast.services.record import FailedStop, Goal, ServiceRecord, ServiceState
+
+
+def remember_stop_goal(before: ServiceRecord, after: ServiceRecord) -> ServiceRecord:
+    """Return the changed record with the purpose of a stop that has just failed or lost its node."""
+    intent = before.intent
+    if after.state is ServiceState.FAILED:
+        if before.state is ServiceState.FAILED:
+            return after
+        resting = Goal.DISABLE if before.state is ServiceState.DISABLED else Goal.START
+        goal = intent.goal if intent is not None else Goal.STOP if before.parked else resting
+        return replace(after, failed_stop=FailedStop(goal, before.owner))
+    is_interrupted = before.state is ServiceState.RECOVERABLE and after.state is ServiceState.STOPPED
+    if is_interrupted and after.intent is None and intent is not None and intent.goal is Goal.RECOVER:
+        return replace(after, state=ServiceState.RECOVERING, intent=intent, because=before.because)
+    return after if after.failed_stop is None else replace(after, failed_stop=None)
+
+
+def is_recoverable(record: ServiceRecord) -> bool:
+    """Return True if the service has failed to stop and every node has since stopped it, rebooted or been fenced."""
+    return record.state is ServiceState.FAILED and record.failed_stop is not None and not record.may_run_on
+
+
+def recover_failed_stop(record: ServiceRecord, service: Service) -> Settle:
+    """Return the decision that puts a recoverable service into the state that its stop was meant to reach."""
+    assert record.failed_stop is not None
+    goal = record.failed_stop.goal
+    is_disabled = goal is Goal.DISABLE or (goal is Goal.RECOVER and service.recovery is Recovery.DISABLE)
+    because = "its stop had failed, and it no longer runs on any node"
+    return Settle(
+        service=record.name,
+        generation=record.generation,
+        state=ServiceState.DISABLED if is_disabled else ServiceState.STOPPED,
+        parked=goal is Goal.STOP,
+        because=f"{because}; enable it with: {command('-e', record.name)}" if is_disabled else because,
+    )
