@@ -1,0 +1,182 @@
+"""The runner with real agent processes: the start gate, pinned definitions, reference counts and unfencing."""
+
+import asyncio
+import os
+from contextlib import asynccontextmanager
+
+import pytest
+from tests.awaited import written
+
+from standfast.conf.load import load
+from standfast.ids import BootId
+from standfast.node.agents.agency import Agency
+from standfast.node.agents.forkserver import ForkServer
+from standfast.node.agents.installed_agents import find_agents
+from standfast.node.files.done_this_boot import write_note
+from standfast.node.files.place import make_folders, place_under
+from standfast.node.services.all_services import Workshop
+from standfast.node.services.gate import Gate
+from standfast.node.services.trees import Definitions, TreePhase, TreeStore
+from standfast.node.services.unitwatch import UnitWatch
+from standfast.node.services.walker import Walker
+
+BOOT = BootId("one")
+A, B = "service:a", "service:b"
+AGENT = """#!/bin/sh
+[ "$1" = meta-data ] && exec echo '<resource-agent name="part"><parameters><parameter name="name" primary="1"/>
+<parameter name="tuning"/></parameters><actions><action name="start"/><action name="stop"/><action name="recover"/>
+<action name="status" interval="60"/></actions></resource-agent>'
+cd "$STANDFAST_PREFIX"; call="$OCF_RESKEY_name.$1"
+echo "$call" >>calls; echo "$OCF_RESKEY_RGMANAGER_meta_refcnt" >"$call"
+while [ -e "$call.hold" ]; do sleep 0.02; done
+[ "$1.$OCF_RESKEY_tuning" = stop.bad ] && exit 6
+[ ! -e "$call.fails" ]
+"""
+
+
+class Host:
+    """The service code of one daemon; the test takes the cluster's role."""
+
+    def __init__(self, directory, tasks, server):
+        self.place = place_under(str(directory))
+        make_folders(self.place)
+        self._calls = directory / "calls"
+        self._calls.touch()
+        (directory / "part.sh").write_text(AGENT)
+        (directory / "part.sh").chmod(0o755)
+        agents = find_agents((directory,))
+        self.events, self.gate = asyncio.Queue(), Gate(lambda: None)
+        agency = Agency(self.place.agents, server)
+        self.services = Workshop(
+            tasks=tasks,
+            walker=Walker(
+                agency, self.gate, agents.programs, output_folder=self.place.output, prefix=self.place.prefix
+            ),
+            store=TreeStore(self.place.running, BOOT),
+            definitions=Definitions(agents.metadata),
+            units=UnitWatch("", tasks, lambda _: None),
+            booted=self.place.booted,
+            boot_id=BOOT,
+            prefix=self.place.prefix,
+            tell=self.events.put_nowait,
+            note=lambda *_: None,
+            is_frozen=lambda _: False,
+        )
+
+    def configure(self, a, b="", shared=""):
+        text = f"""<cluster name="c" config_version="1"><clusternodes><clusternode name="n" nodeid="1"/></clusternodes>
+<rm><resources>{shared}</resources><service name="a">{a}</service><service name="b">{b}</service></rm></cluster>"""
+        self.services.use(load("cluster.conf", text.encode()).cluster)
+
+    def leave_tree(self):
+        self.services.store.keep(A, self.services.definitions.tree(A).root, TreePhase.STARTED)
+
+    def read_calls(self):
+        return self._calls.read_text().split()
+
+    async def run_task(self, service, task):
+        getattr(self.services.runner(service), task)()
+        return await self.events.get()
+
+
+@asynccontextmanager
+async def open_host(directory):
+    async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
+        server = ForkServer(tuple(os.environ.items()), tasks)
+        try:
+            yield Host(directory, tasks, server)
+        finally:
+            await server.close()
+
+
+def run_on_host(directory, scenario):
+    async def run():
+        async with open_host(directory) as host:
+            await scenario(host)
+
+    asyncio.run(run())
+
+
+def test_adopted_service_is_not_recovered_without_permission(tmp_path):
+    async def scenario(host):
+        host.configure('<part name="db" __independent_subtree="1"/>')
+        host.leave_tree()
+        write_note(host.place.booted, BOOT, [B])
+        (tmp_path / "db.status.fails").touch()
+        asked = asyncio.Event()
+        host.gate.restrict_starts(lambda _: bool(asked.set()))
+        host.services.take_stock()
+        await host.events.get()
+        await asked.wait()
+        assert (await host.run_task(A, "stop")).ok
+        assert host.read_calls() == ["db.status", "db.stop"]
+
+    run_on_host(tmp_path, scenario)
+
+
+def test_probe_after_a_failed_first_stop_recovers_nothing(tmp_path):
+    async def scenario(host):
+        host.configure('<part name="db" tuning="bad"/>')
+        (tmp_path / "db.status.fails").touch()
+        assert (await host.run_task(A, "initialize")).ok
+        assert set(host.read_calls()) == {"db.stop", "db.status"}
+
+    run_on_host(tmp_path, scenario)
+
+
+def test_start_uses_the_definition_for_which_it_was_authorised(tmp_path):
+    async def scenario(host):
+        host.configure('<part name="web"/>')
+        host.services.runner(A).start()
+        host.configure('<part name="web"/><part name="db"/>')
+        assert (await host.events.get()).ok
+        assert host.read_calls() == ["web.start"]
+
+    run_on_host(tmp_path, scenario)
+
+
+def test_shared_resource_is_in_use_while_the_other_service_is_still_starting(tmp_path):
+    async def scenario(host):
+        host.configure('<part ref="disk"/>', '<part ref="disk"/><part name="web"/>', '<part name="disk"/>')
+        await host.run_task(A, "start")
+        (tmp_path / "web.start.hold").touch()
+        host.services.runner(B).start()
+        await written(tmp_path / "web.start")
+        await host.run_task(A, "stop")
+        assert (tmp_path / "disk.stop").read_text() == "1\n"
+        (tmp_path / "web.start.hold").unlink()
+        await host.events.get()
+        await host.run_task(B, "stop")
+        assert (tmp_path / "disk.stop").read_text() == "0\n"
+
+    run_on_host(tmp_path, scenario)
+
+
+def test_stop_that_rejects_an_attribute_succeeds_once_that_is_corrected(tmp_path):
+    async def scenario(host):
+        host.configure('<part name="db" tuning="bad"/>')
+        await host.run_task(A, "start")
+        assert not (await host.run_task(A, "stop")).ok
+        host.configure('<part name="other" tuning="good"/>')
+        assert not (await host.run_task(A, "stop")).ok
+        host.configure('<part name="db" tuning="good"/>')
+        assert (await host.run_task(A, "stop")).ok
+
+    run_on_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(("tuning", "expected"), [("good", [["disk.stop"]]), ("bad", [])])
+def test_node_is_unfenced_only_after_stale_resources_have_stopped(tmp_path, tuning, expected):
+    async def scenario(host):
+        host.configure(f'<part name="disk" tuning="{tuning}"/>')
+        host.leave_tree()
+        before_unfencing = []
+
+        async def unfence():
+            before_unfencing.append(host.read_calls())
+
+        host.services.take_stock(unfence)
+        await host.events.get()
+        assert before_unfencing == expected
+
+    run_on_host(tmp_path, scenario)
