@@ -60,10 +60,8 @@ class Mender:
         parts = (subtree.keys for subtree in independent_subtrees(root) if subtree.root in self._stopped)
         return frozenset().union(*parts)
 
-    async def mend(
-        self, root: ResourceNode, walk: Walk, give_up: asyncio.Future[None], now_ms: int
-    ) -> tuple[tuple[ResourceKey, ...], str]:
-        """Restart or stop what a round of checks found ailing; return what is started then, and why the service failed."""
+    async def mend(self, root: ResourceNode, walk: Walk, give_up: asyncio.Future[None], now_ms: int) -> str:
+        """Restart or stop what a round of checks found ailing; return why the service has failed, or ""."""
         started = walk.started
         for key in outermost(walk.subtrees, walk.ailing):
             node = find_resource(root, key)
@@ -73,28 +71,28 @@ class Mender:
             self._note("part.failed", self._service, f"{node.type}:{node.name}: {remedy.value}")
             why = _cause(walk, key)
             if remedy is Remedy.FAIL:
-                return started, f"{node.type}:{node.name} failed too often: {why}"
+                return f"{node.type}:{node.name} failed too often: {why}"
             started, text = await self._replace(
                 root, node, started, give_up, why, restart=remedy is Remedy.RESTART
             )
             if text:
-                return started, text
-        return started, ""
+                return text
+        return ""
 
     async def repair(
         self, root: ResourceNode, started: tuple[ResourceKey, ...], give_up: asyncio.Future[None]
-    ) -> tuple[tuple[ResourceKey, ...], str]:
-        """Start the parts that are stopped; return what is started then, and why one is not."""
+    ) -> str:
+        """Start the parts that are stopped; return why one could not be started, or ""."""
         for key in tuple(self._stopped):
             node = find_resource(root, key)
             assert node is not None, f"{key} is not in the tree"
             begun = await self._carry_out(root, start_walk(node, started), give_up)
             started = begun.walk.maybe_started
             if not begun.ok:
-                ended = await self._carry_out(root, stop_walk(node, started), give_up)
-                return ended.walk.started, begun.text
+                await self._carry_out(root, stop_walk(node, started), give_up)
+                return begun.text
             del self._stopped[key]
-        return started, ""
+        return ""
 
     async def _replace(
         self,

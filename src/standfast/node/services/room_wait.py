@@ -23,12 +23,13 @@ TRY_AGAIN_MS = (
 _NAMED_REASONS = frozenset(range(2, 7))  # exit codes of a start that has another reason: "not installed", say
 
 CarryOut = Callable[[ResourceNode, Stepped, asyncio.Future[None]], Awaitable[Walked]]
-Result = tuple[tuple[ResourceKey, ...], str]
-"""What is started now, and why the service has failed, "" where it has not."""
 
 
 class RoomWait:
-    """One service. `text` says what waits, and for which disk, "" for nothing; `keys` are the resources."""
+    """One service. `text` says what waits, and for which disk, "" for nothing; `keys` are the resources.
+
+    Methods that run agents return why the service has failed, or "".
+    """
 
     def __init__(
         self,
@@ -62,13 +63,13 @@ class RoomWait:
 
     async def take_failed_check(
         self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None], now_ms: int
-    ) -> Result:
+    ) -> str:
         """A check has failed: where the disk is full, start anew in place what failed, once in a while."""
         started = walked.walk.started
         if not await self._waits(root, walked, give_up):
-            return started, walked.text
+            return walked.text
         if self._tried_ms is not None and now_ms - self._tried_ms < TRY_AGAIN_MS:
-            return started, ""
+            return ""
         return await self._start_anew(root, started, give_up, now_ms)
 
     async def take_ailing(self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None]) -> Walk:
@@ -85,14 +86,14 @@ class RoomWait:
 
     async def take_failed_start(
         self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None], now_ms: int
-    ) -> Result:
+    ) -> str:
         """A start has failed: where the disk is full, the rest of the service stays as far as it was started."""
         started = walked.walk.maybe_started
         if walked.failures[-1].exit_code in _NAMED_REASONS or not await self._waits(root, walked, give_up):
-            return started, walked.text
+            return walked.text
         self._tried_ms = now_ms
         ended = await self._carry_out(root, stop_walk(root, started, among=self.keys), give_up)
-        return ended.walk.started, "" if ended.ok else ended.text
+        return "" if ended.ok else ended.text
 
     async def look(
         self,
@@ -102,19 +103,19 @@ class RoomWait:
         now_ms: int,
         *,
         is_asked: bool = False,
-    ) -> Result:
+    ) -> str:
         """Start what waits as soon as there is room, or when an operator has asked for it."""
         if not self.keys:
-            return started, ""
+            return ""
         first = next(node for node in start_order(root) if node.key in self.keys)
         is_due = is_asked or self._tried_ms is None or now_ms - self._tried_ms >= TRY_AGAIN_MS
         if not is_due and await self._find_full_disk(root, first.key, started, give_up):
-            return started, ""
+            return ""
         check = only(all_checks(root), self.keys)
         looked = await self._carry_out(root, status_walk(root, check, 0, started), give_up)
         if looked.ok and not looked.ailments:
             self.forget()  # it has run all the while, and only its check needed room
-            return started, ""
+            return ""
         return await self._start_anew(root, started, give_up, now_ms)
 
     async def _waits(self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None]) -> bool:
@@ -152,18 +153,18 @@ class RoomWait:
 
     async def _start_anew(
         self, root: ResourceNode, started: tuple[ResourceKey, ...], give_up: asyncio.Future[None], now_ms: int
-    ) -> Result:
+    ) -> str:
         """Stop and start what waits; it has failed where that does not help although there is room."""
         self._tried_ms = now_ms
         self._note("part.failed", self._service, f"{self.text}; it is started anew where it is")
         ended = await self._carry_out(root, stop_walk(root, started, among=self.keys), give_up)
         if not ended.ok:
-            return ended.walk.started, ended.text
+            return ended.text
         begun = await self._carry_out(root, start_walk(root, ended.walk.started, among=self.keys), give_up)
         if begun.ok:
             self._note("part.restarted", self._service, self.text.partition(" waits")[0])
             self.forget()
-            return begun.walk.started, ""
+            return ""
         if begun.given_up:
-            return begun.walk.maybe_started, begun.text
+            return begun.text
         return await self.take_failed_start(root, begun, give_up, now_ms)

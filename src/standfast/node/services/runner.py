@@ -329,7 +329,7 @@ class Runner:
         walked = await self.walk(root, stepped, self._give_up)
         is_up, text = walked.ok, walked.text
         if not is_up and not walked.given_up:
-            _, text = await self._room_wait.take_failed_start(root, walked, self._give_up, self._now_ms())
+            text = await self._room_wait.take_failed_start(root, walked, self._give_up, self._now_ms())
             is_up = not text
         if is_up:
             self._rounds.begin(root)
@@ -394,9 +394,9 @@ class Runner:
         root = self.tree.root
         if root is None:
             return False, "it does not run"
-        _, text = await self._mender.repair(root, self.tree.started, self._give_up)
+        text = await self._mender.repair(root, self.tree.started, self._give_up)
         if not text:
-            _, text = await self._room_wait.look(
+            text = await self._room_wait.look(
                 root, self.tree.started, self._give_up, self._now_ms(), is_asked=True
             )
             text = text or self._room_wait.text
@@ -406,15 +406,14 @@ class Runner:
     async def mend(self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None]) -> str:
         """Restart or stop the parts that a round of checks has found ailing; why the service has failed, or ""."""
         walk = await self._room_wait.take_ailing(root, walked, give_up)
-        _, text = await self._mender.mend(root, walk, give_up, self._now_ms())
+        text = await self._mender.mend(root, walk, give_up, self._now_ms())
         if not text:
-            _, text = await self._room_wait.look(root, self.tree.started, give_up, self._now_ms())
+            text = await self._room_wait.look(root, self.tree.started, give_up, self._now_ms())
         return text
 
     async def bear(self, root: ResourceNode, walked: Walked, give_up: asyncio.Future[None]) -> str:
         """Go on after a failed check where that is only to wait for room on a disk; why the service has failed, or ""."""
-        _, text = await self._room_wait.take_failed_check(root, walked, give_up, self._now_ms())
-        return text
+        return await self._room_wait.take_failed_check(root, walked, give_up, self._now_ms())
 
     async def walk(
         self, root: ResourceNode, stepped: Stepped, give_up: asyncio.Future[None], target: str | None = None

@@ -43,3 +43,26 @@ def test_resource_that_will_be_left_out_is_told_once() -> None:
         'mend line 3: "script" with file="/etc/init.d/x" is already in line 2; change one of them'
     )
     assert needs(replace(state, config=new), replace(new, config_version=3)) == ()
+
+
+def plan_handover(*commands, extra=""):
+    """Return the plan for moving the address of service `one` into service `two`."""
+    story = ClusterStory()
+    for command in ("nodes 1 2", "service service:one has=10.0.0.1", "service service:two", "begin", *commands):
+        story.tell(command)
+    state = story.world.machines[NodeId(1)].daemon.session.state
+    services = f'<service name="one">{extra}</service><service name="two"><ip address="10.0.0.1"/></service>'
+    document = f"{TWINS.splitlines()[0]}{services}</rm></cluster>"
+    new = replace(state.config, config_version=2, rm=load("f", document.encode()).cluster.rm)
+    return make_plan(state, document, new, forest_of, nodeid=NodeId(1), on_corosync=False)
+
+
+def test_plan_names_the_stops_that_a_start_waits_for():
+    steps = [(step.service, step.waits_for) for step in plan_handover().services]
+    assert steps == [("service:one", ()), ("service:two", ("service:one",))]
+
+
+def test_plan_promises_no_handover_from_a_service_that_cannot_change():
+    for plan in (plan_handover("ask -Z service:one by=1"), plan_handover(extra='<ocf.site.absent name="x"/>')):
+        assert plan.services == ()
+        assert any(need.startswith("service:two cannot start, change or fail over") for need in plan.needs)
