@@ -6,7 +6,9 @@ from tests.fuzz import reading
 from tests.fuzz.reader import Reader, lines_of, made
 from tests.fuzz.reading import BOOT, from_file
 
+from standfast.cluster.durable_store import DRAIN, StoredRecord, decode_value
 from standfast.cluster.own_ledger_lines import LastSign
+from standfast.cluster.state import Drained
 from standfast.errors import RefusedError
 from standfast.fencing.two_node_race import Past
 from standfast.node.agents import metadata_query, running_agents
@@ -18,8 +20,8 @@ from standfast.node.files import (
     event_history,
     files,
     ledger,
-    operator_decisions,
     sign_of_life,
+    store_files,
 )
 from standfast.node.services import trees
 from standfast.wire import control
@@ -87,9 +89,17 @@ DAEMON_FILE_READERS = (
         name="the note of operators' decisions",
         writer="an earlier daemon",
         bytes_max=files.FILE_BYTES_MAX,
-        sound=made(operator_decisions._Stored, boot_id=BOOT),
-        read=from_file(lambda path: operator_decisions.read_decisions(path, BOOT)),
-        covers=("node/files/operator_decisions.py:read_decisions",),
+        sound=made(store_files._BootCopy, boot_id=BOOT),
+        read=from_file(lambda path: store_files._read_copy(path, store_files._BootCopy)),
+        covers=("node/files/store_files.py:_read_copy",),
+    ),
+    Reader(
+        name="a value in the durable store",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=made(Drained),
+        read=lambda data: decode_value(StoredRecord(DRAIN, permanent=data.decode(errors="replace")), Drained),
+        covers=("cluster/durable_store.py:decode_value",),
     ),
     Reader(
         name="the note of this boot",

@@ -46,7 +46,7 @@ from standfast.cluster.proposal import (
     SetVotes,
     Tick,
 )
-from standfast.cluster.releases import EXCLUSION_SINCE, NEWS_SINCE, ROLLOUT_SINCE
+from standfast.cluster.releases import EXCLUSION_SINCE, NEWS_SINCE, ROLLOUT_SINCE, STORE_SINCE
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.request_outcomes import finish
 from standfast.cluster.rollout_state import RolloutReported, after_report
@@ -56,6 +56,7 @@ from standfast.cluster.state import (
     FencedRequest,
     MemberStatus,
 )
+from standfast.cluster.store_replication import StoreKept, apply_store_kept
 from standfast.cluster.surroundings import Surrounded
 from standfast.cluster.victim_last_report import last_word
 from standfast.cluster.vote_requests import ballot_after
@@ -139,8 +140,10 @@ def apply_observation(state: ClusterState, observation: Observation, sender: Nod
     member = state.member(sender)
     if member is None or member.incarnation != observation.incarnation or member.status is MemberStatus.AWAY:
         return state
-    state = membership.heard(state, member, last_word(observation.fact))
     fact = observation.fact
+    if isinstance(fact, StoreKept):
+        return state if state.protocol < STORE_SINCE else apply_store_kept(state, fact, sender)
+    state = membership.heard(state, member, last_word(fact))
     match fact:
         case EpochKept():
             if fact.epoch != state.present_epoch or sender in state.kept:

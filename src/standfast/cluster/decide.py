@@ -114,7 +114,9 @@ def choose_protocol(state: ClusterState, seen: SeenView) -> int:
 def joiners(state: ClusterState, seen: SeenView) -> tuple[Joiner, ...]:
     """Return the nodes that are to get a snapshot: those that said Hello, are not synced, and may come in."""
     return tuple(
-        Joiner(nodeid=h.nodeid, incarnation=h.incarnation, boot_id=h.boot_id, protocol=h.protocol)
+        Joiner(
+            nodeid=h.nodeid, incarnation=h.incarnation, boot_id=h.boot_id, protocol=h.protocol, store=h.store
+        )
         for h in _unsynced(seen)
         if h.lineage is None
         and not h.restarting

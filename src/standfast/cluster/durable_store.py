@@ -8,15 +8,19 @@ Pure. Source: docs/decisions/0038-the-durable-store.md.
 from bisect import bisect_left
 from collections.abc import Iterable
 from operator import attrgetter
+from typing import TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.decoding import UnreadableError, from_json
+
 # The kinds of records. They are plain strings, so that a release preserves kinds that it does not know.
 SERVICE = "service"  # by service name: ENABLED or DISABLED
 FREEZE = "freeze"  # by service name: YES
-DRAIN = "drain"  # by node name: JSON list of the services that the node had
+DRAIN = "drain"  # by node id: JSON of state.Drained
 ABSENT = "absent"  # by node name: YES while the node is known to run nothing (it left cleanly, or was fenced)
+CONFIG = "config"  # the last config_version that was activated
 LOCK = "lock"  # YES
 ROLLOUT = "rollout"  # JSON of the last rollout
 BASELINE = "baseline"  # its version is the time at which the store was last rebuilt from the state
@@ -34,23 +38,29 @@ class RecordVersion(Struct, frozen=True, order=True):
 
 
 class StoredRecord(Struct, frozen=True, order=True, omit_defaults=True):
-    """One key with its values; "" is no value. `temporary` overrides `permanent` until the whole cluster has been off."""
+    """One key with its values; "" is no value.
+
+    `temporary` overrides `permanent` until the whole cluster has been off. `expired`: every node that this copy comes from
+    has rebooted or left since it was written.
+    """
 
     kind: str
     name: str = ""
     version: RecordVersion = RecordVersion()
     permanent: str = ""
     temporary: str = ""
+    expired: bool = False
 
     @property
     def value(self) -> str:
         """The value that applies now."""
-        return self.temporary or self.permanent
+        return self.permanent if self.expired else self.temporary or self.permanent
 
 
 Store = tuple[StoredRecord, ...]
 """Sorted by kind and name, with one record for each."""
 
+T = TypeVar("T")
 _key = attrgetter("kind", "name")
 
 
@@ -63,22 +73,44 @@ def get_record(store: Store, kind: str, name: str = "") -> StoredRecord:
 def put_record(store: Store, record: StoredRecord, now: RecordVersion) -> Store:
     """Write a record. Its version is `now`, or just above the one that it replaces if a clock was set back."""
     last = max(get_record(store, record.kind, record.name).version, get_record(store, BASELINE).version)
-    version = max(now, RecordVersion(last.epoch, max(now.stamp, last.stamp + 1)))
+    version = max(now, RecordVersion(last.epoch, max(now.stamp, last.stamp + 2)))  # + 1: discard_expired
     at = bisect_left(store, _key(record), key=_key)
     end = at + (at < len(store) and _key(store[at]) == _key(record))
     return (*store[:at], replace(record, version=version), *store[end:])
 
 
 def merge_stores(stores: Iterable[Store]) -> Store:
-    """Return the newest record of each key. Of equal versions, a copy that still has its temporary value wins."""
+    """Return the newest record of each key. It is expired unless some copy still has a temporary value in effect."""
     records = sorted(record for store in stores for record in store)
-    return tuple({_key(record): record for record in records}.values())
+    live = {_key(record) for record in records if not record.expired and record.temporary}
+    newest = {_key(record): record for record in records}
+    return tuple(replace(r, expired=False) if r.expired and key in live else r for key, r in newest.items())
 
 
 def expire_records(store: Store, kind: str | None = None, name: str | None = None) -> Store:
-    """Drop the temporary values from one node's copy: all of them, those of one kind, or that of one key."""
+    """Mark temporary values as expired in one node's copy: all of them, those of one kind, or that of one key."""
     expired = tuple(
-        replace(r, temporary="") if r.temporary and kind in (None, r.kind) and name in (None, r.name) else r
+        replace(r, expired=True) if r.temporary and kind in (None, r.kind) and name in (None, r.name) else r
         for r in store
     )
     return store if expired == store else expired
+
+
+def discard_expired(store: Store) -> Store:
+    """Clear expired values for good. The version rises above all copies of the same write, but stays below later writes."""
+    cleared = tuple(
+        StoredRecord(r.kind, r.name, replace(r.version, stamp=r.version.stamp + 1), r.permanent)
+        if r.expired
+        else r
+        for r in store
+    )
+    return store if cleared == store else cleared
+
+
+def decode_value(record: StoredRecord, kind: type[T]) -> T | None:
+    """Return a value that is stored as JSON; None if there is none, or if it is not of this type."""
+    data = record.value.encode()
+    try:
+        return from_json(data, kind, bytes_max=len(data)) if data else None
+    except UnreadableError:
+        return None

@@ -6,11 +6,13 @@ Pure. The engine's own entry, the View, is engine.contract.View.
 import msgspec
 from msgspec import Struct
 
+from standfast.cluster.durable_store import Store
 from standfast.cluster.epoch import Epoch
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.rollout_state import RolloutReported
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest, OperatorRequest
+from standfast.cluster.store_replication import StoreKept
 from standfast.cluster.support_entries import Talk
 from standfast.cluster.surroundings import Surrounded
 from standfast.decoding import from_json
@@ -53,6 +55,8 @@ class Hello(Struct, frozen=True, tag=True, kw_only=True):
     serves: bool = False  # a service is on this node
     restarting: bool = False  # it was evicted and stops everything; it will come back as a new incarnation
     release: str = ""  # of the package that its daemon was started from
+    store: Store = ()  # its copy of the durable store, unless it has a state
+    config_digest: str = ""  # of its configuration, unless it has a state
 
 
 class Open(Struct, frozen=True, tag=True, kw_only=True):
@@ -81,6 +85,7 @@ class Joiner(Struct, frozen=True, kw_only=True):
     incarnation: Incarnation
     boot_id: BootId
     protocol: int
+    store: Store = ()
 
 
 class Inventory(Struct, frozen=True, tag=True, kw_only=True):
@@ -144,7 +149,9 @@ class EpochKept(Struct, frozen=True, tag=True, kw_only=True):
     epoch: Epoch
 
 
-NodeFact = ConfigStaged | ConfigWritten | Vacant | EpochKept | Remarked | Surrounded | RolloutReported
+NodeFact = (
+    ConfigStaged | ConfigWritten | Vacant | EpochKept | StoreKept | Remarked | Surrounded | RolloutReported
+)
 Fact = ServiceFact | FenceResult | FenceChecked | NodeFact
 
 

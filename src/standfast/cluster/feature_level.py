@@ -15,6 +15,7 @@ from standfast.cluster.state import PROTOCOL_VERSION_MIN, ClusterState
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
 from standfast.services.handover import Handovers
+from standfast.services.proposal import ServiceRequest
 
 
 class Requirement(Struct, frozen=True, order=True):
@@ -52,6 +53,9 @@ def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
             yield Requirement(
                 EXCLUSION_SINCE, f"{record.name} is waiting for another service to stop a resource"
             )
+    for request in state.requests:
+        if isinstance(request, ServiceRequest) and request.permanent and state.protocol >= STORE_SINCE:
+            yield Requirement(STORE_SINCE, f"a permanent decision about {request.service} is in progress")
 
 
 def _list_stored_features(config: Cluster, store: Store) -> Iterator[Requirement]:

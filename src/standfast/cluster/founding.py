@@ -24,13 +24,14 @@ def form(
     present: frozenset[NodeId],
     ballot: Ballot,
     wall_s: int,
+    clean: frozenset[NodeId] = frozenset(),
 ) -> ClusterState:
     """Return the first state of a cluster that nobody remembers anything of.
 
     Whatever could run anywhere may run there: each service waits until every configured node has said what it runs, or was
-    fenced.
+    fenced. `clean` are absent nodes that are known to run nothing.
     """
-    victims = fencing.startup_victims(cluster.nodes, present, cluster.fence_daemon)
+    victims = fencing.startup_victims(cluster.nodes, present | clean, cluster.fence_daemon)
     domain = fencing.FenceDomain()
     for nodeid in victims:
         domain = fencing.add_victim(

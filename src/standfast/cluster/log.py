@@ -21,6 +21,7 @@ from standfast.cluster.entry import (
     Resync,
     Snapshot,
 )
+from standfast.cluster.feature_level import find_stored_requirement
 from standfast.cluster.ledger_sharing_entries import LedgerAsked, LedgerPage
 from standfast.cluster.objection_entries import ObjectionsAnswered, ObjectionsAsked
 from standfast.cluster.proposal import Evict, Kill, Refuse
@@ -35,6 +36,7 @@ from standfast.cluster.replica import (
     place_in_snapshot,
 )
 from standfast.cluster.state import ClusterState
+from standfast.cluster.stored_decisions import merge_joiners, record_changes
 from standfast.cluster.support_entries import SupportAsked, SupportPage
 from standfast.cluster.view_opening import founder, open_view, take_hello, try_open
 from standfast.ids import NodeId
@@ -189,6 +191,13 @@ def _on_snapshot(session: Session, sender: NodeId, snapshot: Snapshot, local_ms:
 
 def _install(session: Session, snapshot: Snapshot, local_ms: int) -> Session:
     """Take over the state of a snapshot, and everything that came after its place of the log."""
+    required = find_stored_requirement(session.config, session.store)
+    protocol = min(snapshot.state.protocol, *(joiner.protocol for joiner in snapshot.joiners))
+    if protocol < required.level:  # earlier releases do not check `protocol_min` when they found a cluster
+        text = (
+            f"the cluster speaks protocol version {protocol}, but this node requires version {required.level}"
+        )
+        return replace(session, refused=f"{text} because {required.reason}; upgrade the other nodes")
     backlog = session.backlog
     session = replace(
         session, state=snapshot.state, synced=snapshot.synced, backlog=(), anchor_ms=local_ms, checkpoints=()
@@ -227,13 +236,14 @@ def _fold(session: Session, sender: NodeId, entry: Entry, local_ms: int) -> Sess
             folded = folding.apply_request(state, entry)
         case _:
             return session
-    return _advanced(session, folded)
+    return _advanced(session, record_changes(state, folded))
 
 
 def _admit(session: Session, snapshot: Snapshot, local_ms: int) -> Session:
     assert session.state is not None
     assert session.view is not None
     folded = folding.apply_snapshot(session.state, snapshot)
+    folded = merge_joiners(record_changes(session.state, folded), snapshot.joiners)
     joined = {j.nodeid for j in snapshot.joiners if j.nodeid in session.view.members}
     synced = tuple(sorted({*session.synced, *joined}))
     return _advanced(replace(session, synced=synced, anchor_ms=local_ms), folded)

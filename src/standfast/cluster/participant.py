@@ -8,7 +8,15 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster import brought_config, inquorate, log, node_work, pending_requests, work_events
+from standfast.cluster import (
+    brought_config,
+    inquorate,
+    log,
+    node_work,
+    pending_requests,
+    store_writing,
+    work_events,
+)
 from standfast.cluster import decide as policy
 from standfast.cluster.coordinator_duties import lead
 from standfast.cluster.entry import Barrier, Entry, label_of
@@ -33,6 +41,7 @@ from standfast.cluster.participant_events import (
     EpochStored,
     Event,
     QuorumSeen,
+    StoreWritten,
     TimePassed,
     Viewed,
     Woke,
@@ -50,6 +59,7 @@ from standfast.cluster.replica import (
 from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.state import GRACE_MS, ClusterState
 from standfast.cluster.state_change_text import Change, changes, in_short, warnings
+from standfast.cluster.store_writing import StoreWork
 from standfast.cluster.view_opening import OPEN_WAIT_MS
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
@@ -73,6 +83,7 @@ class Participant(Struct, frozen=True, kw_only=True):
     session: Session
     own_work: NodeWork
     told: VoteTable
+    store_work: StoreWork = StoreWork()
     services: Comparison | None = None  # of the last step, where this node took part
     gap_until_ms: int | None = None
     grace_until_ms: int | None = None
@@ -89,7 +100,7 @@ class Participant(Struct, frozen=True, kw_only=True):
 
 def create(me: Identity, config: Cluster, document: str) -> Participant:
     """Return the participant of a daemon that just started; `config` is what stands on its disk."""
-    session = Session(me=me, config=config, document=document)
+    session = Session(me=me, config=config, document=document, store=me.store)
     brought = OfferConfig(cluster=config, document=document)
     own_work = NodeWork(disk_version=config.config_version, epoch_kept=me.epoch_seen, brought=brought)
     return Participant(session=session, own_work=own_work, told=vote_table(config))
@@ -116,7 +127,15 @@ def step(
         return replace(node, ended=True), (*effects, *answered, Die(because=session.killed))
     if _ballot(session) is not ballot:
         node = _count_votes(node, effects)
-    node = _act(_lead(node, local_ms, wall_s, effects), effects)
+    if session.state is None and before is not None:
+        node = replace(node, store_work=store_writing.forget_progress(node.store_work))
+    node = _write_store(node, local_ms, effects)
+    node = _act(_lead(node, local_ms, wall_s, effects), local_ms, effects)
+    if node.store_work.answers:
+        state = None if node.ended else node.session.state
+        work, answered = store_writing.release_answers(state, node.store_work, local_ms)
+        node = replace(node, store_work=work)
+        effects = answered + effects if node.ended else effects + answered
     return node, tuple(effects)
 
 
@@ -125,7 +144,9 @@ def next_wake_ms(node: Participant, local_ms: int) -> int | None:
     if node.ended:
         return None
     session = node.session
-    times = [node.gap_until_ms, *node_work.pauses(node.own_work)]
+    times = [node.gap_until_ms, node.store_work.retry_at_ms, *node_work.pauses(node.own_work)]
+    if node.store_work.answers:
+        times.append(node.store_work.answers[0].until_ms)
     if not session.opened and session.view is not None:
         times.append(session.since_ms + OPEN_WAIT_MS)
     if session.state is not None and coordinator(session) == session.me.nodeid:
@@ -169,6 +190,8 @@ def _take(node: Participant, event: Event, local_ms: int, wall_s: int) -> tuple[
             return _quorum_seen(node, event, local_ms)
         case EpochStored():
             return _epoch_stored(node, event, local_ms)
+        case StoreWritten():
+            return replace(node, store_work=store_writing.finish_write(node.store_work, event, local_ms)), []
         case Asked():
             own_work, effects = pending_requests.take(node.own_work, node.session, event.request)
             return replace(node, own_work=own_work), effects
@@ -306,7 +329,16 @@ def _lead(node: Participant, local_ms: int, wall_s: int, effects: list[Effect]) 
     return node if session is node.session else replace(node, session=session)
 
 
-def _act(node: Participant, effects: list[Effect]) -> Participant:
+def _write_store(node: Participant, local_ms: int, effects: list[Effect]) -> Participant:
+    """Write the store if it has changed, before anything else of this step is sent or answered."""
+    work, write = store_writing.start_write(node.session, node.store_work, local_ms)
+    if write is None:
+        return node if work is node.store_work else replace(node, store_work=work)
+    effects.insert(0, write)
+    return replace(node, session=replace(node.session, store=write.records), store_work=work)
+
+
+def _act(node: Participant, local_ms: int, effects: list[Effect]) -> Participant:
     """Compare what the state wants of this node with what is done here, and begin or report what is missing."""
     session, state, services = node.session, node.session.state, None
     own_work = brought_config.weighed(state, session.me.nodeid, node.own_work)
@@ -323,11 +355,20 @@ def _act(node: Participant, effects: list[Effect]) -> Participant:
             config = session.config if state is None else state.config
             own_work = node_work.looked_at(own_work, [service.name for service in config.rm.services])
         effects.append(task)
-    if allowed.begun and (wanted.entries or node.reported):
-        node = _report(node, wanted.entries, effects)
+    entries = wanted.entries + store_writing.report_write(session, node.store_work)
+    if allowed.begun and (entries or node.reported):
+        node = _report(node, entries, effects)
     if own_work.asked:
         own_work, answered = pending_requests.answers(own_work, session)
+        work, answered = store_writing.hold_answers(
+            state, node.store_work, node.own_work.asked, answered, local_ms
+        )
+        node = replace(node, store_work=work)
         effects += answered
+    if wanted.leave and (
+        node.store_work.answers or (node.store_work.keep_temporary and node.store_work.pending)
+    ):
+        wanted = replace(wanted, leave=False)
     if wanted.restart:
         effects += (*pending_requests.end_all(own_work), Restart(because=session.evicted))
     elif wanted.leave:

@@ -5,6 +5,7 @@ Pure. One function of the shell turns each of these into an action.
 
 from msgspec import Struct
 
+from standfast.cluster.durable_store import Store
 from standfast.cluster.entry import Entry
 from standfast.cluster.epoch import Epoch
 from standfast.cluster.state import Outcome
@@ -54,6 +55,17 @@ class KeepEpoch(Struct, frozen=True, tag=True, kw_only=True):
     """Write the epoch to this node's disk so that it survives a loss of power."""
 
     epoch: Epoch
+
+
+class WriteStore(Struct, frozen=True, tag=True, kw_only=True):
+    """Write the durable store: the boot copy before the next effect, then the disk copy, in the order of `number`.
+
+    `keep_temporary`: the cluster stops for a new configuration, and temporary values are to survive that.
+    """
+
+    number: int
+    records: Store
+    keep_temporary: bool = False
 
 
 class UseConfig(Struct, frozen=True, tag=True, kw_only=True):
@@ -117,4 +129,4 @@ Task = (
     | WriteConfig
     | KeepEpoch
 )
-Effect = Task | Send | UseConfig | UseVotes | AnswerRequest | Note | Quit | Restart | Die | Leave
+Effect = Task | WriteStore | Send | UseConfig | UseVotes | AnswerRequest | Note | Quit | Restart | Die | Leave

@@ -144,6 +144,13 @@ class EpochStored(Struct, frozen=True, tag=True, kw_only=True):
     text: str = ""
 
 
+class StoreWritten(Struct, frozen=True, tag=True, kw_only=True):
+    """The WriteStore with this number has been fsynced, or has failed with `error`."""
+
+    number: int
+    error: str = ""
+
+
 class Noticed(Struct, frozen=True, tag=True, kw_only=True):
     """What operators should know of this node and its services has been looked at."""
 
@@ -183,6 +190,7 @@ Event = (
     | ConfigOffered
     | ConfigStored
     | EpochStored
+    | StoreWritten
     | Noticed
     | Surveyed
     | Woke

@@ -51,6 +51,12 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRecord.delays": 3,
     "ServiceRecord.failed_stop": 3,
     "ServiceRecord.removed_in": 3,
+    "ClusterState.store_index": 3,
+    "Hello.config_digest": 3,
+    "Hello.store": 3,
+    "Joiner.store": 3,
+    "Member.store_error": 3,
+    "Member.store_index": 3,
     "ServiceRequest.permanent": 3,
     "Tick.protocol": 3,
 }
@@ -76,7 +82,11 @@ KINDS_SINCE: dict[str, int] = {
     "Delayed": 3,
     "FailedStop": 3,
     "LeftoversStopped": 3,
+    "Objection": 3,
+    "ObjectionsAnswered": 3,
+    "ObjectionsAsked": 3,
     "RecordVersion": 3,
+    "StoreKept": 3,
     "StoredRecord": 3,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").

@@ -6,18 +6,18 @@ Pure. The log's entries change it (log.py), and the opening of a view does (view
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.cluster.durable_store import Store
 from standfast.cluster.entry import Checkpoint, Entry, Hello, Joiner, Lineage
 from standfast.cluster.epoch import Epoch
-from standfast.cluster.feature_level import find_requirement
-from standfast.cluster.operator_decisions import Decisions
+from standfast.cluster.feature_level import find_requirement, find_stored_requirement
 from standfast.cluster.service_situation import Look
 from standfast.cluster.state import (
     PROTOCOL_VERSION,
-    PROTOCOL_VERSION_MIN,
     ClusterState,
     ExpectedRequest,
     Outcome,
     digest,
+    digest_document,
     part_digests,
 )
 from standfast.conf.model import Cluster
@@ -36,7 +36,7 @@ class Identity(Struct, frozen=True, kw_only=True):
     incarnation: Incarnation
     boot_id: BootId
     epoch_seen: Epoch = Epoch()  # the last epoch that this machine remembers from earlier runs
-    decisions: Decisions = Decisions()  # what operators decided, as an earlier daemon of this boot knew it
+    store: Store = ()  # the durable store as this daemon found it
     watchdog_ms: int = 0  # after which its watchdog resets it when nobody pets; 0: it has none
     release: str = ""  # of the package that this daemon was started from
     inherits: bool = False  # an earlier daemon of this boot has left services that may run
@@ -61,6 +61,7 @@ class Session(Struct, frozen=True, kw_only=True):
     me: Identity
     config: Cluster
     document: str
+    store: Store = ()  # this node's own copy of the durable store
     view: View | None = None
     quorate: bool | None = None
     opened: bool = False
@@ -129,6 +130,9 @@ def greeting(session: Session) -> Hello:
     assert session.view is not None
     me, state = session.me, session.state
     lineage = None if state is None else Lineage(state.present_epoch, state.index, digest(state))
+    required = (
+        find_stored_requirement(session.config, session.store) if state is None else find_requirement(state)
+    )
     return Hello(
         view_id=session.view.view_id,
         cluster=me.cluster,
@@ -137,7 +141,7 @@ def greeting(session: Session) -> Hello:
         incarnation=me.incarnation,
         boot_id=me.boot_id,
         protocol=PROTOCOL_VERSION,
-        protocol_min=PROTOCOL_VERSION_MIN if state is None else find_requirement(state).level,
+        protocol_min=required.level,
         epoch_seen=last_epoch(session),
         config_version=session.config.config_version,
         votes=dict(ballot_of(session).table.votes).get(me.nodeid, 0),
@@ -148,6 +152,8 @@ def greeting(session: Session) -> Hello:
         serves=state is not None and any(record.owner == me.nodeid for record in state.services),
         restarting=bool(session.evicted),
         release=me.release,
+        store=session.store if state is None else (),
+        config_digest=digest_document(session.document) if state is None else "",
     )
 
 

@@ -60,6 +60,8 @@ class Member(Struct, frozen=True, kw_only=True):
     told: str = ""  # the last that it told the cluster
     remarks: tuple[Remark, ...] = ()
     surroundings: str = ""  # the last fingerprint of its links and mounts that it told
+    store_index: int = 0  # how far it has written the store, or failed to
+    store_error: str = ""
 
 
 class Boot(Struct, frozen=True):
@@ -305,6 +307,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     relapses: tuple[Relapse, ...] = ()  # of services that have failed lately, sorted by their names
     rollout: Rollout | None = field(default=None, name="tour")  # the one that is under way, or the last
     store: Store = ()
+    store_index: int = 0  # `index` at the last write to the store that members have to confirm
 
     @property
     def present_epoch(self) -> Epoch:
@@ -356,6 +359,11 @@ def without_news(state: ClusterState) -> ClusterState:
 def digest(state: ClusterState) -> str:
     """Return a short fingerprint; equal states, equal fingerprints, on every node."""
     return blake2b(encoded(state, state.protocol), digest_size=16).hexdigest()
+
+
+def digest_document(document: str) -> str:
+    """Return the digest by which two configurations with the same version number are told apart."""
+    return blake2b(document.encode(), digest_size=16).hexdigest()
 
 
 def part_digests(state: ClusterState) -> tuple[str, ...]:

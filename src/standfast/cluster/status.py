@@ -4,6 +4,7 @@ Pure.
 """
 
 from standfast.cluster.cman_status import Addresses, cluster_id, election, membership_of
+from standfast.cluster.durable_store import DRAIN, FREEZE
 from standfast.cluster.participant import Participant
 from standfast.cluster.replica import coordinator, has_begun
 from standfast.cluster.rollout_state import rollout_note
@@ -11,6 +12,7 @@ from standfast.cluster.service_reason import reason_of
 from standfast.cluster.service_situation import situation
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.status_warnings import releases, unproven_by_deeds, worries
+from standfast.cluster.stored_services import find_lifetime, find_state_lifetime, list_defaults
 from standfast.cluster.victim_text import victim_text
 from standfast.conf.model import Cluster
 from standfast.fencing.device_checks import alarms, in_force
@@ -44,8 +46,16 @@ def status(node: Participant, time_s: int, *, addresses: Addresses, clients: int
         now_ms = state.now_ms + max(0, time_s - state.wall_s) * 1000
         around = situation(state, now_ms)
         occupied = occupancy(around.around)
+        defaults = list_defaults(state)
         services = tuple(
-            _service(record, state, around, occupied, node.turns.get(record.name))
+            _service(
+                record,
+                state,
+                around,
+                occupied,
+                node.turns.get(record.name),
+                default=defaults.get(record.name),
+            )
             for record in state.services
         )
     return Status(
@@ -65,6 +75,7 @@ def status(node: Participant, time_s: int, *, addresses: Addresses, clients: int
         time_s=time_s,
         election=election(node, config, clients),
         locked=state is not None and state.locked,
+        protocol=0 if state is None else state.protocol,
     )
 
 
@@ -97,6 +108,7 @@ def _nodes(node: Participant, config: Cluster, addresses: Addresses, time_s: int
                 manager=takes_part and _is_online(node, nodeid) and session.quorate is True,
                 victim=victim is not None,
                 drained=drained,
+                drain_lifetime=find_lifetime(state, DRAIN, str(nodeid)) if state and drained else "",
                 decides=nodeid == decider,
                 release=told.get(nodeid, ""),
                 note=_note(node, nodeid, time_s, drained=drained),
@@ -145,7 +157,13 @@ def _alarms(state: ClusterState, time_s: int) -> tuple[str, ...]:
 
 
 def _service(
-    record: ServiceRecord, state: ClusterState, around: Situation, occupied: Occupancy, turned_s: int | None
+    record: ServiceRecord,
+    state: ClusterState,
+    around: Situation,
+    occupied: Occupancy,
+    turned_s: int | None,
+    *,
+    default: str | None,
 ) -> ServiceStatus:
     """One service; a migrating one is shown where it goes.
 
@@ -163,4 +181,6 @@ def _service(
         partial=record.is_partial,
         because=reason_of(record, state, around, occupied),
         under_way=record.intent is not None,
+        state_lifetime=find_state_lifetime(state, record, default),
+        freeze_lifetime=find_lifetime(state, FREEZE, record.name) if record.frozen else "",
     )

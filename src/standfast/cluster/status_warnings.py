@@ -99,6 +99,8 @@ def _of(relapse: Relapse, state: ClusterState, time_s: int) -> str:
 def _remarks(state: ClusterState, me: NodeId) -> Iterator[str]:
     """What nodes say of themselves, and the others of their services; this node's own services are told beside them."""
     for member in state.members:
+        if member.store_error:
+            yield f"{state.name_of(member.nodeid)}: operators' decisions cannot be stored: {member.store_error}"
         for remark in member.remarks:
             if not remark.service:
                 yield f"{state.name_of(member.nodeid)}: {remark.text}"

@@ -16,6 +16,7 @@ from standfast.cluster.entry import (
 )
 from standfast.cluster.remarks import Remarked
 from standfast.cluster.rollout_state import RolloutReported
+from standfast.cluster.store_replication import StoreKept
 from standfast.cluster.surroundings import Surrounded
 from standfast.services.proposal import (
     Changed,
@@ -38,6 +39,8 @@ def last_word(fact: Fact) -> str:
     match fact:
         case EpochKept():
             return "it had noted who takes part"
+        case StoreKept():
+            return "it had written the durable store"
         case FenceResult():
             return f"it had {'fenced' if fact.fenced else 'failed to fence'} node {fact.victim}"
         case FenceChecked():

@@ -3,6 +3,7 @@
 Pure.
 """
 
+from collections import Counter
 from operator import attrgetter
 
 from msgspec.structs import replace
@@ -10,9 +11,10 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Hello, Joiner, Lineage, Open, Snapshot
 from standfast.cluster.epoch import remembers_nothing_later
 from standfast.cluster.founding import form
-from standfast.cluster.operator_decisions import with_decisions
-from standfast.cluster.releases import SERVES_SINCE
+from standfast.cluster.releases import CONTENT_SINCE, SERVES_SINCE
 from standfast.cluster.replica import Session, ballot_of
+from standfast.cluster.state import PROTOCOL_VERSION
+from standfast.cluster.stored_decisions import find_clean_absences, restore_at_founding
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_majority
 
@@ -58,7 +60,14 @@ def open_view(session: Session, nodes: frozenset[NodeId]) -> Session:
     # Of two parts that went on, the one of the later view had a majority that knew nothing of the other.
     _, best = max(
         latest,
-        key=lambda pair: (_is_needed(pair[1], heard), pair[1].epoch, pair[1].index, sizes[pair[1]], -pair[0]),
+        key=lambda pair: (
+            _rank_configuration(pair[1], heard),
+            _is_needed(pair[1], heard),
+            pair[1].epoch,
+            pair[1].index,
+            sizes[pair[1]],
+            -pair[0],
+        ),
     )
     winners = tuple(sorted(nodeid for nodeid, lineage in with_state if lineage == best))
     if session.me.nodeid in winners:
@@ -100,7 +109,7 @@ def founding(session: Session, wall_s: int) -> Snapshot | None:
     hellos = _related(session)
     epoch = 1 + max(h.epoch_seen.number for h in hellos)
     listed = {n.nodeid: n.name for n in session.config.nodes}
-    own = [h for h in hellos if listed.get(h.nodeid) == h.name]
+    own = [h for h in _select_capable(hellos) if listed.get(h.nodeid) == h.name]
     if not is_majority(ballot_of(session), {h.nodeid for h in own}):
         return None  # the engine counts daemons of another cluster, too; they know nothing of what this one has agreed
     welcome = [h for h in own if _is_blank(h)]
@@ -113,8 +122,9 @@ def founding(session: Session, wall_s: int) -> Snapshot | None:
         present=frozenset(h.nodeid for h in welcome),
         ballot=ballot_of(session),
         wall_s=wall_s,
+        clean=find_clean_absences(session.config, ballot_of(session), own) - set(view.members),
     )
-    state = with_decisions(state, session.me.decisions)
+    state = restore_at_founding(state, (h.store for h in own))
     return Snapshot(
         view_id=view.view_id,
         as_of=session.position,
@@ -133,13 +143,34 @@ def founder(session: Session) -> NodeId | None:
     """The node that makes the first state: the one with the newest configuration, of those the one that was there last.
 
     Two files may have the same number; the one that the cluster acknowledged is with the nodes that remember it.
+    Among those, the content that most nodes have wins.
     While a node that has to restart holds a newer one, nobody is: it will be back, and an acknowledged update is not lost.
     """
     hellos = _related(session)
+    capable = _select_capable(hellos)
+    if any(h.arbiter or 2 * sum(other.votes for other in capable) > h.votes_total for h in capable):
+        hellos = capable
+    compares = all(h.protocol >= CONTENT_SINCE for h in hellos)
+    copies = Counter(h.config_digest for h in hellos if compares and h.config_digest)
     newest = max(
-        hellos, key=lambda h: (h.config_version, h.epoch_seen, _is_blank(h), -h.nodeid), default=None
+        hellos,
+        key=lambda h: (h.config_version, h.epoch_seen, copies[h.config_digest], _is_blank(h), -h.nodeid),
+        default=None,
     )
     return newest.nodeid if newest is not None and _is_blank(newest) else None
+
+
+def _select_capable(hellos: tuple[Hello, ...]) -> tuple[Hello, ...]:
+    """Return the nodes that reach the highest feature level that any of them requires, of those that this release has."""
+    level = max((h.protocol_min for h in hellos if h.protocol_min <= PROTOCOL_VERSION), default=0)
+    return tuple(h for h in hellos if h.protocol >= level)
+
+
+def _rank_configuration(lineage: Lineage, heard: list[Hello]) -> int:
+    """Of two nodes that each went on alone, the one with the higher config_version wins: it may have acknowledged it."""
+    if not all(h.two_node and h.protocol >= CONTENT_SINCE for h in heard):
+        return 0
+    return max(h.config_version for h in heard if h.lineage == lineage)
 
 
 def _sort_out(session: Session, nodes: frozenset[NodeId]) -> Session:

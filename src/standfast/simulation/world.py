@@ -19,8 +19,18 @@ from standfast.cluster.participant_effects import (
     Send,
     UseConfig,
     UseVotes,
+    WriteStore,
 )
-from standfast.cluster.participant_events import Asked, Delivered, Event, QuorumSeen, TimePassed, Viewed, Woke
+from standfast.cluster.participant_events import (
+    Asked,
+    Delivered,
+    Event,
+    QuorumSeen,
+    StoreWritten,
+    TimePassed,
+    Viewed,
+    Woke,
+)
 from standfast.cluster.replica import Identity
 from standfast.cluster.state import ClusterState, OperatorRequest
 from standfast.engine.contract import EngineEvent, Message, Notice, Quorum
@@ -357,6 +367,10 @@ class World:
                 self.counts["daemons: evicted"] += 1
                 self.kill_daemon(machine)
                 self.time.call_in(self._rng.randint(*RESTART_MS), lambda: self.start_daemon(machine))
+            case WriteStore(number=number):
+                self.time.call_in(
+                    1, partial(self.feed, machine, daemon.incarnation, StoreWritten(number=number))
+                )
             case UseVotes():
                 daemon.port.configure(effect.table)
             case Die():

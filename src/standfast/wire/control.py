@@ -244,6 +244,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     time_s: int = 0  # Unix time of the answer
     locked: bool = False  # no service starts (clusvcadm -l)
     election: Election | None = None
+    protocol: int = 0  # the cluster protocol version in use; 0 if unknown, or from an earlier release
 
 
 class StatusNews(Struct, frozen=True, tag="status-news"):

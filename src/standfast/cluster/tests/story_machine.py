@@ -4,10 +4,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster import participant as core
+from standfast.cluster.durable_store import ABSENT, Store, expire_records, merge_stores
 from standfast.cluster.entry import Entry, Hello
 from standfast.cluster.epoch import Epoch
-from standfast.cluster.participant_effects import Effect
-from standfast.cluster.participant_events import Event
+from standfast.cluster.participant_effects import Effect, WriteStore
+from standfast.cluster.participant_events import Event, StoreWritten
 from standfast.cluster.replica import Identity
 from standfast.conf.model import Cluster
 from standfast.fencing.domain import AttemptId
@@ -67,6 +68,9 @@ class Machine:
         self.cluster_name = disk.name
         self.disk = disk
         self.epoch_kept = Epoch()
+        self.disk_store: Store = ()
+        self.boot_store: Store = ()
+        self.store_error: str | None = ""  # with which writes to the disk fail; None: they hang
         self.clock = Clock(begin_ms=1_000_000 * nodeid)
         self.wall_off_s = 0
         self.boots = 0
@@ -95,6 +99,7 @@ class Machine:
             incarnation=Incarnation(f"life-{self.nodeid}-{self.lives}"),
             boot_id=BootId(f"boot-{self.nodeid}-{self.boots}"),
             epoch_seen=self.epoch_kept,
+            store=merge_stores([self.disk_store, self.boot_store]),
             inherits=bool(self.truth),
         )
         document = f"version {self.disk.config_version}"
@@ -115,7 +120,17 @@ class Machine:
         """Nothing runs any more, and nothing is remembered but the disk."""
         self.end()
         self.truth = {}
+        self.boot_store = ()
         self.frozen_at_ms = None
+
+    def write_store(self, write: WriteStore) -> None:
+        """Write both copies of the durable store."""
+        self.boot_store = write.records
+        if self.store_error is None:
+            return
+        if not self.store_error:
+            self.disk_store = expire_records(write.records, ABSENT if write.keep_temporary else None)
+        self.waiting.append(StoreWritten(number=write.number, error=self.store_error))
 
     def step(self, event: Event, world_ms: int) -> tuple[Effect, ...]:
         """Give the daemon an event; return what it wants done."""

@@ -46,6 +46,7 @@ def request_of(
                 service=ServiceName(name),
                 asked_by=nodeid_of(options["by"]),
                 target=nodeid_of(options["on"]) if "on" in options else None,
+                permanent=options.get("how") == "permanent",
             )
         case "leave", [nodeid]:
             return LeaveRequest(

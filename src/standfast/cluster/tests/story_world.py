@@ -23,6 +23,7 @@ from standfast.cluster.participant_effects import (
     UseConfig,
     UseVotes,
     WriteConfig,
+    WriteStore,
 )
 from standfast.cluster.participant_events import (
     Asked,
@@ -263,6 +264,8 @@ class StoryWorld:
                     self.lines.append(f"node {nodeid} writes epoch {effect.epoch.number}")
                 else:
                     self.stored(machine, "epoch", ok=True)
+            case WriteStore():
+                machine.write_store(effect)
             case UseConfig():
                 pass
             case UseVotes(table=table):
@@ -287,6 +290,7 @@ class StoryWorld:
                 machine.truth = {}
             case Leave():
                 self.lines.append(f"node {nodeid} leaves")
+                machine.boot_store = ()
                 assert not machine.truth, f"node {nodeid} leaves with {machine.truth}"
                 self.end_daemon(machine, DepartureReason.LEAVE)
             case _:

@@ -6,9 +6,9 @@ from standfast.cluster.apply import apply_observation
 from standfast.cluster.entry import Joiner, Observation
 from standfast.cluster.failure_forecast import vital_nodes
 from standfast.cluster.membership import admit
-from standfast.cluster.operator_decisions import are_kept, decisions_in, with_decisions
 from standfast.cluster.rollout_state import RolloutReported, after_report, rollout_note, rollout_warning
 from standfast.cluster.state import ClusterState
+from standfast.cluster.stored_decisions import record_changes, restore_at_founding
 from standfast.cluster.tests.test_late_entries import state_after
 from standfast.wire.rollout import LINES_MAX, Rollout, RolloutChange, RolloutOrder, RolloutPhase, RolloutVerb
 
@@ -100,8 +100,10 @@ def test_rollout_ends_when_a_node_comes_back_with_an_earlier_release() -> None:
 
 def test_rollout_that_one_daemon_remembers_waits_for_an_operator() -> None:
     before, state = state_after(), ordered(state_after())
-    assert not are_kept(before, replace(before, rollout=BEGUN))
-    assert with_decisions(before, decisions_in(state)).rollout.stopped == "all daemons began anew at once"
+    assert (
+        restore_at_founding(before, [record_changes(before, state).store]).rollout.stopped
+        == "all daemons began anew at once"
+    )
 
 
 def test_of_three_nodes_none_is_vital_until_one_is_gone() -> None:

@@ -1,8 +1,11 @@
 """How an operator's request ended, as the answer on the control socket."""
 
-from standfast.cluster.state import Outcome
+from standfast.cluster.feature_level import Requirement, describe_unmet
+from standfast.cluster.releases import STORE_SINCE
+from standfast.cluster.state import ClusterState, Outcome
+from standfast.cluster.stored_services import STORED_OPERATIONS
 from standfast.node.control.peer_credentials import GROUP, SERVICE_GROUP, Rights
-from standfast.wire.control import Acknowledged, Answer, Failure
+from standfast.wire.control import Acknowledged, Answer, Failure, OperatePermanently
 from standfast.wire.operations import Code
 
 
@@ -50,3 +53,11 @@ def denied(needed: Rights) -> Failure:
     who = f'the groups "{SERVICE_GROUP}" and "{GROUP}"' if needed is Rights.SERVICES else f'group "{GROUP}"'
     text = f"only root and the members of {who} may do this; become one of them"
     return Failure(code="permission-denied", text=text)
+
+
+def check_permanent(call: OperatePermanently, state: ClusterState | None) -> Failure | None:
+    """Return why an operation cannot be made permanent; None if it can."""
+    if call.operation not in STORED_OPERATIONS:
+        return refused(f"{call.operation} cannot be permanent; only enable, disable, freeze and unfreeze can")
+    unmet = "" if state is None else describe_unmet(Requirement(STORE_SINCE, "a permanent decision"), state)
+    return Failure(code="upgrade-needed", text=unmet) if unmet else None

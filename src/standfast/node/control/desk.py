@@ -25,7 +25,15 @@ from standfast.cluster.status import status
 from standfast.cluster.why_not_elsewhere import other_places
 from standfast.ids import Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Removed, step
-from standfast.node.control.answers import acknowledged, changed, denied, ending, failed, refused
+from standfast.node.control.answers import (
+    acknowledged,
+    changed,
+    check_permanent,
+    denied,
+    ending,
+    failed,
+    refused,
+)
 from standfast.node.control.config_desk import ConfigDesk
 from standfast.node.control.control_socket import Reply
 from standfast.node.control.desk_context import Surroundings
@@ -61,6 +69,7 @@ from standfast.wire.control import (
     LockServices,
     Moves,
     Operated,
+    OperatePermanently,
     OperateService,
     PlanOperation,
     Progress,
@@ -301,6 +310,11 @@ class Desk:
         if call.target is not None and target is None:
             reply(self._unknown_node(call.target))
             return
+        if isinstance(call, OperatePermanently) and (
+            failure := check_permanent(call, self._participant().session.state)
+        ):
+            reply(failure)
+            return
         request = ServiceRequest(
             id=self._requests.new_id(),
             operation=call.operation,
@@ -308,6 +322,7 @@ class Desk:
             asked_by=self._nodeid,
             target=target,
             by_domain=isinstance(call, OperateService) and call.by_domain,
+            permanent=isinstance(call, OperatePermanently),
         )
         if isinstance(call, PlanOperation):
             self._move_planner.ask(request, reply, reply)
@@ -344,11 +359,16 @@ class Desk:
             id=self._requests.new_id(), asked_by=self._nodeid, nodeid=nodeid, drained=call.drained
         )
 
+        def settle(moves: Moves, outcome: Outcome) -> None:
+            if outcome.code is Code.SUCCESS and outcome.text:
+                reply(Progress(f"warning: {outcome.text}"))
+            reply(moves if outcome.code is Code.SUCCESS else failed(outcome))
+
         def go_on(moves: Moves) -> None:
             if call.plan:
                 reply(moves)
             else:
-                self._ask(request, lambda done: reply(moves if done.code is Code.SUCCESS else failed(done)))
+                self._ask(request, lambda done: settle(moves, done))
 
         self._move_planner.ask(request, reply, go_on)
 

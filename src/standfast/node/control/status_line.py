@@ -3,6 +3,7 @@
 Pure.
 """
 
+from standfast.cluster.durable_store import FREEZE, get_record
 from standfast.cluster.participant import Participant, permission
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.ids import ServiceName
@@ -38,7 +39,7 @@ def is_frozen(node: Participant, service: ServiceName) -> bool:
     """Whether a service is to be left alone; without a state, by what operators had decided before."""
     state = node.session.state
     if state is None:
-        return service in node.session.me.decisions.frozen
+        return bool(get_record(node.session.store, FREEZE, service).value)
     record = state.service(service)
     return record is not None and record.frozen
 

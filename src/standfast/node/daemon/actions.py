@@ -26,6 +26,7 @@ from standfast.cluster.participant_effects import (
     UseConfig,
     UseVotes,
     WriteConfig,
+    WriteStore,
 )
 from standfast.cluster.participant_events import (
     ConfigLaidOut,
@@ -33,6 +34,7 @@ from standfast.cluster.participant_events import (
     ConfigStored,
     EpochStored,
     Event,
+    StoreWritten,
 )
 from standfast.cluster.releases import PACKED_SINCE
 from standfast.cluster.replica import spoken
@@ -52,6 +54,7 @@ from standfast.node.files.conf_versions import has_drifted, keep_version
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.log_rate_limit import Streak
 from standfast.node.files.place import Place
+from standfast.node.files.store_files import write_boot_copy, write_disk_copy
 from standfast.node.stall_detection import clock_ms
 from standfast.wire.config import Updated, UpdateRejected
 from standfast.wire.control import Answer
@@ -93,6 +96,8 @@ class Actions:
         self._tasks = tasks
         self._tell = tell
         self._end = end
+        self._store_lock = asyncio.Lock()
+        self._store_error = ""
         self._unwritten = Streak()  # of tries to write cluster.conf
         self._newcomers = services.newcomers
 
@@ -115,6 +120,9 @@ class Actions:
                 self._tasks.create_task(self._write_config(version, document))
             case KeepEpoch(epoch=epoch):
                 self._tasks.create_task(self._keep_epoch(epoch))
+            case WriteStore(records=records):
+                error = write_boot_copy(self._place, self._participant().session.me.boot_id, records)
+                self._tasks.create_task(self._write_store(effect, error))
             case UseConfig(cluster=cluster, document=document):
                 self._tasks.create_task(self._keep_version(cluster.config_version, document))
                 self._workshop.use(cluster)
@@ -218,6 +226,16 @@ class Actions:
                 f"left as it is, and not used; see: standfast config diff"
             )
             self._history.add("config.drifted", self._nodename, text)
+
+    async def _write_store(self, write: WriteStore, error: str) -> None:
+        async with self._store_lock:
+            if write.number < self._participant().store_work.started:
+                return  # a later write is waiting, and includes this one
+            error = await asyncio.to_thread(write_disk_copy, self._place, write) or error
+        if error and error != self._store_error:
+            self._history.add("decisions.not-written", self._nodename, error)
+        self._store_error = error
+        self._tell(StoreWritten(number=write.number, error=error))
 
     async def _keep_epoch(self, epoch: Epoch) -> None:
         text = ""

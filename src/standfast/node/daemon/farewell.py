@@ -28,7 +28,8 @@ from standfast.node.daemon.sender import Sender
 from standfast.node.daemon.watchdog_keeper import Keeper
 from standfast.node.fencing.attempts import Attempts
 from standfast.node.files.event_history import NodeHistory
-from standfast.node.files.operator_decisions import Memory
+from standfast.node.files.place import place_under
+from standfast.node.files.store_files import remove_boot_copy
 from standfast.node.services.all_services import Workshop
 from standfast.wire.control import Acknowledged, Failure
 
@@ -51,7 +52,6 @@ class Farewell:
         attempts: Attempts,
         follower: Follower | None,
         keeper: Keeper,
-        memory: Memory,
         desk: Desk,
         history: NodeHistory,
         tasks: asyncio.TaskGroup,
@@ -65,7 +65,6 @@ class Farewell:
         self._attempts = attempts
         self._follower = follower
         self._keeper = keeper
-        self._memory = memory
         self._desk = desk
         self._history = history
         self._tasks = tasks
@@ -118,7 +117,7 @@ class Farewell:
         return ending
 
     def _has_left(self) -> None:
-        self._memory.forget()
+        remove_boot_copy(place_under(self._prefix))
         self._desk.tell_leavers(Acknowledged("left the cluster"))
 
     async def _stay_behind(self, left: tuple[ServiceName, ...]) -> Stuck:

@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from standfast.cluster import participant as core
 from standfast.cluster.cman_status import Addresses
 from standfast.cluster.entry import encode
-from standfast.cluster.participant_effects import AnswerRequest, Effect
 from standfast.cluster.participant_events import TimePassed, Woke
 from standfast.engine.contract import Engine
 from standfast.engine.corosync.corosync import CorosyncEngine
@@ -30,7 +29,7 @@ from standfast.node.daemon.actions import Actions
 from standfast.node.daemon.corosync_care import CorosyncCare
 from standfast.node.daemon.doctor_report import report
 from standfast.node.daemon.earshot_by_view import complaints
-from standfast.node.daemon.end_reason import Ending, EngineLost, Restarting, Told, reason
+from standfast.node.daemon.end_reason import Ending, EngineLost, Left, Restarting, Told, reason
 from standfast.node.daemon.farewell import Farewell
 from standfast.node.daemon.fence_care import FenceCare
 from standfast.node.daemon.ledger_care import LedgerCare
@@ -48,10 +47,10 @@ from standfast.node.daemon.surroundings_watch import Surveyor
 from standfast.node.daemon.watchdog_keeper import Keeper, Machine
 from standfast.node.descriptor_reserve import Reserve
 from standfast.node.files.addressbook import AddressBook
+from standfast.node.files.boot_server_copy import BootServerCopy
 from standfast.node.files.cluster_conf import drop_staged
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.log import log_everything
-from standfast.node.files.operator_decisions import Memory
 from standfast.node.files.recorder import Record
 from standfast.node.files.rgmanager_log_lines import RgmanagerLog
 from standfast.node.services.event_scripts import EventScripts
@@ -148,6 +147,7 @@ class Daemon:
             tasks,
         )
         self._owner.folded.append(objections.handle_event)
+        self._boot_copy = BootServerCopy(place.prefix, tasks)
         self._desk = Desk(
             nodeid=me.nodeid,
             incarnation=me.incarnation,
@@ -163,6 +163,7 @@ class Daemon:
                 tasks=tasks,
                 follower=follower,
                 path=setup.path,
+                boot_copy=self._boot_copy,
                 is_alone=setup.engine == "solo",
             ),
             fencing=self._fencing.desk,
@@ -174,7 +175,6 @@ class Daemon:
         )
         self._override = OverrideFile(self._desk.take_call, self._history, setup.place.prefix)
         self._addresses = AddressBook()
-        self._memory = Memory(place.decisions, me.boot_id)
         self._scripts = EventScripts(
             agency, lambda: self._owner.participant, history.add, path=setup.path, prefix=place.prefix
         )
@@ -190,7 +190,6 @@ class Daemon:
             attempts=self._fencing.attempts,
             follower=follower,
             keeper=keeper,
-            memory=self._memory,
             desk=self._desk,
             history=history,
             tasks=tasks,
@@ -233,18 +232,13 @@ class Daemon:
             tell=self._owner.take,
             end=self._end,
         )
-
-        def perform(effect: Effect) -> None:
-            if isinstance(effect, AnswerRequest):  # what an operator is told has to outlast this daemon
-                self._memory.look(self._owner.participant.session.state)
-            actions.perform(effect)
-
-        self._owner.begin(perform)
+        self._owner.begin(actions.perform)
         self._reserve.start()
         await self._control.start()
         self._links.start()
         warnings = self._workshop.walker.resource_warnings
-        watches = RemarkWatch(setup.place.prefix, warnings, self._owner.take), Surveyor(self._owner)
+        remarks = RemarkWatch(setup.place.prefix, warnings, self._owner.take, self._boot_copy)
+        watches = remarks, Surveyor(self._owner)
         runs = [part.run() for part in (self._last_word, self._scripts, *watches, self._fencing)]
         for work in (*runs, self._talk(self._hearing), self._talk(self._sender)):
             self._tasks.create_task(work)
@@ -321,6 +315,8 @@ class Daemon:
         self._keeper.ending()
         if not isinstance(ending, Restarting):
             self._keeper.notifier.stopping()
+        if isinstance(ending, Left):
+            await self._boot_copy.wait_for_callbacks()
         ending = await self._farewell.say(ending)
         self._owner.close()
         self._fencing.attempts.cancel_all()
@@ -353,8 +349,8 @@ class Daemon:
         self._tell_standing()
         self._look_whether_it_leaves()
         state = self._owner.participant.session.state
-        self._memory.look(state)
         self._fencing.look(state)
+        self._boot_copy.follow(state)
         self._override.look(state, self._setup.config)
         self._scripts.look()
         self._rgmanager_log.look()

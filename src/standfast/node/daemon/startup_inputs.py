@@ -27,8 +27,8 @@ from standfast.node.daemon.start_signals import StartSignals
 from standfast.node.files.boot_and_epoch import make_room_for_epochs, read_boot_id, read_epoch
 from standfast.node.files.cluster_conf import MODE_MAX
 from standfast.node.files.conf_versions import close_copies, close_file, with_way_back
-from standfast.node.files.operator_decisions import read_decisions
 from standfast.node.files.place import Place, make_folders, place_under, with_own_programs
+from standfast.node.files.store_files import read_store
 from standfast.node.services.dbus import BUS_DEFAULT, BUS_VARIABLE
 from standfast.node.services.trees import TreeStore
 from standfast.node.startstop.unit_handover import take_place
@@ -135,7 +135,7 @@ def restore_identity(place: Place, me: Identity) -> Identity:
     me = replace(
         me,
         epoch_seen=read_epoch(place.epoch),
-        decisions=read_decisions(place.decisions, me.boot_id),
+        store=read_store(place, me.boot_id),
         inherits=any(True for _ in store.load()) or bool(store.damaged()),
     )
     _make_room(place.epoch)

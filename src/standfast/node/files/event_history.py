@@ -41,6 +41,7 @@ LEVELS = {
     "config.not-written": logging.WARNING,
     "config.not-stored": logging.WARNING,
     "config.not-kept": logging.WARNING,
+    "decisions.not-written": logging.WARNING,
     "config.drifted": logging.WARNING,
     "config.not-taken": logging.WARNING,
     "rollout.stopped": logging.WARNING,

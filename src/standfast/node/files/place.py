@@ -37,7 +37,7 @@ class Place(Struct, frozen=True, kw_only=True):
 
     @property
     def decisions(self) -> Path:
-        """What operators decided about services in this boot."""
+        """The copy of the durable store that lasts for this boot."""
         return self.run_dir / "decisions.json"
 
     @property
@@ -74,6 +74,11 @@ class Place(Struct, frozen=True, kw_only=True):
     def epoch(self) -> Path:
         """Holds the last epoch that this node took part in."""
         return self.state_dir / "epoch"
+
+    @property
+    def store(self) -> Path:
+        """The copy of the durable store that survives a power loss."""
+        return self.state_dir / "store.json"
 
     @property
     def race(self) -> Path:

@@ -36,7 +36,6 @@ from standfast.node.daemon.watchdog_keeper import Keeper
 from standfast.node.fencing.attempts import Attempts
 from standfast.node.fencing.devices import Devices
 from standfast.node.files.event_history import NodeHistory
-from standfast.node.files.operator_decisions import Memory
 from standfast.node.files.place import Place, make_folders, place_under
 from standfast.node.services.all_services import Workshop
 from standfast.node.services.gate import Gate
@@ -171,7 +170,6 @@ def end(folder: Path, stop_status: int) -> tuple[Ending, bool, list[Answer], Pla
                 keeper=Keeper(
                     watchdog=None, notices=Notices(), note=place.disorder, boot_id=BOOT, may_run=True
                 ),
-                memory=Memory(place.decisions, BOOT),
                 desk=desk,
                 history=history,
                 tasks=tasks,

@@ -1,0 +1,183 @@
+"""Whether a service is enabled, disabled or frozen, as the durable store records it, and for how long.
+
+Pure; part of `apply`.
+"""
+
+from msgspec.structs import replace
+
+from standfast.cluster.durable_store import DISABLED, ENABLED, FREEZE, SERVICE, YES, StoredRecord, get_record
+from standfast.cluster.releases import STORE_SINCE
+from standfast.cluster.state import ClusterState
+from standfast.cluster.store_replication import update_record, write_record
+from standfast.ids import ServiceName
+from standfast.services.proposal import ServiceRequest
+from standfast.services.record import Flag, Goal, ServiceRecord, ServiceState
+from standfast.services.sorted_records import changed, with_record
+from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP
+from standfast.wire.operations import Operation
+
+STORED_OPERATIONS = frozenset({Operation.ENABLE, Operation.DISABLE, Operation.FREEZE, Operation.UNFREEZE})
+RESTORING = "stored-"  # begins the id of a request by which the cluster itself carries out a stored decision
+
+_FREEZABLE = (ServiceState.STOPPED, ServiceState.STARTED, ServiceState.DISABLED)
+
+
+def record_request(state: ClusterState, request: ServiceRequest) -> ClusterState:
+    """Record a request that has been carried out."""
+    if request.id.startswith(RESTORING):
+        return state
+    is_permanent = request.permanent and state.protocol >= STORE_SINCE
+    return write_record(
+        state, _describe(state, request.service, request.operation, is_permanent=is_permanent)
+    )
+
+
+def record_services(before: ClusterState, state: ClusterState) -> ClusterState:
+    """Record changes that no finished request accounts for, and carry out stored decisions that had to wait."""
+    for service in changed(before.services, state.services):
+        old = before.service(service.name)
+        if old is not None and _is_disabled(old) != _is_disabled(service):
+            state = _record_transition(state, service)
+        if service.failed_stop and service.failed_stop.goal is Goal.DISABLE and not service.removed:
+            state = update_record(state, _describe(state, service.name, Operation.DISABLE))
+        if old is not None and service.removed and not old.removed:
+            state = update_record(state, StoredRecord(SERVICE, service.name))
+            state = update_record(
+                state, StoredRecord(FREEZE, service.name, temporary=YES if service.frozen else "")
+            )
+        if state.protocol < STORE_SINCE:
+            continue
+        if old is None and (record := get_record(state.store, SERVICE, service.name)).value:
+            state = restore_service(state, record)
+        else:
+            state = _enforce(state, service)
+    return state if before.config is state.config else record_deviations(state)
+
+
+def record_deviations(state: ClusterState) -> ClusterState:
+    """Record the services that are not as their autostart says, or are frozen, and have no such record yet."""
+    for name, default in list_defaults(state).items():
+        service = state.service(name)
+        if service is None:
+            continue
+        actual = DISABLED if _is_disabled(service) else ENABLED
+        if actual != default and not get_record(state.store, SERVICE, name).value:
+            state = update_record(state, StoredRecord(SERVICE, name, temporary=actual))
+        if service.frozen and not get_record(state.store, FREEZE, name).value:
+            state = update_record(state, StoredRecord(FREEZE, name, temporary=YES))
+    return state
+
+
+def restore_service(state: ClusterState, record: StoredRecord) -> ClusterState:
+    """Put into effect a record that came from a node's disk."""
+    service = state.service(record.name)
+    if service is None or service.removed:
+        return state
+    if record.kind == FREEZE:
+        service = service if record.value else replace(service, flags=service.flags & ~int(Flag.FROZEN))
+    elif _is_disabled(service) and (record.value or list_defaults(state).get(service.name)) == ENABLED:
+        service = _set_state(service, ServiceState.STOPPED, record)
+    return _enforce(_put(state, service), service)
+
+
+def list_defaults(state: ClusterState) -> dict[ServiceName, str]:
+    """Return ENABLED or DISABLED for each configured service, according to its autostart."""
+    return {service.name: ENABLED if service.autostart else DISABLED for service in state.config.rm.services}
+
+
+def find_state_lifetime(state: ClusterState, service: ServiceRecord, default: str | None) -> str:
+    """Return how long a service stays disabled or enabled; "" if it just follows `default`, its autostart."""
+    if default is None:
+        return ""
+    record = get_record(state.store, SERVICE, service.name)
+    actual = DISABLED if _is_disabled(service) else ENABLED
+    if actual == record.permanent:
+        return PERMANENT
+    return "" if actual == (record.permanent or default) else UNTIL_FULL_STOP
+
+
+def find_lifetime(state: ClusterState, kind: str, name: str) -> str:
+    """Return how long a freeze or a drain that is in effect lasts."""
+    return PERMANENT if get_record(state.store, kind, name).permanent else UNTIL_FULL_STOP
+
+
+def _describe(
+    state: ClusterState, name: ServiceName, operation: Operation, *, is_permanent: bool = False
+) -> StoredRecord:
+    """Any enable or unfreeze ends a permanent disable or freeze: a service in use must return after a power loss."""
+    if operation is Operation.UNFREEZE:
+        return StoredRecord(FREEZE, name)
+    kind = FREEZE if operation is Operation.FREEZE else SERVICE
+    value = {Operation.FREEZE: YES, Operation.DISABLE: DISABLED}.get(operation, ENABLED)
+    permanent = value if is_permanent else get_record(state.store, kind, name).permanent
+    if (
+        value == ENABLED
+        and permanent
+        and (permanent == DISABLED or list_defaults(state).get(name) == ENABLED)
+    ):
+        permanent = ""
+    return StoredRecord(kind, name, permanent=permanent, temporary="" if value == permanent else value)
+
+
+def _record_transition(state: ClusterState, service: ServiceRecord) -> ClusterState:
+    """A service stays disabled in the store if it was merely found running."""
+    if service.removed:
+        return state
+    if _is_disabled(service):
+        return update_record(state, _describe(state, service.name, Operation.DISABLE))
+    is_asked = any(request.operation is Operation.ENABLE for request in _list_requests(state, service.name))
+    if (
+        is_asked
+        or state.protocol < STORE_SINCE
+        or get_record(state.store, SERVICE, service.name).value != DISABLED
+    ):
+        return update_record(state, _describe(state, service.name, Operation.ENABLE))
+    return state
+
+
+def _enforce(state: ClusterState, service: ServiceRecord) -> ClusterState:
+    """Disable or freeze a service as stored, once no operation on it is in progress."""
+    if service.intent is not None or service.removed:
+        return state
+    record = get_record(state.store, SERVICE, service.name)
+    if record.value == DISABLED:
+        if service.state is ServiceState.STOPPED:
+            service = _set_state(service, ServiceState.DISABLED, record)
+            state = _put(state, service)
+        elif service.owner is not None and not service.frozen:
+            if _list_requests(state, service.name):
+                return state
+            request = ServiceRequest(
+                id=f"{RESTORING}{state.epoch}-{state.index}-{service.name}",
+                operation=Operation.DISABLE,
+                service=service.name,
+                asked_by=service.owner,
+            )
+            return replace(state, requests=(*state.requests, request))
+    if (
+        not service.frozen
+        and service.state in _FREEZABLE
+        and get_record(state.store, FREEZE, service.name).value
+    ):
+        return _put(state, replace(service, flags=service.flags | int(Flag.FROZEN)))
+    return state
+
+
+def _set_state(service: ServiceRecord, new: ServiceState, record: StoredRecord) -> ServiceRecord:
+    """A new generation cancels a start that is already proposed; there is none while nodes still probe the service."""
+    word = DISABLED if new is ServiceState.DISABLED else ENABLED
+    because = f"an operator {word} it permanently" if record.permanent == word else f"it was {word} earlier"
+    generation = 0 if service.is_new and service.may_run_on else service.generation + 1
+    return replace(service, state=new, generation=generation, because=because)
+
+
+def _list_requests(state: ClusterState, name: ServiceName) -> list[ServiceRequest]:
+    return [r for r in state.requests if isinstance(r, ServiceRequest) and r.service == name]
+
+
+def _is_disabled(service: ServiceRecord) -> bool:
+    return service.state is ServiceState.DISABLED
+
+
+def _put(state: ClusterState, service: ServiceRecord) -> ClusterState:
+    return replace(state, services=with_record(state.services, service))

@@ -1,0 +1,143 @@
+"""The two files that hold a node's copy of the durable store.
+
+The disk copy is fsynced, and its temporary values are marked as expired. The boot copy, in the run directory, keeps them in
+effect until the node reboots or leaves cleanly. It also has the fields that earlier releases write and read.
+"""
+
+import logging
+from pathlib import Path
+from typing import TypeVar
+
+from msgspec import Struct, field, json
+
+from standfast.cluster.durable_store import (
+    ABSENT,
+    BASELINE,
+    DISABLED,
+    DRAIN,
+    ENABLED,
+    FREEZE,
+    LOCK,
+    ROLLOUT,
+    SERVICE,
+    YES,
+    RecordVersion,
+    Store,
+    StoredRecord,
+    decode_value,
+    expire_records,
+    get_record,
+    merge_stores,
+    put_record,
+)
+from standfast.cluster.participant_effects import WriteStore
+from standfast.cluster.state import Drained
+from standfast.decoding import UnreadableError
+from standfast.ids import BootId
+from standfast.node.files.files import put_in_place, read_record, remove_file, replace_file_durably
+from standfast.node.files.place import Place
+from standfast.wire.rollout import Rollout
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+
+class _Decisions(Struct, frozen=True, kw_only=True):
+    """Operators' decisions in the format of the releases before the store."""
+
+    disabled: tuple[str, ...] = ()
+    enabled: tuple[str, ...] = ()
+    frozen: tuple[str, ...] = ()
+    locked: bool = False
+    drained: tuple[Drained, ...] = ()
+    rollout: Rollout | None = field(default=None, name="tour")
+
+
+class _BootCopy(Struct, frozen=True):
+    boot_id: BootId
+    decisions: _Decisions
+    records: Store | None = None  # None: an earlier release wrote the file
+
+
+class _DiskCopy(Struct, frozen=True):
+    records: Store
+
+
+def read_store(place: Place, boot_id: BootId) -> Store:
+    """Return this node's copy of the store. A damaged file is logged and counts as empty; other nodes have copies."""
+    disk, boot = _read_copy(place.store, _DiskCopy), _read_copy(place.decisions, _BootCopy)
+    stored = () if disk is None else merge_stores([disk.records])
+    if boot is None or boot.boot_id != boot_id:
+        return stored
+    if boot.records is None:
+        return _import_decisions(boot.decisions, stored)
+    return merge_stores([stored, boot.records])
+
+
+def write_boot_copy(place: Place, boot_id: BootId, records: Store) -> str:
+    """Write the boot copy without waiting for a disk, and return "" or the error."""
+    try:
+        put_in_place(place.decisions, json.encode(_BootCopy(boot_id, _export_decisions(records), records)))
+    except OSError as failure:
+        remove_boot_copy(place)  # an outdated copy could vouch for the absence of a node that is back
+        return f"{place.decisions}: {failure.strerror or failure}"
+    return ""
+
+
+def write_disk_copy(place: Place, task: WriteStore) -> str:
+    """Write and fsync the disk copy, and return "" or the error."""
+    records = expire_records(task.records, ABSENT if task.keep_temporary else None)
+    # A rollout's command line may contain secrets, and is of no use after a reboot.
+    records = tuple(record for record in records if record.kind != ROLLOUT or task.keep_temporary)
+    try:
+        replace_file_durably(place.store, json.encode(_DiskCopy(records)))
+    except OSError as failure:
+        return f"{place.store}: {failure.strerror or failure}"
+    return ""
+
+
+def remove_boot_copy(place: Place) -> None:
+    """Let the temporary values expire on this node, as a reboot does."""
+    remove_file(place.decisions)
+
+
+def _read_copy(path: Path, kind: type[T]) -> T | None:
+    try:
+        return read_record(path, kind)
+    except FileNotFoundError:
+        return None
+    except (OSError, UnreadableError) as failure:
+        text = "a service that was disabled or stopped may start; see: clustat"
+        logger.warning(
+            "decisions.unreadable", extra={"file": str(path), "reason": str(failure), "text": text}
+        )
+        return None
+
+
+def _export_decisions(store: Store) -> _Decisions:
+    return _Decisions(
+        disabled=tuple(r.name for r in store if r.kind == SERVICE and r.value == DISABLED),
+        enabled=tuple(r.name for r in store if r.kind == SERVICE and r.value == ENABLED),
+        frozen=tuple(r.name for r in store if r.kind == FREEZE and r.value),
+        locked=bool(get_record(store, LOCK).value),
+        drained=tuple(drain for r in store if r.kind == DRAIN and (drain := decode_value(r, Drained))),
+        rollout=decode_value(get_record(store, ROLLOUT), Rollout),
+    )
+
+
+def _import_decisions(decisions: _Decisions, stored: Store) -> Store:
+    """Convert an earlier release's file. It supersedes `stored`, which is from before a downgrade."""
+    last = max((record.version for record in stored), default=RecordVersion())
+    store: Store = (StoredRecord(BASELINE, version=RecordVersion(last.epoch, last.stamp + 1)),)
+    rollout = "" if decisions.rollout is None else json.encode(decisions.rollout).decode()
+    for record in (
+        *(StoredRecord(SERVICE, name, temporary=DISABLED) for name in decisions.disabled),
+        *(StoredRecord(SERVICE, name, temporary=ENABLED) for name in decisions.enabled),
+        *(StoredRecord(FREEZE, name, temporary=YES) for name in decisions.frozen),
+        *(StoredRecord(DRAIN, str(d.nodeid), permanent=json.encode(d).decode()) for d in decisions.drained),
+        StoredRecord(LOCK, temporary=YES if decisions.locked else ""),
+        StoredRecord(ROLLOUT, temporary=rollout),
+    ):
+        store = put_record(store, record, last)
+    return store
