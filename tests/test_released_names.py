@@ -1,10 +1,15 @@
 """Names of modules that others use: they stay importable, wherever the code lies."""
 
+import re
 import subprocess
 import sys
+import tomllib
 from importlib import import_module
+from importlib.util import find_spec
+from pathlib import Path
 
 import pytest
+from tests.releases import COMMITS, extract_release
 
 ENTRIES = {
     "standfast.agents.fence_esxi": ("run",),
@@ -33,6 +38,7 @@ ENTRIES = {
     "standfast.cli.start": ("ccs", "clustat", "clusvcadm", "cman_tool", "fence_tool", "standfast"),
     "standfast.node.daemon": ("run",),
     "standfast.node.rg_test": ("run",),
+    "standfast.ricci.program": ("run",),
 }
 """What programs outside of the package, and scripts of administrators, import."""
 
@@ -65,10 +71,28 @@ def test_agent_runs_by_its_name_alone(name: str) -> None:
     assert "<resource-agent" in subprocess.run(words, capture_output=True, check=True, text=True).stdout
 
 
-def test_daemon_of_an_earlier_release_finds_its_fork_server() -> None:
+@pytest.mark.parametrize("module", ["server", "fork_server"])
+def test_daemon_of_an_earlier_release_finds_its_fork_server(module: str) -> None:
     """It starts that by this name, also after the package was replaced under it."""
-    words = (sys.executable, "-m", "standfast.agents.server")
+    words = (sys.executable, "-m", f"standfast.agents.{module}")
     ended = subprocess.run(
         words, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=30
     )
     assert "No module" not in ended.stderr
+
+
+@pytest.mark.parametrize("release", COMMITS)
+def test_entry_points_and_units_of_a_release_still_resolve(release: int, tmp_path: Path) -> None:
+    source = extract_release(release, tmp_path / "source", "pyproject.toml", "systemd")
+    for entry in tomllib.loads((source / "pyproject.toml").read_text())["project"]["scripts"].values():
+        module, function = entry.split(":")
+        assert callable(getattr(import_module(module), function))
+    units = "".join(file.read_text() for file in (source / "systemd").rglob("*") if file.is_file())
+    assert [name for name in re.findall(r"-m (standfast[\w.]+)", units) if find_spec(name) is None] == []
+
+
+@pytest.mark.parametrize(
+    "module", ["agents.servers.cron_runner", "node.corosync.packet_size", "cli.rollout.__main__"]
+)
+def test_program_that_a_running_daemon_of_protocol_2_starts_exists(module: str) -> None:
+    assert find_spec(f"standfast.{module}") is not None

@@ -1,4 +1,4 @@
-"""The control socket speaks with commands and daemons of earlier releases, since an upgrade replaces them one by one."""
+"""The control socket and the management agent stay compatible with earlier releases."""
 
 import re
 from pathlib import Path
@@ -7,11 +7,17 @@ from typing import get_args
 import pytest
 from msgspec import Struct
 from msgspec.structs import fields
+from tests.releases import COMMITS
 
-from standfast.wire.control import Answer, Call
+from standfast.wire import control, ricci
 
-RELEASED = Path(__file__).parent / "golden/control_socket/released.txt"
-"""A line for each record of the first release: name, tag, and its fields with their types; `!` where one must be there."""
+RELEASED = Path(__file__).parent / "golden/control_socket"
+"""A file for each interface and release, a line for each record: name, tag, and fields with types; `!`: required."""
+
+INTERFACES = {
+    **{f"released-{one}": control for one in COMMITS},
+    **{f"ricci-{one}": ricci for one in COMMITS if one > 1},
+}
 
 
 def records(kind: object) -> dict[str, type[Struct]]:
@@ -39,10 +45,12 @@ def _name(kind: object) -> str:
     return kind.__name__ if isinstance(kind, type) and not get_args(kind) else str(kind)
 
 
-@pytest.mark.parametrize("line", RELEASED.read_text().splitlines(), ids=lambda line: line.split()[0])
-def test_record_of_the_first_release_is_still_spoken(line: str) -> None:
-    name, tag, *released = line.split()
-    now = records(Call | Answer)[name]
-    assert str(now.__struct_config__.tag) == tag
-    assert set(released) - described(now) == set()
-    assert [field for field in described(now) - set(released) if "!" in field] == []
+@pytest.mark.parametrize("file", INTERFACES)
+def test_released_records_are_still_understood(file: str) -> None:
+    current = records(INTERFACES[file].Call | INTERFACES[file].Answer)
+    for line in (RELEASED / f"{file}.txt").read_text().splitlines():
+        name, tag, *released = line.split()
+        now = current[name]
+        assert str(now.__struct_config__.tag) == tag, name
+        assert set(released) - described(now) == set(), name
+        assert [field for field in described(now) - set(released) if "!" in field] == [], name

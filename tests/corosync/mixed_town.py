@@ -1,19 +1,19 @@
-"""A cluster on corosync whose nodes each have release 0.1.0, from the checkout's history, or this one."""
+"""A cluster on corosync whose nodes each run an earlier release or the checkout."""
 
 import re
 import sys
 import sysconfig
 import tempfile
 import venv
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from tests.corosync.booted import ROOT
-from tests.corosync.packaged import released_source
 from tests.corosync.storm_lab import need_corosync, storm_town
 from tests.corosync.storm_town import Town
 from tests.corosync.waiting import WAIT_S_MAX, eventually
+from tests.releases import COMMITS, CURRENT, extract_release, has_history
 
 from standfast.lab.client_protocol import DaemonAction
 
@@ -25,9 +25,9 @@ class Releases:
     """A Python that finds on each node the release which is installed there, for daemon, agents and commands alike."""
 
     def __init__(self, folder: Path) -> None:
-        source = released_source(folder / "first")
-        self.are_two = not (source / "version.py").exists()  # else the history is cut off
-        self.first, self.this = source / "src", ROOT / "src"
+        self.are_distinct = has_history()
+        self.sources = {one: extract_release(one, folder / str(one), "src") / "src" for one in COMMITS}
+        self.sources[CURRENT] = ROOT / "src"
         venv.create(folder / "venv", symlinks=True)
         self.python = folder / "venv/bin/python"
         packages = folder / f"venv/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages"
@@ -46,6 +46,7 @@ class MixedTown:
     def __init__(self, town: Town, releases: Releases) -> None:
         self.town = town
         self.releases = releases
+        self.installed: dict[str, int] = {}
 
     def typed(self, on: str, line: str) -> str:
         """Run a command of the release that a node has; it has to succeed."""
@@ -54,26 +55,33 @@ class MixedTown:
         assert done.returncode == 0, f"{on}: {line}\n{done.stdout}{done.stderr}"
         return done.stdout
 
-    def put(self, on: str, source: Path) -> None:
+    def put(self, on: str, release: int) -> None:
         """Replace the files, as a package does; the daemon does not know yet."""
-        self.town.shell(on, f"ln -sfn {source} {INSTALLED}")
+        self.town.shell(on, f"ln -sfn {self.releases.sources[release]} {INSTALLED}")
+        self.installed[on] = release
 
-    def install(self, on: str, source: Path) -> None:
+    def install(self, on: str, release: int) -> None:
         """Replace the files and the daemon. The one before may have begun a moment ago, and still read its files."""
         eventually(lambda: self._has_loaded_its_agents(on), what=f"the agents' server of {on}")
-        self.put(on, source)
+        self.put(on, release)
         self.typed(on, "standfast daemon restart")
         self.all_take_part()
 
+    def install_all(self, releases: Sequence[int]) -> None:
+        """Give each node its release, restarting only the daemons whose release changes."""
+        for name, release in zip(self.town.names, releases, strict=True):
+            if self.installed[name] != release:
+                self.install(name, release)
+
     def _has_loaded_its_agents(self, on: str) -> bool:
-        """Whether the fork server, under the name that it has in either release, waits for work."""
+        """Whether the fork server, under the name that it has in any release, waits for work."""
         states = self.town.node(on).run(["ps", "-e", "-ww", "-o", "stat,args"], timeout_s=WAIT_S_MAX).stdout
         return bool(re.search(r"^S.* -m standfast\.agents\.(fork_)?server$", states, re.MULTILINE))
 
-    def start(self, source: Path) -> None:
+    def start(self, release: int) -> None:
         """Start all daemons, of this release."""
         for name in self.town.names:
-            self.put(name, source)
+            self.put(name, release)
         for name in self.town.names:
             self.town.lab.operate_daemon(name, DaemonAction.START)
         self.all_take_part()
@@ -102,14 +110,14 @@ class MixedTown:
 
 
 @contextmanager
-def mixed_town(*, agent: str = "", more: str = "") -> Iterator[MixedTown]:
-    """Three nodes of the first release, whose service runs."""
+def mixed_town(release: int, *, agent: str = "", more: str = "") -> Iterator[MixedTown]:
+    """Three nodes of one release, whose service runs."""
     need_corosync()
     with tempfile.TemporaryDirectory(prefix="sf-releases-", dir="/tmp") as folder:
         Path(folder).chmod(0o755)
         releases = Releases(Path(folder))
         with storm_town(3, start=False, python=str(releases.python), agent=agent, more=more) as town:
             mixed = MixedTown(town, releases)
-            mixed.start(releases.first)
+            mixed.start(release)
             town.owner()
             yield mixed

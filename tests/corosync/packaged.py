@@ -5,13 +5,12 @@ import re
 import subprocess
 import sys
 import sysconfig
-import warnings
 from collections.abc import Sequence
 from pathlib import Path
 
 from tests.corosync.booted import KEY, ROOT, BootedMachine
+from tests.releases import COMMITS, extract_release
 
-RELEASED = "24afcb7"  # the oldest release whose clusters exist; everything since must go on beside it
 WITHOUT_A_PACKAGE = "Installing without a package"
 LIBRARIES = "/var/lib/libraries"
 TYPED_S_MAX = 400.0  # pip compiles a whole package, beside everything else that the suite does
@@ -28,26 +27,9 @@ for word; do case $word in /*) echo "$word" ;; esac; done | tar -cPf /root/sent.
 """
 
 
-def reaches_release() -> bool:
-    """Whether the checkout's history has the oldest release. Where not, as in a shallow clone, a warning says so."""
-    words = ("git", "-C", str(ROOT), "cat-file", "-e", RELEASED)
-    if subprocess.run(words, capture_output=True, check=False).returncode == 0:
-        return True
-    warnings.warn(
-        f"the history of this checkout does not reach {RELEASED}: the upgrade begins with HEAD instead, and no nodes "
-        f"of two releases meet; git fetch --unshallow brings the rest",
-        stacklevel=2,
-    )
-    return False
-
-
 def released_source(folder: Path) -> Path:
-    """Return a folder with the source of the oldest release; of this one, where the history does not reach that."""
-    folder.mkdir()
-    words = ("git", "-C", str(ROOT), "archive", RELEASED if reaches_release() else "HEAD")
-    archive = subprocess.run(words, capture_output=True, check=False)
-    subprocess.run(("tar", "--extract", "--directory", str(folder)), input=archive.stdout, check=True)
-    return folder
+    """Create a directory with the source of the oldest release."""
+    return extract_release(min(COMMITS), folder)
 
 
 def commands(page: str, heading: str, kind: str = "bash") -> tuple[str, ...]:

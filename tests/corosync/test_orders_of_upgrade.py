@@ -1,12 +1,12 @@
-"""Nodes of release 0.1.0 and of this one on corosync: in every order of nodes, forth and back, and when one is lost."""
+"""Real daemons of all releases on corosync: upgrades, downgrades, fencing, and the required feature level."""
 
 from collections.abc import Iterator
-from itertools import permutations
 
 import pytest
 from tests.corosync.mixed_town import MixedTown, mixed_town
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_town import SERVICE, now_ms
+from tests.releases import COMMITS, CURRENT
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -18,34 +18,38 @@ ON_ITS_WAY = (
 
 @pytest.fixture(name="cluster", scope="module")
 def _cluster() -> Iterator[MixedTown]:
-    with mixed_town() as mixed:
+    with mixed_town(min(COMMITS)) as mixed:
         yield mixed
 
 
 @pytest.fixture(name="mixed")
 def _mixed(cluster: MixedTown) -> Iterator[MixedTown]:
-    """Each test finds the first release on all nodes, and leaves it there."""
+    """The shared cluster, with whatever releases the previous test installed."""
     cluster.town.begin()
     yield cluster
     print(cluster.town.log())
 
 
-def upgraded(mixed: MixedTown) -> set[str]:
-    """The nodes whose daemons say which release they are: that of 0.1.0 does not."""
-    statuses = {name: mixed.town.status(name) for name in NODES}
-    return {name for name, status in statuses.items() if any(n.local and n.release for n in status.nodes)}
+def find_release(mixed: MixedTown, name: str) -> int:
+    """Return the release of a node's running daemon, judging by the fields that its status has."""
+    status = mixed.town.status(name)
+    return (
+        CURRENT if status.protocol else 2 if any(node.local and node.release for node in status.nodes) else 1
+    )
 
 
-@pytest.mark.parametrize("order", list(permutations(NODES)), ids="-".join)
-def test_upgrade_and_the_way_back_touch_no_service(mixed: MixedTown, order: tuple[str, ...]) -> None:
-    town, releases = mixed.town, mixed.releases
-    for source in (releases.this, releases.first):
+@pytest.mark.parametrize("first", range(len(NODES)))
+@pytest.mark.parametrize("old", COMMITS)
+def test_upgrade_and_downgrade_touch_no_service(mixed: MixedTown, old: int, first: int) -> None:
+    """Each node goes first, second and last. The simulator covers all permutations."""
+    town, order = mixed.town, NODES[first:] + NODES[:first]
+    mixed.install_all([old] * 3)
+    for release in (CURRENT, old):
         for done, name in enumerate(order, 1):
             owner, since_ms = town.owner(), now_ms()
             server = town.web_server(owner)
-            mixed.install(name, source)
-            new = order[:done] if source is releases.this else order[done:]
-            assert not releases.are_two or upgraded(mixed) == set(new)
+            mixed.install(name, release)
+            assert not mixed.releases.are_distinct or find_release(mixed, name) == release
             assert (town.owner(on=name), town.web_server(owner), town.silences(since_ms)) == (
                 owner,
                 server,
@@ -60,16 +64,20 @@ def test_upgrade_and_the_way_back_touch_no_service(mixed: MixedTown, order: tupl
 
 
 @pytest.mark.parametrize(
-    ("new", "victim"),
-    [(("vapp1", "vapp2"), "vapp3"), (("vapp1",), "vapp1")],
-    ids=("the last of the first release", "the only one of this release"),
+    ("releases", "victim"),
+    [
+        ((CURRENT, 2, 1), "vapp1"),
+        ((CURRENT, 1, 2), "vapp1"),
+        ((CURRENT, 1, 2), "vapp3"),
+        ((CURRENT, CURRENT, 1), "vapp3"),
+    ],
+    ids=str,
 )
-def test_lost_node_is_fenced_by_the_other_release(
-    mixed: MixedTown, new: tuple[str, ...], victim: str
+def test_lost_node_is_fenced_by_another_release(
+    mixed: MixedTown, releases: tuple[int, ...], victim: str
 ) -> None:
     town = mixed.town
-    for name in new:
-        mixed.install(name, mixed.releases.this)
+    mixed.install_all(releases)
     if town.owner() != victim:
         mixed.typed("vapp2", f"clusvcadm -r {SERVICE} -m {victim}")
     town.lab.kill(victim)
@@ -81,5 +89,3 @@ def test_lost_node_is_fenced_by_the_other_release(
         explained=lost(victim),
         possible=("member.away", "service.recoverable", "[TOTEM ]", "[KNET  ]", ON_ITS_WAY),
     )
-    for name in new:
-        mixed.install(name, mixed.releases.first)

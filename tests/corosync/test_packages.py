@@ -13,15 +13,14 @@ import pytest
 from tests.corosync.booted import CONF, ROOT, BootedMachine, eventually, reason_against, two_machines
 from tests.corosync.packaged import (
     OFFLINE,
-    RELEASED,
     SCP,
     carry,
     commands,
     configure,
-    reaches_release,
     type_in,
     warned,
 )
+from tests.releases import COMMITS, has_history
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -139,8 +138,7 @@ def traces(machine: BootedMachine) -> set[str]:
 
 
 def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp_path: Path) -> None:
-    has_history = reaches_release()
-    first = build(tmp_path, "--commit", RELEASED) if has_history else package
+    first = build(tmp_path, "--commit", COMMITS[1]) if has_history() else package
     upgrade, _without_a_package, _back = commands("docs/running.md", "Upgrading")
     with fresh_machines({"/root/first": first, "/root": package}) as machines:
         before = traces(machines[0])
@@ -159,14 +157,14 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
         node.write("/etc/default/standfast", "STANDFAST_WATCHDOG=none\n")
         type_in(node, upgrade, "/root")
         refused = node.run("standfast", "rollout", "--plan", "--", "true").stderr
-        assert not has_history or f"knows no rollout, runs on {other.name}" in refused
+        assert not has_history() or f"knows no rollout, runs on {other.name}" in refused
         type_in(other, upgrade, "/root")
         assert f"{other.name}: the same" in node.must("standfast", "version")
         assert (starts(machines), owner(other)) == (1, node.name)
         assert node.must("cat", "/etc/default/standfast") == "STANDFAST_WATCHDOG=none\n"
         eventually("logind has read our setting", lambda: "shutdown.awaited seconds=900" in node.journal())
 
-        if has_history:
+        if has_history():
             later = SITE.replace("<process", '<process kill="0"')
             other.write("/etc/cluster/cluster.conf", CONF.format(services=later))
             back = other.run("dpkg", "--install", f"/root/first/{first.name}", timeout_s=300)

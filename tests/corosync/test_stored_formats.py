@@ -1,4 +1,4 @@
-"""Everything that release 0.1.0 stores is read whole: its cluster lives, all daemons die at once, and this release's begin.
+"""Everything that an earlier release stores is read: its daemons are all killed at once, and the checkout's start.
 
 So no daemon is left to tell the new ones anything: what they know comes from the files.
 """
@@ -13,6 +13,7 @@ from msgspec import Struct
 from tests.corosync.mixed_town import MixedTown, mixed_town
 from tests.corosync.storm_town import SERVICE
 from tests.corosync.waiting import eventually
+from tests.releases import COMMITS, CURRENT
 
 from standfast.lab.client_protocol import DaemonAction
 
@@ -60,7 +61,13 @@ STORED = {
     "/var/lib/standfast/history.log",
     "/var/lib/standfast/versions/*",
 }
-"""What that release has written by then, but for its locks."""
+"""What every release has written by then, except for lock files."""
+
+STORED_SINCE = {
+    "/var/lib/standfast/ledger/*": 2,
+    "/var/lib/standfast/record/*": 2,
+    "/run/standfast/workplaces/*": 2,
+}
 
 QUESTIONS = ("config history", "fence history", "history -n 1000", "status", "why-fenced vapp3")
 HANGS = "sleep 4444"
@@ -70,6 +77,7 @@ class Takeover(Struct, frozen=True, kw_only=True):
     """The cluster afterwards, and what was so before: on each node the answers, the files, and the services' processes."""
 
     mixed: MixedTown
+    release: int
     answers: dict[str, dict[str, Any]]
     files: set[str]
     epoch: int
@@ -113,9 +121,9 @@ def live(mixed: MixedTown) -> None:
     mixed.typed("vapp2", "clusvcadm -Z frozen; clusvcadm -l")
 
 
-@pytest.fixture(name="takeover", scope="module")
-def _takeover() -> Iterator[Takeover]:
-    with mixed_town(agent=AGENT, more=SERVICES) as mixed:
+@pytest.fixture(name="takeover", scope="module", params=COMMITS)
+def _takeover(request: pytest.FixtureRequest) -> Iterator[Takeover]:
+    with mixed_town(request.param, agent=AGENT, more=SERVICES) as mixed:
         town = mixed.town
         live(mixed)
         before = {name: answers(mixed, name) for name in town.names}
@@ -126,7 +134,7 @@ def _takeover() -> Iterator[Takeover]:
         running, last_epoch = processes(mixed), epoch(mixed)
         for name in town.names:  # none of them sees another one end
             town.signal("standfast.node.daemon", name, "STOP")
-        mixed.put("vapp1", mixed.releases.this)
+        mixed.put("vapp1", CURRENT)
         last_word = mixed.typed("vapp1", "clustat 2>&1 || true")
         for name in town.names:
             town.lab.operate_daemon(name, DaemonAction.KILL)
@@ -137,10 +145,11 @@ def _takeover() -> Iterator[Takeover]:
         }
         town.shell(mule, "rm /run/hang-status", "echo 4445 >/run/hang-meta-data")
         town.begin()
-        mixed.start(mixed.releases.this)
+        mixed.start(CURRENT)
         town.owner()
         yield Takeover(
             mixed=mixed,
+            release=request.param,
             answers=before,
             files=files,
             epoch=last_epoch,
@@ -162,10 +171,15 @@ def holds(now: Any, before: Any) -> bool:
 
 def test_cluster_has_stored_one_of_each_format(takeover: Takeover) -> None:
     found = {
-        re.sub(r"(/(agents|output|running|versions|scripts|processes))/.*", r"\1/*", path)
+        re.sub(
+            r"(/(agents|output|running|versions|scripts|processes|ledger|record|workplaces))/.*",
+            r"\1/*",
+            path,
+        )
         for path in takeover.files
     }
-    assert found == STORED or (not takeover.mixed.releases.are_two and found > STORED)
+    stored = STORED | {path for path, since in STORED_SINCE.items() if since <= takeover.release}
+    assert found == stored or not takeover.mixed.releases.are_distinct
 
 
 @pytest.mark.parametrize("node", ["vapp1", "vapp2", "vapp3"])
@@ -180,6 +194,13 @@ def test_versions_fencings_and_history_are_all_there(takeover: Takeover, node: s
     assert "config.activated" in [line["event"] for line in lines]
     assert [line for line in lines if not any(holds(one, line) for one in told)] == []
     assert "für 3" in takeover.mixed.typed(node, "standfast config show 3")
+
+
+def test_ledger_and_record_are_read(takeover: Takeover) -> None:
+    mixed = takeover.mixed
+    assert mixed.typed("vapp2", "standfast replay")
+    if takeover.release >= STORED_SINCE["/var/lib/standfast/ledger/*"]:
+        assert "clusvcadm -d disabled" in mixed.typed("vapp2", "standfast report --json")
 
 
 def test_services_are_adopted_and_nothing_is_stopped_to_be_sure(takeover: Takeover) -> None:
@@ -216,7 +237,7 @@ def test_nothing_is_called_damaged(takeover: Takeover) -> None:
     takeover.mixed.town.check_log(explained=("agent.late", "agent.left-over"))
 
 
-def test_what_the_first_release_has_started_is_stopped(takeover: Takeover) -> None:
+def test_what_the_earlier_release_has_started_is_stopped(takeover: Takeover) -> None:
     """The last test: it ends what the others look at."""
     takeover.mixed.typed("vapp3", "clusvcadm -u; clusvcadm -U frozen")
     takeover.mixed.typed("vapp3", f"clusvcadm -d frozen; clusvcadm -d enabled; clusvcadm -d {SERVICE}")

@@ -1,0 +1,149 @@
+"""The real core of an earlier release, loaded beside the checkout's and driven with the checkout's records."""
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib import import_module
+from pathlib import Path
+from typing import Any, get_args
+
+from msgspec import DecodeError, json
+from msgspec.structs import fields, replace
+
+from standfast.cluster import participant
+from standfast.cluster.entry import decode, encode
+from standfast.cluster.node_work import NodeWork
+from standfast.cluster.participant import Participant
+from standfast.cluster.participant_effects import Effect, Send
+from standfast.cluster.participant_events import Delivered, Event
+from standfast.cluster.replica import Identity, Session
+from standfast.cluster.state import ClusterState, digest
+from standfast.conf.model import Cluster
+
+EFFECTS = {kind.__name__: kind for kind in get_args(Effect)}
+# The fields that the simulated worlds read, with their current types.
+SESSION_FIELDS = {
+    field.name: field.type
+    for field in fields(Session)
+    if field.type in (int, bool, str) or field.name in {"config", "view", "synced", "quorate", "evicted"}
+}
+WORK_FIELDS = {
+    field.name: field.type
+    for field in fields(NodeWork)
+    if field.name in {"services", "staging", "writing", "keeping"}
+}
+
+
+class ReleasedParticipant(Participant, frozen=True, kw_only=True):
+    """A participant of an earlier release (`real`), mirrored in the checkout's records."""
+
+    real: Any
+
+
+class ReleasedCore:
+    """Offers `create`, `step` and `next_wake_ms` of an earlier release, like the module `participant`."""
+
+    def __init__(self, source: Path) -> None:
+        with _import_from(source / "src"):
+            self._core, self._entry, self._state = (
+                import_module(f"standfast.cluster.{name}") for name in ("participant", "entry", "state")
+            )
+            self._events = {kind.__name__: kind for kind in get_args(self._core.Event)}
+            for kind in (self._core.Participant, self._entry.Entry, *self._events.values()):
+                json.Decoder(kind)  # resolves and caches the annotations while their modules are importable
+        self._work_field = "labour" if self._state.PROTOCOL_VERSION == 1 else "own_work"
+
+    def create(self, me: Identity, config: Cluster, document: str) -> Participant:
+        ours = participant.create(me, config, document)
+        real = self._core.create(
+            _convert(me, self._core.Identity), _convert(config, self._core.Cluster), document
+        )
+        session = replace(ours.session, **_convert_changes(None, real.session, SESSION_FIELDS))
+        return ReleasedParticipant(session=session, own_work=NodeWork(), told=ours.told, real=real)
+
+    def can_read(self, event: Delivered) -> bool:
+        """Whether this release can decode a delivered entry."""
+        return self._convert_event(event) is not None
+
+    def step(
+        self, node: Participant, event: Event, local_ms: int, wall_s: int
+    ) -> tuple[Participant, tuple[Effect, ...]]:
+        assert isinstance(node, ReleasedParticipant)
+        theirs = self._convert_event(event)
+        if theirs is None:
+            return node, ()
+        real, effects = self._core.step(node.real, theirs, local_ms, wall_s)
+        return self._mirror(node, real), tuple(map(self._convert_effect, effects))
+
+    def next_wake_ms(self, node: Participant, local_ms: int) -> int | None:
+        assert isinstance(node, ReleasedParticipant)
+        return self._core.next_wake_ms(node.real, local_ms)
+
+    def _convert_event(self, event: Event) -> Any:
+        """Return None for an event that the daemon of that release never passes to its core."""
+        kind = self._events.get(type(event).__name__)
+        if kind is None:
+            return None
+        if not isinstance(event, Delivered):
+            return _convert(event, kind)
+        try:
+            return kind(sender=event.sender, entry=self._entry.decode(encode(event.entry)))
+        except DecodeError:
+            return None
+
+    def _convert_effect(self, effect: Any) -> Effect:
+        kind = EFFECTS[type(effect).__name__]
+        return (
+            Send(entry=decode(self._entry.encode(effect.entry))) if kind is Send else _convert(effect, kind)
+        )
+
+    def _mirror(self, node: ReleasedParticipant, real: Any) -> ReleasedParticipant:
+        """Update the mirror. Unchanged parts keep their identity, which is how the worlds detect changes."""
+        before, now = node.real.session, real.session
+        changes = _convert_changes(before, now, SESSION_FIELDS)
+        if now.state is not before.state:
+            state = _convert(now.state, ClusterState | None)
+            if state is not None:
+                assert digest(state) == self._state.digest(now.state), (
+                    "the releases compute different digests"
+                )
+                if before.state is not None and before.state.config is now.state.config:
+                    state = replace(state, config=node.session.state.config)
+            changes["state"] = state
+        work = _convert_changes(
+            getattr(node.real, self._work_field), getattr(real, self._work_field), WORK_FIELDS
+        )
+        return replace(
+            node, session=replace(node.session, **changes), own_work=replace(node.own_work, **work), real=real
+        )
+
+
+def _convert(value: object, kind: Any) -> Any:
+    return json.decode(json.encode(value), type=kind)
+
+
+def _convert_changes(before: Any, now: Any, kinds: dict[str, Any]) -> dict[str, Any]:
+    return {
+        name: _convert(getattr(now, name), kind)
+        for name, kind in kinds.items()
+        if getattr(now, name, None) is not getattr(before, name, None)
+    }
+
+
+@contextmanager
+def _import_from(directory: Path) -> Iterator[None]:
+    """Resolve the package `standfast` in another directory for the duration of the block."""
+
+    def unload() -> dict[str, Any]:
+        return {
+            name: sys.modules.pop(name) for name in list(sys.modules) if name.partition(".")[0] == "standfast"
+        }
+
+    ours = unload()
+    sys.path.insert(0, str(directory))
+    try:
+        yield
+    finally:
+        sys.path.pop(0)
+        unload()
+        sys.modules.update(ours)

@@ -1,0 +1,131 @@
+"""The real cores of all releases in one cluster, in virtual time, upgraded and downgraded in every order.
+
+Scripted scenarios check after each step that a service has one owner and that all replicas agree.
+The seeded simulator adds its faults and all its rules.
+"""
+
+import os
+from collections.abc import Sequence
+from itertools import permutations, product
+
+import pytest
+from tests.releases import ALL_RELEASES, COMMITS, CURRENT, extract_release, has_history
+from tests.simulation.mixed_releases import Cores, MixedWorld, StoryMachine, draw_mixed
+from tests.simulation.released_core import ReleasedCore
+
+from standfast.cluster.tests.cluster_story import ClusterStory
+from standfast.cluster.tests.story_world import state_of
+from standfast.simulation.run import Kind, run_world
+
+MIXTURES = [one for one in product(ALL_RELEASES, repeat=3) if CURRENT in one and len(set(one)) > 1]
+ORDERS = list(permutations((1, 2, 3)))
+SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "8"))  # for each kind and set of releases
+SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")
+
+
+@pytest.fixture(name="cores", scope="module")
+def _cores(tmp_path_factory: pytest.TempPathFactory) -> Cores:
+    """Empty in a shallow clone: then all nodes run the checkout, and a warning says so."""
+    directory = tmp_path_factory.mktemp("releases")
+    return {
+        one: ReleasedCore(extract_release(one, directory / str(one), "src"))
+        for one in COMMITS
+        if has_history()
+    }
+
+
+class Cluster:
+    """Three nodes with three services."""
+
+    def __init__(self, cores: Cores, releases: Sequence[int]) -> None:
+        self.cores = cores
+        self.story = ClusterStory()
+        self.said: list[str] = []
+        self.tell(*SETTING)
+        world = self.story.world
+        for node, release in zip(world.cluster.nodes, releases, strict=True):
+            world.machines[node.nodeid] = machine = StoryMachine(node.nodeid, world.cluster)
+            machine.installed = cores.get(release)
+        self.machines = world.machines
+        self.tell("begin")
+
+    def tell(self, *commands: str) -> None:
+        for command in commands:
+            self.said += self.story.tell(command)
+
+    def install(self, nodeid: int, release: int) -> None:
+        self.machines[nodeid].installed = self.cores.get(release)
+        self.tell(f"daemon {nodeid} dies", f"daemon {nodeid} starts")
+
+    def owners(self) -> dict[str, int]:
+        return {name: nodeid for nodeid, machine in self.machines.items() for name in machine.truth}
+
+    def protocols(self) -> set[int]:
+        return {state_of(machine).protocol for machine in self.machines.values() if machine.daemon}
+
+
+@pytest.mark.parametrize("order", ORDERS, ids=str)
+@pytest.mark.parametrize("old", COMMITS)
+def test_upgrade_and_downgrade_touch_no_service(cores: Cores, old: int, order: tuple[int, ...]) -> None:
+    cluster = Cluster(cores, [old] * 3)
+    before, cluster.said, spoken = cluster.owners(), [], []
+    for release in (CURRENT, old):
+        for nodeid in order:
+            cluster.install(nodeid, release)
+            cluster.tell("time 20000")
+            spoken += cluster.protocols()
+    assert len(before) == 3
+    assert cluster.owners() == before
+    assert [
+        line for line in cluster.said if any(deed in line for deed in (" starts ", " stops ", " fences "))
+    ] == []
+    assert spoken == ([old, old, CURRENT, old, old, old] if cores else [CURRENT] * 6)
+
+
+@pytest.mark.parametrize("releases", list(permutations(ALL_RELEASES, 3)), ids=str)
+def test_protocol_follows_the_oldest_member(cores: Cores, releases: tuple[int, ...]) -> None:
+    cluster = Cluster(cores, releases)
+    oldest, older = (releases.index(one) + 1 for one in sorted(releases)[:2])
+    spoken = [*cluster.protocols()]
+    cluster.install(oldest, CURRENT)
+    for command in ("time 1000", f"dies {older}", f"boots {older}"):
+        cluster.tell(command, "time 20000")
+        spoken += cluster.protocols()
+    low, middle, high = sorted(releases) if cores else [CURRENT] * 3
+    assert spoken == [low, middle, high, middle]
+
+
+@pytest.mark.parametrize("releases", MIXTURES, ids=str)
+@pytest.mark.parametrize("lost", [1, 2, 3])
+def test_mixed_cluster_obeys_operators_and_survives_each_node(
+    cores: Cores, releases: tuple[int, ...], lost: int
+) -> None:
+    cluster = Cluster(cores, [min(releases)] * 3)
+    for nodeid, release in enumerate(releases, 1):
+        if release != min(releases):
+            cluster.install(nodeid, release)
+    new, old = releases.index(CURRENT) + 1, releases.index(min(releases)) + 1
+    cluster.tell(f"ask -r web by={old} on={new}", "check web failed", f"ask -r web by={new} on={old}")
+    assert cluster.owners()["web"] == old
+    cluster.tell("check web failed", f"drain {old} by={new}")
+    assert old not in cluster.owners().values()
+    cluster.tell(
+        f"undrain {old} by={old}", f"update by={new} version=2 add=ftp", f"churn db by={old} times=4"
+    )
+    cluster.tell(f"dies {lost}", "time 20000", f"boots {lost}", "time 20000")
+    assert sorted(cluster.owners()) == ["db", "ftp", "mail", "web"]
+    assert {state_of(machine).config.config_version for machine in cluster.machines.values()} == {2}
+
+
+@pytest.mark.parametrize("kind", [Kind.ANY, Kind.GUESTS, Kind.DEVICES], ids=str)
+@pytest.mark.parametrize("earlier", [*((one,) for one in COMMITS), tuple(COMMITS)], ids=str)
+def test_no_seed_with_mixed_releases_breaks_a_rule(
+    cores: Cores, earlier: tuple[int, ...], kind: Kind
+) -> None:
+    # A node of protocol 1 that starts late does not offer its newer configuration.
+    exempt = ("C1",) if 1 in earlier else ()
+    first = 100_000 * sum(earlier) + 10_000 * list(Kind).index(kind)
+    results = [
+        run_world(MixedWorld(*draw_mixed(seed, kind, earlier), cores)) for seed in range(first, first + SEEDS)
+    ]
+    assert [(r.seed, line) for r in results for line in r.violations if not line.startswith(exempt)] == []
