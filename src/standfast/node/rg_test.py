@@ -15,29 +15,36 @@ from standfast.command_wrapper import run_command
 from standfast.conf.load import load_services
 from standfast.conf.model import Cluster, EventScript, FailoverDomain
 from standfast.conf.parse import BYTES_MAX
+from standfast.errors import UnreachableError
 from standfast.node.agents.installed_agents import Agents, find_agents, find_agents_first_in, with_ocf_agents
 from standfast.node.files.log import log_to
 from standfast.node.offline.operation import Surroundings, carry_out
+from standfast.node.offline.start_guard import find_conflict
+from standfast.node.startstop.daemon_call import ask_status
 from standfast.resources.agent_call import AGENT_DIRECTORY, AgentOperation
 from standfast.resources.listing import render_forest, render_resources, render_rules, section
-from standfast.resources.resource import Forest, resources_below
+from standfast.resources.resource import Forest, ResourceNode, resources_below
 from standfast.resources.rg_test_delta import Resources, render_changes
 from standfast.resources.tree import build_trees, load_resources
 from standfast.resources.trial import begin, calls_of
-from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "rg_test"
 FAILED = 255
 PATH_DEFAULT = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 USAGE = """\
-usage: rg_test [<agent folder>] <word> ...
+usage: rg_test [--force] [<agent folder>] <word> ...
     test <cluster.conf>                                     Show resources, trees and failover domains
     test <cluster.conf> start|stop|status <type> <name>     Do it here, with all that is below the resource
     test <cluster.conf> migrate <type> <name> <member>      Let the resource's agent migrate it
     noop <cluster.conf> start|stop|status <type> <name>     Show which agents would be called, in which order
     delta <cluster.conf> <new cluster.conf>                 Show what a change would stop and start
     rules                                                   Show what the agents say about themselves
+    --force                                                 Start or migrate without asking the cluster
+
+"test" runs the real agents. On a cluster node it refuses to start resources of a service unless that service is disabled,
+or is frozen and runs on no other node. Stop them again before you enable the service.
 
 """
 
@@ -54,7 +61,7 @@ _WORDS = {
 
 
 class _Failure(Exception):
-    """A file that cannot be used; its text has been made for the standard error."""
+    """An unusable file or a refused operation; the text is ready for standard error."""
 
 
 class _Configuration(Struct, frozen=True, kw_only=True):
@@ -64,7 +71,7 @@ class _Configuration(Struct, frozen=True, kw_only=True):
 
 def main(argv: Sequence[str], environ: Mapping[str, str], out: TextIO, err: TextIO) -> int:
     """Run the command and return its exit status; `argv` is without the program's name."""
-    words = list(argv)
+    words = [word for word in argv if word != "--force"]
     folder: Path | None = None
     if words and Path(words[0]).is_dir():
         folder = Path(words.pop(0)).absolute()
@@ -88,15 +95,51 @@ def main(argv: Sequence[str], environ: Mapping[str, str], out: TextIO, err: Text
         files = tuple((file, _read(file)) for file in words[1 : 3 if words[0] == "delta" else 2])
         for _, data in files:
             agents = with_ocf_agents(agents, data.decode(errors="replace"))
-        out.writelines(
-            f"Loading resource rule from {agents.programs[kind].path}\n" for kind in agents.metadata
-        )
+        if len(words) <= 3:  # a listing; for an operation these lines would bury the result
+            out.writelines(
+                f"Loading resource rule from {agents.programs[kind].path}\n" for kind in agents.metadata
+            )
         err.write(f"Loaded {len(agents.metadata)} resource rules\n")
         configurations = tuple(_check(file, data, agents, err) for file, data in files)
+        if words[0] == "test" and words[2:3] in (["start"], ["migrate"]) and "--force" not in argv:
+            _refuse_second_copy(words[2:], configurations[0], agents, environ)
         return _carry_out(words, configurations, agents, environ, out)
     except _Failure as failure:
         err.write(str(failure))
         return 1
+
+
+def _refuse_second_copy(
+    words: Sequence[str], configuration: _Configuration, agents: Agents, environ: Mapping[str, str]
+) -> None:
+    """Raise _Failure if the cluster may be running the resource that `words` (operation, type, name) would start."""
+    operation, kind, name, *_ = words
+    paths = paths_under(environ.get(PREFIX_VARIABLE, ""))
+    try:
+        status = ask_status(Path(paths.control_socket))
+    except (UnreachableError, OSError):
+        status = None
+    subtrees = [node for _, node in _find_resources(configuration, kind, name)]
+    if conflict := find_conflict(
+        subtrees, agents.metadata, paths, status, is_migration=operation == "migrate"
+    ):
+        raise _Failure(
+            f"{PROGRAM}: refusing to {operation} {name}: {conflict}\n"
+            f"{PROGRAM}: a second copy can corrupt data; if you are certain that there is none, use --force\n"
+        )
+
+
+def _find_resources(
+    configuration: _Configuration, kind: str, name: str
+) -> list[tuple[ResourceNode, ResourceNode]]:
+    """Return each occurrence of a resource, preceded by the root of its service."""
+    return [
+        (tree.root, node)
+        for tree in configuration.forest.trees
+        if tree.root is not None
+        for node in resources_below(tree.root)
+        if node.type.lower() == kind.lower() and node.name == name
+    ]
 
 
 def _carry_out(
@@ -219,13 +262,7 @@ def _operate(
 ) -> int:
     """Do it, or show it, for the resource wherever it is."""
     kind, name, *target = named
-    roots = [tree.root for tree in configuration.forest.trees if tree.root is not None]
-    found = [
-        (root, node)
-        for root in roots
-        for node in resources_below(root)
-        if node.type.lower() == kind.lower() and node.name == name
-    ]
+    found = _find_resources(configuration, kind, name)
     if not found:
         out.write(f"No resource {name} of type {kind} found\n")
         return 1  # Differs from rgmanager, which ends with 0: nothing was done

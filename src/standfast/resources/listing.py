@@ -5,6 +5,7 @@ Pure.
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
+from standfast.conf.redact import redact_arguments
 from standfast.resources.agent import Action, AgentMetadata, ChildType, Parameter
 from standfast.resources.resource import Independence, ResourceKey, ResourceNode, Tree
 from standfast.resources.tree import Definition
@@ -48,7 +49,9 @@ def render_tree(root: ResourceNode, marks: Marks, indent: str = "") -> str:
         *(["NON-CRITICAL"] if root.place.independence is Independence.NON_CRITICAL else ()),
     ]
     shown = f" [ {' '.join(flags)} ]" if flags else ""
-    values = "".join(f'{indent}  {name} = "{value}";\n' for name, value in root.parameters)
+    values = "".join(
+        f'{indent}  {name} = "{value}";\n' for name, value in redact_arguments(root.parameters, root.type)
+    )
     children = "".join(render_tree(child, marks, f"{indent}  ") for child in root.children)
     return f"{indent}{root.type}{shown} {{\n{values}{children}{indent}}}\n"
 
@@ -98,8 +101,9 @@ def _resource_lines(
         yield f"Instances: {used}/{agent.maxinstances}"
     yield f"Agent: {files.get(agent.type.lower(), agent.type)}"
     yield "Attributes:"
+    own = dict(redact_arguments(tuple(definition.own.items()), agent.type))
     for parameter in agent.parameters:
-        value = definition.own.get(parameter.name)
+        value = own.get(parameter.name)
         if value is None and parameter.inherit is None:
             continue
         words = _flags(parameter, None if value is not None else parameter.inherit)

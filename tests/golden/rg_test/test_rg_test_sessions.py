@@ -166,3 +166,11 @@ def test_scripts_find_our_own_commands(tmp_path: Path) -> None:
     assert rg_test("test", str(path), "start", "service", "VirtualHTTP", environ=environ)[0] == 0
     names = [Path(line).name for line in (tmp_path / "found").read_text().splitlines()]
     assert names == ["clulog", "clustat", "clufindhostname"]
+
+
+def test_listing_masks_passwords(tmp_path: Path) -> None:
+    path = service(tmp_path)
+    process = '<process name="p" command="/bin/app --password b0gus"/>'
+    path.write_text(path.read_text().replace("</service>", f"{process}</service>"))
+    _, out, err = rg_test("test", str(path))
+    assert (out.count("--password ****"), "b0gus" in out + err) == (2, False)

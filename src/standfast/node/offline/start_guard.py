@@ -1,0 +1,82 @@
+"""Decides whether rg_test may start resources outside the cluster's control without creating a second copy."""
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from standfast.conf.load import load_services
+from standfast.conf.model import Cluster
+from standfast.conf.parse import BYTES_MAX
+from standfast.resources.agent import Agents
+from standfast.resources.identity import Identifier, identify_node
+from standfast.resources.resource import ResourceNode, resources_below
+from standfast.resources.tree import build_trees
+from standfast.wire.control import ServiceStatus, Status
+from standfast.wire.paths import VERSION_SUFFIX, Paths
+
+
+def find_conflict(
+    subtrees: Iterable[ResourceNode],
+    agents: Agents,
+    paths: Paths,
+    status: Status | None,
+    *,
+    is_migration: bool,
+) -> str:
+    """Return why these resources must not be started here; "" if they may. `status` is None without a daemon.
+
+    They are compared with the node's configuration by identity, so a renamed copy in another file is recognised.
+    """
+    path = Path(paths.cluster_conf)
+    try:
+        if (
+            status is not None
+            and (active := Path(paths.versions, f"{status.config_version}{VERSION_SUFFIX}")).exists()
+        ):
+            path = active
+        if status is None and not path.exists():
+            return ""  # this machine is not a cluster node
+        with path.open("rb") as file:
+            cluster = load_services(str(path), file.read(BYTES_MAX + 1), tuple(agents)).cluster
+    except OSError as failure:
+        return f"cannot check which resources the cluster manages: {path}: {failure.strerror}"
+    if cluster is None:
+        return f"cannot check which resources the cluster manages: {path} is invalid"
+    wanted = {one for subtree in subtrees for one in _list_identifiers(subtree, agents)}
+    names = set(_find_services(cluster, agents, wanted))
+    # A service that was removed from the configuration is listed for as long as it may still run.
+    names |= {f"{kind}:{value}" for kind, _, value in wanted} & {
+        one.name for one in (status and status.services) or ()
+    }
+    if not names:
+        return ""
+    if status is None or status.services is None or not status.quorate or status.fencing:
+        return (
+            f"{min(names)} may be running on another node: this node has no daemon or no quorum, or fencing is "
+            "pending; see: standfast status"
+        )
+    local = next((node.name for node in status.nodes if node.local), "")
+    for service in status.services:
+        if service.name in names and not _is_unmanaged(service, "" if is_migration else local):
+            where = f" on {service.owner}" if service.owner else ""
+            return f"{service.name} is {service.state}{where}; disable it first: clusvcadm -d {service.name}"
+    return ""
+
+
+def _is_unmanaged(service: ServiceStatus, allowed_owner: str) -> bool:
+    """Whether the cluster neither runs the service on another node nor is going to start it."""
+    if service.under_way:
+        return False
+    return service.state == "disabled" or (
+        service.frozen and (service.state == "stopped" or service.owner == allowed_owner)
+    )
+
+
+def _find_services(cluster: Cluster, agents: Agents, wanted: set[Identifier]) -> Iterator[str]:
+    for tree in build_trees(cluster.rm, agents).trees:
+        if tree.root is not None and not wanted.isdisjoint(_list_identifiers(tree.root, agents)):
+            yield tree.service
+
+
+def _list_identifiers(root: ResourceNode, agents: Agents) -> Iterator[Identifier]:
+    for node in resources_below(root):
+        yield from identify_node(node, agents)
