@@ -6,7 +6,10 @@ import pytest
 from tests.corosync.mixed_town import MixedTown, mixed_town
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_town import SERVICE, now_ms
+from tests.corosync.waiting import eventually
 from tests.releases import COMMITS, CURRENT
+
+from standfast.lab.client_protocol import DaemonAction
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -89,3 +92,39 @@ def test_lost_node_is_fenced_by_another_release(
         explained=lost(victim),
         possible=("member.away", "service.recoverable", "[TOTEM ]", "[KNET  ]", ON_ITS_WAY),
     )
+
+
+@pytest.mark.parametrize("old", COMMITS)
+def test_old_node_limits_the_protocol_only_while_it_is_a_member(mixed: MixedTown, old: int) -> None:
+    """After it has left, new features work. It is refused while one is in use, and admitted again afterwards."""
+    town = mixed.town
+    mixed.install_all((CURRENT, CURRENT, old))
+    if not mixed.releases.are_distinct:
+        return
+    assert "upgrade all nodes" in mixed.typed("vapp1", f"! standfast service freeze {SERVICE} 2>&1")
+    mixed.typed("vapp3", "standfast leave")
+    eventually(lambda: town.status("vapp1").protocol == CURRENT, what="the current protocol")
+    owner = town.owner(on="vapp1")
+    server = town.web_server(owner)
+    mixed.typed("vapp1", f"standfast service freeze {SERVICE}")
+
+    start_daemon(mixed, "vapp3")
+    town.logs(f"standfastd: it speaks protocol version {old}, but the cluster requires version {CURRENT}")
+    status = town.status("vapp2")
+    assert (status.protocol, status.services[0].freeze_lifetime) == (CURRENT, "permanent")
+
+    mixed.typed("vapp2", f"standfast service unfreeze {SERVICE}")
+    start_daemon(mixed, "vapp3")
+    mixed.all_take_part()
+    assert (town.status("vapp1").protocol, town.web_server(owner)) == (old, server)
+    assert "fence.began" not in town.log()
+
+
+def start_daemon(mixed: MixedTown, name: str) -> None:
+    """Start a node's daemon once the previous one has exited."""
+    town = mixed.town
+    eventually(
+        lambda: not any("standfast.node.daemon" in command for _, _, command in town.processes(name)),
+        what=f"the exit of the daemon on {name}",
+    )
+    town.lab.operate_daemon(name, DaemonAction.START)

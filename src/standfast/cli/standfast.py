@@ -44,6 +44,7 @@ usage: standfast <word> [<options>]
     reconfigure <file> Stop the whole cluster for a cluster.conf that it cannot take while it runs
     why <service>      Show why a service is where it is, or was: --at 03:12
     why-not <s> <node> Show why service <s> is not on that node
+    service <command>  Enable, disable, freeze or unfreeze a service permanently
     move <service>     Move a service to another node, or to the one of -m
     drain <node>       Let all services of a node go elsewhere, and none come
     undrain <node>     Let them come back
@@ -153,6 +154,11 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
 
             answer = why.why if word == "why" else why.why_not
             return answer(rest, client.daemon_of(os.environ), out, err, question_context.here_of(os.environ))
+        case "service":
+            from standfast.cli import client
+            from standfast.cli.services import service
+
+            return service.main(rest, client.daemon_of(os.environ), out, err)
         case "move":
             from standfast.cli import client
             from standfast.cli.services import move

@@ -43,7 +43,7 @@ _LOOKS = frozenset(
 _FILE_WORDS = frozenset(
     {"apply", "check", "place", "plan", "ports", "reconfigure", "report"}
 )  # they may be given a file
-_SERVICE_WORDS = frozenset({"move", "why", "why-not"})  # a service's name may have a slash in it
+_SERVICE_WORDS = frozenset({"move", "service", "why", "why-not"})  # a service's name may have a slash in it
 
 _PROGRAMS: Mapping[str, Right] = {
     "clustat": _VIEW,
@@ -60,6 +60,8 @@ def right_of(arguments: Sequence[str]) -> Right | None:
             return _VIEW
         case ["standfast", "boot", "status", "--json"]:
             return _VIEW
+        case ["standfast", "service", "enable" | "disable" | "freeze" | "unfreeze", *_]:
+            return _SERVICE
         case ["standfast", word, what, *_] if (word, what) in _LOOKS:
             return _VIEW
         case ["standfast", word, *_]:

@@ -2,6 +2,8 @@
 
 from enum import IntEnum, StrEnum
 
+PERMANENT_SINCE = 3  # the cluster protocol version from which decisions can be permanent
+
 
 class Code(IntEnum):
     """Result codes of operations on services, as clusvcadm prints them."""

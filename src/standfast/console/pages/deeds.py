@@ -7,18 +7,30 @@ from collections.abc import Iterator, Sequence
 from shlex import join
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.alerting.problem import Problem
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages.looks import said_of
 from standfast.wire.command_rights import right_of
 from standfast.wire.control import NodeStatus, ServiceStatus, Status
+from standfast.wire.operations import PERMANENT_SINCE, Operation
 from standfast.wire.ricci import Daemon, Right
 
 ANYWHERE = ""  # a command that any member can run
 PLAN = ("--plan", "--json")  # clusvcadm says what would come of it, and does nothing
 DRY_RUN = ("-n", "--json")  # the same for standfast
 RUNNING = frozenset({"started", "starting"})
+PERMANENT_OPERATIONS = {
+    "start": Operation.ENABLE,
+    "stop": Operation.DISABLE,
+    "freeze": Operation.FREEZE,
+    "unfreeze": Operation.UNFREEZE,
+}
+PERMANENT_NOTE = "This decision is permanent: it survives a restart of the whole cluster."
+TEMPORARY_NOTE = (
+    "A node runs an earlier release, so this decision lasts only until the whole cluster has been off."
+)
 
 
 class Deed(Struct, frozen=True, kw_only=True):
@@ -33,6 +45,7 @@ class Deed(Struct, frozen=True, kw_only=True):
     verb: str
     title: str
     arguments: tuple[str, ...]
+    replaces: tuple[str, ...] = ()  # the equivalent RHCS command, which problems name as their remedy
     plan: tuple[str, ...] = ()
     node: str = ANYWHERE
     notes: tuple[str, ...] = ()
@@ -53,7 +66,25 @@ class Deed(Struct, frozen=True, kw_only=True):
 
 def service_deeds(cluster: ClusterPicture, service: ServiceStatus, target: str = "") -> tuple[Deed, ...]:
     """Return what can be done with a service now, the most likely first."""
-    return tuple(_service_deeds(cluster, service, target))
+    is_supported = cluster.status is not None and cluster.status.protocol >= PERMANENT_SINCE
+    return tuple(
+        _make_permanent(deed, is_supported=is_supported) for deed in _service_deeds(cluster, service, target)
+    )
+
+
+def _make_permanent(deed: Deed, *, is_supported: bool) -> Deed:
+    """Replace clusvcadm by `standfast service` if all nodes support it, and note how long the decision lasts."""
+    operation = PERMANENT_OPERATIONS.get(deed.key)
+    if operation is None:
+        return deed
+    if operation is not Operation.UNFREEZE:
+        deed = replace(deed, notes=(*deed.notes, PERMANENT_NOTE if is_supported else TEMPORARY_NOTE))
+    if not is_supported:
+        return deed
+    node = ("--node", deed.target) if deed.target else ()
+    return replace(
+        deed, arguments=("standfast", "service", operation.value, deed.name, *node), replaces=deed.arguments
+    )
 
 
 def node_deeds(cluster: ClusterPicture, node: NodePicture) -> tuple[Deed, ...]:
@@ -149,7 +180,9 @@ def cures(cluster: ClusterPicture, problem: Problem) -> tuple[Deed, ...]:
         *(deed for one in cluster.services if one.name == name for deed in service_deeds(cluster, one)),
         *(deed for one in cluster.nodes if one.name == name for deed in node_deeds(cluster, one)),
     ]
-    return tuple(deed for deed in near if problem.cure and _is_same(deed.arguments, problem.cure))
+    return tuple(
+        deed for deed in near if problem.cure and _is_same(deed.replaces or deed.arguments, problem.cure)
+    )
 
 
 def _is_same(deed: Sequence[str], cure: Sequence[str]) -> bool:
@@ -244,7 +277,7 @@ def _service_deeds(cluster: ClusterPicture, service: ServiceStatus, target: str)
             title=f"Stop {label}, and keep it stopped",
             arguments=("clusvcadm", "-d", name),
             plan=("clusvcadm", "-d", name, *PLAN),
-            notes=("It stays stopped, whatever happens to the nodes, until somebody starts it.",),
+            notes=("It stays stopped when nodes fail or join.",),
             is_grave=True,
         )
     if not service.frozen and service.state in RUNNING:

@@ -8,7 +8,14 @@ from collections.abc import Collection, Mapping
 from msgspec import Struct
 
 from standfast.console.cluster_picture import ClusterPicture
-from standfast.console.pages.deeds import Deed, node_deeds, quorum_without, service_deeds
+from standfast.console.pages.deeds import (
+    PERMANENT_NOTE,
+    TEMPORARY_NOTE,
+    Deed,
+    node_deeds,
+    quorum_without,
+    service_deeds,
+)
 from standfast.console.pages.looks import said_of, short
 
 NAMES_SHOWN = 6
@@ -113,7 +120,8 @@ def with_services(cluster: ClusterPicture, key: str) -> Several | None:
     if way is None or not deeds:
         return None
     names = [short(deed.name) for deed in deeds]
-    return Several(way=way, title=f"{way.title} {_listed(names)}", deeds=deeds, notes=(way.note,))
+    lifetime = (note for note in deeds[0].notes if note in {PERMANENT_NOTE, TEMPORARY_NOTE})
+    return Several(way=way, title=f"{way.title} {_listed(names)}", deeds=deeds, notes=(way.note, *lifetime))
 
 
 def _lost(cluster: ClusterPicture, key: str, names: Collection[str]) -> tuple[str, ...]:

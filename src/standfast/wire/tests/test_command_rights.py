@@ -10,6 +10,8 @@ from standfast.wire.ricci import Right
         ("clustat -x", Right.VIEW),
         ("clusvcadm -r web", Right.SERVICE_CMD),
         ("standfast move web", Right.SERVICE_CMD),
+        ("standfast service freeze web", Right.SERVICE_CMD),
+        ("standfast service delete web", None),
         ("standfast up", Right.NODE_CMD),
         ("standfast fence drill vapp2", Right.NODE_CMD),
         ("standfast fence check", Right.NODE_CMD),

@@ -1,0 +1,34 @@
+"""The console makes decisions permanent where the cluster supports that, and says so where it does not."""
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from standfast.console.pages.deeds import PERMANENT_NOTE, TEMPORARY_NOTE, cures
+from standfast.console.pages.tests.example_clusters import IN_TROUBLE, NOW_MS
+from standfast.console.pages.tests.visitor import Visitor
+
+UPGRADED = replace(IN_TROUBLE, status=replace(IN_TROUBLE.status, protocol=3))
+
+
+@pytest.mark.parametrize(
+    ("protocol", "page", "command"),
+    [
+        (3, "do/stop?name=service:web", "standfast service disable service:web"),
+        (3, "do/start?name=service:wiki&target=vapp1", "standfast service enable service:wiki --node vapp1"),
+        (3, "several?do=freeze", "standfast service freeze service:"),
+        (2, "do/stop?name=service:web", "clusvcadm -d service:web"),
+        (0, "several?do=freeze", "clusvcadm -Z service:"),
+    ],
+)
+def test_dialog_shows_command_and_lifetime(tmp_path: Path, protocol: int, page: str, command: str) -> None:
+    cluster = replace(IN_TROUBLE, status=replace(IN_TROUBLE.status, protocol=protocol))
+    _, text = Visitor(tmp_path, (cluster,), NOW_MS).get(f"/clusters/{cluster.id}/{page}")
+    assert command in text
+    assert (PERMANENT_NOTE if protocol == 3 else TEMPORARY_NOTE) in text
+
+
+def test_problems_keep_their_buttons() -> None:
+    commands = {deed.command for problem in UPGRADED.problems for deed in cures(UPGRADED, problem)}
+    assert {"standfast service unfreeze service:backup", "clusvcadm -d service:reports"} <= commands
