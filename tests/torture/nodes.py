@@ -112,7 +112,7 @@ class SystemdNodes(Nodes):
         self._switch = machines[0].switch
         self.power = power
         self._run_nft(
-            "add table bridge cuts; add chain bridge cuts all { type filter hook forward priority 0; }"
+            "add table bridge cuts; add chain bridge cuts links { type filter hook forward priority 0; }"
         )
 
     def run_command(self, node: str, *words: str) -> CompletedProcess[str]:
@@ -120,10 +120,10 @@ class SystemdNodes(Nodes):
 
     def cut_link(self, one: str, other: str) -> None:
         for source, target in ((one, other), (other, one)):
-            self._run_nft(f'add rule bridge cuts all iifname "{source}-*" oifname "{target}-*" drop')
+            self._run_nft(f'add rule bridge cuts links iifname "{source}-*" oifname "{target}-*" drop')
 
     def restore_links(self) -> None:
-        self._run_nft("flush chain bridge cuts all")
+        self._run_nft("flush chain bridge cuts links")
 
     def read_log(self, node: str) -> str:
         return self._machines[node].read_stored_journal("standfastd", "corosync")
