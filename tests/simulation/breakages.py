@@ -67,9 +67,7 @@ def broken_tree(breakage: Breakage) -> Iterator[Path]:
     """Make a copy of the source with the breakage in it."""
     with TemporaryDirectory(prefix="standfast-broken-") as folder:
         tree = Path(folder)
-        shutil.copytree(
-            SOURCE, tree / "standfast", ignore=shutil.ignore_patterns("tests", "lab", "node", "cli", "agents")
-        )
+        _link_entries(SOURCE, tree / "standfast", {SOURCE / edit.file for edit in breakage.edits})
         for edit in breakage.edits:
             path = tree / "standfast" / edit.file
             text = path.read_text()
@@ -79,6 +77,20 @@ def broken_tree(breakage: Breakage) -> Iterator[Path]:
             )
             path.write_text(text.replace(edit.old, edit.new))
         yield tree
+
+
+def _link_entries(source: Path, target: Path, edited: set[Path]) -> None:
+    """Mirror a directory: copy the files to be edited, and link everything else along with its bytecode."""
+    target.mkdir()
+    for entry in source.iterdir():
+        if entry in edited:
+            shutil.copy(entry, target)
+        elif entry.name == "__pycache__":
+            shutil.copytree(entry, target / entry.name, ignore=shutil.ignore_patterns("*.pyc.*"))
+        elif any(entry in path.parents for path in edited):
+            _link_entries(entry, target / entry.name, edited)
+        else:
+            (target / entry.name).symlink_to(entry)
 
 
 def run_broken(tree: Path, order: Order) -> Found:

@@ -57,7 +57,9 @@ class FirstCore:
         self, node: Participant, event: Event, local_ms: int, wall_s: int
     ) -> tuple[Participant, tuple[Effect, ...]]:
         assert isinstance(node, FirstParticipant)
-        kind = getattr(self._modules["event"], type(event).__name__)
+        kind = getattr(self._modules["event"], type(event).__name__, None)
+        if kind is None:
+            return node, ()
         if isinstance(event, Delivered):
             try:
                 told = kind(sender=event.sender, entry=self._modules["entry"].decode(encode(event.entry)))

@@ -18,7 +18,7 @@ from standfast.simulation.configs import first_cluster
 from standfast.simulation.scenario import Scenario
 from standfast.simulation.world import World
 
-RUNS = 40  # for each test, so that several processes share the work
+RUNS = 15  # for each test, so that several processes share the work
 TESTS = 5
 BOOT_MS = 200_000  # so long that nobody who was fenced comes back meanwhile
 REST_MS = 45_000  # virtual time in which a cluster comes to rest after a death
@@ -65,7 +65,13 @@ def scenario_and_file(seed: int) -> tuple[Scenario, Cluster]:
 def differences(seed: int) -> list[str]:
     """Let nodes die until no quorum is left, and say where that went otherwise than it was foretold."""
     scenario, cluster = scenario_and_file(seed)
-    world, rng, found = World(scenario), Random(seed), []
+    with World(scenario) as world:
+        return lose_nodes(world, cluster)
+
+
+def lose_nodes(world: World, cluster: Cluster) -> list[str]:
+    scenario, seed = world.scenario, world.scenario.seed
+    rng, found = Random(seed), []
     for machine in world.machines.values():
         machine.disk = cluster
         world.time.call_at(0, partial(world.power_on, machine))

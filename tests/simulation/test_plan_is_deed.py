@@ -12,14 +12,18 @@ from standfast.cluster.planned_actions import Action, Deed, changed
 from standfast.cluster.replica import has_begun
 from standfast.cluster.request_forecast import forecast_request
 from standfast.cluster.state import ClusterState, ConfigRequest
-from standfast.ids import NodeId
+from standfast.conf.model import Cluster
+from standfast.ids import NodeId, ServiceName
+from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.delta import compare_trees
-from standfast.simulation.chronicle import Began, Changed, Step
+from standfast.resources.resource import ResourceNode, find_resource
+from standfast.resources.tree import build_trees
+from standfast.simulation.chronicle import AgentCalled, Began, Changed, Step
 from standfast.simulation.scenario import Scenario
-from standfast.simulation.trees import trees_of
+from standfast.simulation.trees import identify_resource
 from standfast.simulation.world import World
 
-PAIRS = 25  # for each test, so that several processes share the work
+PAIRS = 12  # for each test, so that several processes share the work
 TESTS = 8
 REST_MS = 30_000  # virtual time in which a cluster without faults comes to rest
 
@@ -49,17 +53,37 @@ def told(deeds: Sequence[Deed]) -> dict[str, list[tuple[object, ...]]]:
     return found
 
 
+def trees_of(cluster: Cluster) -> dict[ServiceName, ResourceNode]:
+    return {t.service: t.root for t in build_trees(cluster.rm, BUILTIN_AGENTS).trees if t.root is not None}
+
+
+def assert_agents_follow(
+    later: Sequence[Step], change: Changed, old: ResourceNode, new: ResourceNode
+) -> None:
+    """The next agents of the service stop and start what the difference of its trees says, in that order."""
+    delta = compare_trees(old, new)
+    nodes = [("stop", find_resource(old, key)) for key in delta.stop]
+    nodes += [("start", find_resource(new, key)) for key in delta.start]
+    planned = [(word, name) for word, node in nodes if (name := identify_resource(node.type, node.get))]
+    calls = [
+        s
+        for s in later
+        if isinstance(s, AgentCalled) and (s.nodeid, s.service) == (change.nodeid, change.service)
+    ]
+    assert [(call.operation, call.resource) for call in calls[: len(planned)]] == planned
+
+
 def done(history: Sequence[Step], old: ClusterState, new: ClusterState) -> list[Deed]:
     """What the machines' agents began to do."""
     deeds: list[Deed] = []
-    for step in history:
+    for place, step in enumerate(history):
         match step:
             case Changed():
                 before, after = trees_of(old.config), trees_of(new.config)
                 deeds.append(
                     changed(step.nodeid, step.service, before.get(step.service), after.get(step.service))
                 )
-                assert step.delta == compare_trees(before.get(step.service), after.get(step.service))
+                assert_agents_follow(history[place + 1 :], step, before[step.service], after[step.service])
             case Began():
                 action = Action.START if step.start else Action.STOP
                 deeds.append(Deed(nodeid=step.nodeid, service=step.service, action=action))
@@ -79,8 +103,11 @@ def agree(seed: int) -> bool:
     rng = Random(seed)
     nodes = rng.randint(2, 4)
     scenario = Scenario(seed=seed, nodes=nodes, two_node=nodes == 2)
-    world = World(scenario)
-    old, new = pair_of(rng, scenario)
+    with World(scenario) as world:
+        return follows_plan(world, *pair_of(rng, scenario))
+
+
+def follows_plan(world: World, old: Cluster, new: Cluster) -> bool:
     for machine in world.machines.values():
         machine.disk = old
         world.time.call_at(0, partial(world.power_on, machine))

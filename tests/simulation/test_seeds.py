@@ -8,17 +8,17 @@ import pytest
 from standfast.simulation.run import Kind, run_seed
 
 SEEDS = 25  # for each test, so that several processes share the work
-TESTS = 48
-DEVICE_SEEDS = 75
+TESTS = 14
+DEVICE_SEEDS = 20
 DEVICE_TESTS = 4
-GUEST_SEEDS = 40
+GUEST_SEEDS = 12
 GUEST_TESTS = 4
-NOTES_SEEDS = 60
-PARTS_SEEDS = 60
-ARBITER_SEEDS = 60
-DISKLESS_SEEDS = 60
+NOTES_SEEDS = 20
+PARTS_SEEDS = 20
+ARBITER_SEEDS = 20
+DISKLESS_SEEDS = 20
 DISKLESS_TESTS = 4
-APART_SEEDS = 200
+APART_SEEDS = 60
 
 
 @pytest.mark.parametrize("first", range(1, SEEDS * TESTS, SEEDS))

@@ -1,33 +1,37 @@
-"""The resource agents of simulated machines: starts and stops that take time, fail, hang, and outlive their daemon.
+"""The processes of resource agents on simulated machines: they take time, fail, hang, and outlive their daemon.
 
 Guests migrate, also in the moment in which the machine that they leave loses its power, or its daemon is replaced.
 """
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from functools import partial
 from random import Random
 
-from standfast.cluster.participant_events import CheckFailed, Event, StockTaken, WorkEnded
+from standfast.cluster.participant_events import Event
+from standfast.conf.model import Cluster
 from standfast.ids import Incarnation, NodeId, ServiceName
-from standfast.resources.delta import compare_trees
-from standfast.resources.resource import ResourceNode, resources_below, startable
-from standfast.services.first_look import Look, first_look, surely_stopped
-from standfast.services.record import is_guest
-from standfast.services.work import Phase
-from standfast.simulation.chronicle import Assembled, Became, Began, Changed, Ended, Odd, Step, Truth
+from standfast.node.agents.agency import Outcome
+from standfast.resources.agent_call import NOT_RUNNING, STILL_HERE, AgentOperation
+from standfast.simulation.chronicle import AgentCalled, Ended, Odd, Step, Truth
 from standfast.simulation.fault import Agents, Moment
-from standfast.simulation.machine import Daemon, Machine, Run
+from standfast.simulation.machine import AgentCall, Machine, Resource
+from standfast.simulation.resources import Resources
+from standfast.simulation.scenario import Scenario
 from standfast.simulation.timeline import Timeline, dice
-from standfast.simulation.trees import PART, named_parts, tree_of
+from standfast.simulation.trees import is_shared, list_resources
 
-CHECK_MS = 3_000  # interval of the status checks
 AGENT_MS = (5, 400)  # how long a start or a stop takes
 SLOW_MS = 8_000  # the most that a slow one takes longer
-HANG_MS = 15_000  # the time limit of agents that hang
-TOLD_MS = (1, 20)  # until an agent that is told of its service's end has noticed it
-GRIP_MS = 40  # until agents that are ended are gone
+HANG_MS = 15_000  # the timeout of agents that hang
+TOLD_MS = (1, 20)  # until a daemon that is told of a resource's failure checks it
 MIGRATE_MS = (50, 4_000)  # how long a guest takes to another machine
-LOOK_MS = (1, 60)  # how long it takes to see whether a guest is there
+LOOK_MS = (1, 20)  # how long a status check, or a call with nothing to do, takes
+
+SUCCESS = Outcome(exit_code=0)
+FAILURE = Outcome(exit_code=1, output="simulated")
+TIMEOUT = Outcome(exit_code=None, timed_out=True)
+KILLED = Outcome(exit_code=None, given_up=True)
 
 Feed = Callable[[Machine, Incarnation, Event], None]
 See = Callable[[Moment, NodeId, NodeId], None]
@@ -35,7 +39,7 @@ Reach = Callable[[NodeId, NodeId], bool]
 
 
 class ServiceAgents:
-    """All service agents of all machines."""
+    """All resource agents of all machines."""
 
     def __init__(
         self,
@@ -43,296 +47,172 @@ class ServiceAgents:
         chronicle: list[Step],
         counts: Counter[str],
         *,
-        seed: int,
-        feed: Feed,
+        scenario: Scenario,
+        machines: Mapping[NodeId, Machine],
         see: See,
         reach: Reach,
     ) -> None:
-        """`feed` tells a daemon what happened; `see` tells those who aim a fault; `reach` says who can reach whom."""
-        self._seed = seed
+        """`see` tells those who aim a fault; `reach` says who can reach whom."""
+        self.resources = Resources(time, chronicle, counts)
+        self._scenario = scenario
         self._time = time
         self._chronicle = chronicle
         self._counts = counts
-        self._feed = feed
+        self._machines = {machine.name: machine for machine in machines.values()}
         self._see = see
         self._reach = reach
         self._chance: dict[NodeId, Random] = {}
-        self._homes: dict[ServiceName, tuple[Machine, int]] = {}
-        self._seen: set[ServiceName] = set()  # services that were started or stopped somewhere
+        self._seen: set[str] = set()  # services and resources that an agent was called for
         self.stuck: set[ServiceName] = set()  # services of which some stop ever failed
         self.broken_until: dict[ServiceName, int] = {}  # no start of these succeeds before
+        self.crashing_until: dict[ServiceName, int] = {}  # these fail right after every start before
 
-    def operate(self, machine: Machine, daemon: Daemon, service: ServiceName, *, start: bool) -> None:
-        """Begin to start or to stop a service."""
-        if self._is_busy(machine, service):
-            return
-        self._time.say(f"{machine.name} {'starts' if start else 'stops'} {service}")
-        self._chronicle.append(Began(self._time.now_ms, machine.nodeid, service, start))
-        if start:
-            tree = self._assemble(machine, daemon, service)
-            if tree is None:
-                self._answer(machine, daemon, WorkEnded(service=service, ok=False, text="a part is missing"))
-                return
-            machine.trees[service] = tree
-        self._begin(machine, daemon, service, start=start)
-
-    def _assemble(self, machine: Machine, daemon: Daemon, service: ServiceName) -> ResourceNode | None:
-        """Return what the core lets a service start with on this machine; None where it does not start."""
-        config = daemon.participant.session.config
-        root, _ = startable(tree_of(config, service, machine.agents))
-        if root is not None:
-            parts = tuple(resources_below(root))
-            foreign = sum(part.type == PART for part in parts) if machine.agents is Agents.PACEMAKERS else 0
-            named = named_parts(config, service)
-            self._chronicle.append(
-                Assembled(self._time.now_ms, machine.nodeid, service, named, len(parts), foreign)
-            )
-        return root
-
-    def _answer(self, machine: Machine, daemon: Daemon, done: WorkEnded) -> None:
-        self._time.call_in(1, lambda: self._feed(machine, daemon.incarnation, done))
-
-    def _is_busy(self, machine: Machine, service: ServiceName) -> bool:
-        if service in machine.runs:
-            text = f"{machine.name} runs two operations on {service} at once"
+    def launch(self, machine: Machine, call: AgentCall) -> None:
+        """Start an agent's process."""
+        there = machine.resources.get(call.resource)
+        self._seen.update((call.service, call.resource))
+        if call.operation is not AgentOperation.STATUS or (there is not None and there.truth is Truth.PART):
+            self._record(machine, call)
+        if any(other.service == call.service for other in machine.calls):
+            text = f"{machine.name} runs two agents of {call.service} at once"
             self._chronicle.append(Odd(self._time.now_ms, text))
-        return service in machine.runs
+        if call.starts and (there is None or there.truth is not Truth.WHOLE):
+            is_early = self._scenario.structural and self._dice(machine).random() < 0.5
+            self.resources.put(machine, call.resource, Resource(call.service, Truth.PART, is_early))
+        machine.calls.append(call)
+        ms, outcome = self._draw_outcome(machine, call)
+        self._time.call_in(ms, partial(self.finish, machine, call, outcome))
+        if call.starts or call.operation is AgentOperation.STOP:
+            self._see(Moment.AGENT_CALLED, machine.nodeid, machine.nodeid)
 
-    def _begin(self, machine: Machine, daemon: Daemon, service: ServiceName, *, start: bool) -> None:
-        self._seen.add(service)
-        if start:
-            self._set(machine, service, Truth.PART)
-        rng = self._dice(machine)
-        percent = machine.start_fails if start else machine.stop_fails
-        run = Run(service, start=start, ok=rng.randrange(100) >= percent, incarnation=daemon.incarnation)
-        if start and self.broken_until.get(service, 0) > self._time.now_ms:
-            run.ok = False
-        ms = rng.randint(*AGENT_MS)
-        if rng.randrange(100) < machine.hangs:
-            run.ok = False
-            ms = HANG_MS
-        if rng.randrange(100) < machine.slow:
-            ms += rng.randint(0, SLOW_MS)
-        machine.runs[service] = run
-        self._time.call_in(ms, lambda: self._end(machine, run))
-
-    def change(self, machine: Machine, daemon: Daemon, service: ServiceName) -> None:
-        """Begin to change the parts of a running service that the active configuration defines otherwise."""
-        if self._is_busy(machine, service):
+    def finish(self, machine: Machine, call: AgentCall, outcome: Outcome) -> None:
+        """End an agent's process, unless it has ended, and apply what it has done."""
+        if call not in machine.calls or machine.is_held_up(partial(self.finish, machine, call, outcome)):
             return
-        old, new = machine.trees.get(service), self._assemble(machine, daemon, service)
-        if new is None:  # it runs on as it was
-            self._answer(machine, daemon, WorkEnded(service=service, ok=True))
-            return
-        delta = compare_trees(old, new)
-        machine.trees[service] = new
-        self._chronicle.append(Changed(self._time.now_ms, machine.nodeid, service, delta))
-        if delta.stop or delta.start:
-            self._begin(machine, daemon, service, start=True)
-            return
-        self._answer(machine, daemon, WorkEnded(service=service, ok=True))
-
-    def initialize(self, machine: Machine, daemon: Daemon, service: ServiceName) -> None:
-        """Begin to stop a service that is new. On the first machine that does so, somebody has started it by hand."""
-        if self._is_busy(machine, service):
-            return
-        self._time.say(f"{machine.name} initializes {service}")
-        if service not in self._seen:
-            self._set(machine, service, Truth.WHOLE)
-        self._begin(machine, daemon, service, start=False)
-
-    def repair(self, machine: Machine, daemon: Daemon, service: ServiceName) -> None:
-        """Start the parts of a service that are stopped; here none ever are."""
-        done = WorkEnded(service=service, ok=True)
-        self._time.call_in(AGENT_MS[0], lambda: self._feed(machine, daemon.incarnation, done))
-
-    def migrate(self, machine: Machine, daemon: Daemon, service: ServiceName, aim: Machine) -> None:
-        """Begin to move a guest to another machine while it runs."""
-        if self._is_busy(machine, service):
-            return
-        self._time.say(f"{machine.name} migrates {service} to {aim.name}")
-        rng = self._dice(machine)
-        ok = rng.randrange(100) >= machine.start_fails
-        run = Run(service, start=False, ok=ok, incarnation=daemon.incarnation, aim=aim)
-        machine.runs[service] = run
-        self._time.call_in(rng.randint(*MIGRATE_MS), lambda: self._end(machine, run))
-
-    def seek(self, machine: Machine, daemon: Daemon, service: ServiceName) -> None:
-        """Look whether a guest is on the machine, and take it over; what is left of a broken one goes away."""
-
-        def looked() -> None:
-            if machine.daemon is not daemon or machine.is_held_up(looked):
-                return
-            runs = machine.services.get(service) is Truth.WHOLE
-            if runs:
-                machine.trees[service] = self._assemble(machine, daemon, service)
-            elif service in machine.services:
-                self._set(machine, service, None)
-            self._feed(
-                machine,
-                daemon.incarnation,
-                WorkEnded(service=service, ok=True, text="looked", runs=runs),
+        machine.calls.remove(call)
+        if call.starts:
+            self._end_start(machine, call, ok=outcome is SUCCESS)
+        elif call.operation is AgentOperation.STOP:
+            outcome = self._end_stop(machine, call, outcome)
+        elif call.operation is AgentOperation.MIGRATE:
+            has_left = (outcome is SUCCESS or not self._dice(machine).randrange(3)) and self._carry(
+                machine, call
             )
+            outcome = FAILURE if outcome is SUCCESS and not has_left else outcome
+        elif call.operation is AgentOperation.STATUS and outcome is SUCCESS:
+            there = machine.resources.get(call.resource)
+            if there is None or not (there.truth is Truth.WHOLE or there.passes_early):
+                outcome = Outcome(exit_code=NOT_RUNNING if there is None else 1, output="simulated")
+        if self._time.keep_log and (call.operation is not AgentOperation.STATUS or outcome is not SUCCESS):
+            self._time.say(
+                f"{machine.name} agent exits {outcome.exit_code}: {call.operation} {call.resource}"
+            )
+        call.exited.set_result(outcome)
 
-        self._time.call_in(self._dice(machine).randint(*LOOK_MS), looked)
+    def kill_all(self, machine: Machine) -> None:
+        """Kill every agent and every server on a machine."""
+        for call in tuple(machine.calls):
+            self.finish(machine, call, KILLED)
+        self.resources.kill_servers(machine)
 
-    def release(self, machine: Machine, daemon: Daemon, service: ServiceName) -> None:
-        """Let a guest run on, which is nobody's business from now on."""
-        self._answer(machine, daemon, WorkEnded(service=service, ok=True))
-
-    def _carry(self, service: ServiceName, machine: Machine, aim: Machine) -> None:
-        """Let a guest go on where it migrates to, if it can get there; it does so in one moment."""
-        is_there = aim.powered and aim.frozen_since is None and self._reach(machine.nodeid, aim.nodeid)
-        if is_there and service not in aim.services:
-            self._set(machine, service, None)
-            self._set(aim, service, Truth.WHOLE)
-            self._counts["moves: migrated"] += 1
-
-    def give_up(self, machine: Machine, daemon: Daemon, service: ServiceName) -> None:
-        """End the agents that are at work on a service."""
-
-        def gone() -> None:
-            run = machine.runs.get(service)
-            if run is not None and run.incarnation == daemon.incarnation:
-                run.ok = False
-                self._end(machine, run)
-
-        self._time.call_in(GRIP_MS, gone)
-
-    def check(self, machine: Machine, incarnation: Incarnation) -> None:
-        """Make the status checks, now and from now on, as long as this daemon lives."""
-        daemon = machine.daemon
-        if daemon is None or daemon.incarnation != incarnation:
-            return
-        self._time.call_in(CHECK_MS, lambda: self.check(machine, incarnation))
-        self._look(machine, daemon)
-
-    def _look(self, machine: Machine, daemon: Daemon) -> None:
-        if machine.daemon is not daemon or machine.frozen_since is not None:
-            return
-        node, now_ms = daemon.participant, self._time.now_ms
-        unseen_ms, machine.looked_ms = now_ms - machine.looked_ms, now_ms
-        for work in node.own_work.services:
-            if work.phase is not Phase.RUNNING or machine.services.get(work.name) is Truth.WHOLE:
-                continue
-            record = None if node.session.state is None else node.session.state.service(work.name)
-            if record is None or not record.frozen:
-                self._counts["checks failed"] += 1
-                self._feed(machine, daemon.incarnation, CheckFailed(work.name, "simulated", unseen_ms))
-
-    def take_inventory(self, machine: Machine, daemon: Daemon) -> None:
-        """Look what runs, end what an earlier daemon left, and bring what is neither to a known end."""
-        rng = self._dice(machine)
-        for run in list(machine.runs.values()):
-            run.ok = False
-            self._settle(machine, run)
-        looks = {name: _look_at(machine, name) for name in sorted(machine.services)}
-        parts = [
-            name
-            for name, look in looks.items()
-            if look is Look.STOP or (look is Look.ADOPT and machine.services[name] is not Truth.WHOLE)
-        ]
-        machine.notes_lost = False
-        broken = tuple(name for name in parts if rng.randrange(100) < machine.stop_fails)
-        ms = 5 + sum(rng.randint(*AGENT_MS) for _ in parts)
-
-        def taken() -> None:
-            if machine.daemon is not daemon or machine.is_held_up(taken):
-                return
-            for name in parts:
-                self._chronicle.append(
-                    Ended(self._time.now_ms, machine.nodeid, name, start=False, ok=name not in broken)
-                )
-                if name in broken:
-                    self.stuck.add(name)
-                else:
-                    self._set(machine, name, None)
-            unseen = {name for name, look in looks.items() if look is Look.SEEK and not is_guest(name)}
-            running = tuple(sorted(machine.services.keys() - {*broken, *unseen}))
-            self._feed(machine, daemon.incarnation, StockTaken(running=running, broken=broken))
-
-        self._time.call_in(ms, taken)
+    def start_by_hand(self, machine: Machine, cluster: Cluster, service: ServiceName) -> None:
+        """Let a service that is new to the whole cluster be running already, as if an administrator had tried it."""
+        names = list_resources(cluster, service)
+        if (
+            machine.agents is Agents.OURS
+            and not self._scenario.structural
+            and self._seen.isdisjoint((service, *names))
+        ):
+            self._seen.add(service)
+            for name in sorted(names):
+                self.resources.put(machine, name, Resource(service, Truth.WHOLE))
 
     def end_by_itself(self, machine: Machine, service: ServiceName) -> None:
-        """Let what a service runs end, without anybody's doing; some agents are told so at once."""
+        """Let one resource of a service fail; half of the time the daemon is told at once."""
         if machine.services.get(service) is not Truth.WHOLE:
             return
-        self._set(machine, service, Truth.DEAD)
-        daemon = machine.daemon
-        if daemon is not None and self._dice(machine).randrange(2):
-            self._time.call_in(self._dice(machine).randint(*TOLD_MS), lambda: self._look(machine, daemon))
+        rng = self._dice(machine)
+        name = rng.choice(
+            [n for n, r in machine.resources.items() if r.service == service and not is_shared(n)]
+        )
+        self.resources.fail(machine, name)
+        if machine.daemon is not None and rng.randrange(2):
+            self._time.call_in(rng.randint(*TOLD_MS), partial(machine.daemon.services.check_now, name))
 
     def power_gone(self, machine: Machine) -> None:
         """Nothing runs on a machine without power; a guest may just have left it."""
-        for run in machine.runs.values():
-            run.over = True
-            if run.aim is not None and self._dice(machine).randrange(2):
-                self._leave(machine, run, run.aim)
+        for call in machine.calls:
+            if call.operation is AgentOperation.MIGRATE and self._dice(machine).randrange(2):
+                self._carry(machine, call)
         machine.services.clear()
-        machine.runs.clear()
+        machine.resources.clear()
+        machine.calls.clear()
 
-    def _end(self, machine: Machine, run: Run) -> None:
-        if run.over or machine.is_held_up(lambda: self._end(machine, run)):
-            return
-        self._settle(machine, run)
-        runs = run.aim is not None and run.service in machine.services
-        ended = WorkEnded(service=run.service, ok=run.ok or run.aim is not None, text="simulated", runs=runs)
-        self._feed(machine, run.incarnation, ended)
-        self._see(
-            Moment.SERVICE_STARTED if run.start else Moment.SERVICE_STOPPED, machine.nodeid, machine.nodeid
-        )
-
-    def _settle(self, machine: Machine, run: Run) -> None:
-        """Let the truth follow from an operation that ended."""
-        machine.runs.pop(run.service, None)
-        run.over = True
-        if run.aim is not None:
-            if run.ok or not self._dice(machine).randrange(3):
-                self._leave(machine, run, run.aim)
-            return
-        self._counts[f"{'starts' if run.start else 'stops'}: {'done' if run.ok else 'failed'}"] += 1
-        if not run.ok:
-            if run.service in machine.services:  # what was not there is not there after a stop that failed
-                self._set(machine, run.service, Truth.PART)
-            if not run.start:
-                self.stuck.add(run.service)
-        elif run.start:
-            self._set(machine, run.service, Truth.WHOLE)
-            self._count_move(machine, run.service)
-        else:
-            self._set(machine, run.service, None)
+    def _record(self, machine: Machine, call: AgentCall) -> None:
+        state = None if machine.daemon is None else machine.daemon.participant.session.state
+        record = None if state is None else state.service(call.service)
+        is_owner = record is not None and record.owner == machine.nodeid
+        self._time.say(f"{machine.name} agent: {call.operation} {call.resource} of {call.service}")
         self._chronicle.append(
-            Ended(self._time.now_ms, machine.nodeid, run.service, start=run.start, ok=run.ok)
+            AgentCalled(
+                self._time.now_ms, machine.nodeid, call.service, call.resource, call.operation, is_owner
+            )
         )
 
-    def _leave(self, machine: Machine, run: Run, aim: Machine) -> None:
-        """A migration ends: a guest that runs goes over, what is left of another is cleared away."""
-        if machine.services.get(run.service) is Truth.WHOLE:
-            self._carry(run.service, machine, aim)
-        elif run.service in machine.services:
-            self._set(machine, run.service, None)
+    def _draw_outcome(self, machine: Machine, call: AgentCall) -> tuple[int, Outcome]:
+        rng = self._dice(machine)
+        if call.operation in (AgentOperation.STATUS, AgentOperation.RECONFIG):
+            return rng.randint(*LOOK_MS), SUCCESS
+        fails = rng.randrange(100) < (
+            machine.stop_fails if call.operation is AgentOperation.STOP else machine.start_fails
+        )
+        if call.operation is AgentOperation.MIGRATE:
+            return rng.randint(*MIGRATE_MS), FAILURE if fails else SUCCESS
+        if rng.randrange(100) < machine.hangs:
+            return HANG_MS, TIMEOUT
+        ms = rng.randint(*(AGENT_MS if call.resource in machine.resources else LOOK_MS))
+        if rng.randrange(100) < machine.slow:
+            ms += rng.randint(0, SLOW_MS)
+        is_broken = call.starts and self.broken_until.get(call.service, 0) > self._time.now_ms
+        return ms, FAILURE if fails or is_broken else SUCCESS
 
-    def _set(self, machine: Machine, service: ServiceName, truth: Truth | None) -> None:
-        if truth is None:
-            machine.services.pop(service, None)
-        else:
-            machine.services[service] = truth
-        self._chronicle.append(Became(self._time.now_ms, machine.nodeid, service, truth))
+    def _end_start(self, machine: Machine, call: AgentCall, *, ok: bool) -> None:
+        self._counts[f"starts: {'done' if ok else 'failed'}"] += 1
+        if ok:
+            self.resources.put(machine, call.resource, Resource(call.service, Truth.WHOLE))
+        if not ok or machine.services.get(call.service) is Truth.WHOLE:
+            self._chronicle.append(Ended(self._time.now_ms, machine.nodeid, call.service, start=True, ok=ok))
+            self._see(Moment.SERVICE_STARTED, machine.nodeid, machine.nodeid)
+        if self.crashing_until.get(call.service, 0) > self._time.now_ms:
+            self._time.call_in(AGENT_MS[1], partial(self.end_by_itself, machine, call.service))
 
-    def _count_move(self, machine: Machine, service: ServiceName) -> None:
-        home, boots = self._homes.get(service, (machine, machine.boots))
-        if home is not machine:
-            lost = not home.powered or home.boots != boots
-            self._counts[f"moves: {'taken over' if lost else 'relocated'}"] += 1
-        self._homes[service] = (machine, machine.boots)
+    def _end_stop(self, machine: Machine, call: AgentCall, outcome: Outcome) -> Outcome:
+        """A stop that fails or is killed leaves the resource as it was."""
+        ok, there = outcome is SUCCESS, machine.resources.get(call.resource)
+        self._counts[f"stops: {'done' if ok else 'failed'}"] += 1
+        if not ok:
+            self.stuck.add(call.service)
+        elif not (is_shared(call.resource) and call.has_other_users):
+            self.resources.remove(machine, call.resource)
+        if not ok or (there is not None and call.service not in machine.services):
+            self._chronicle.append(Ended(self._time.now_ms, machine.nodeid, call.service, start=False, ok=ok))
+            self._see(Moment.SERVICE_STOPPED, machine.nodeid, machine.nodeid)
+        if outcome in (FAILURE, TIMEOUT) and there is not None and there.truth is not Truth.WHOLE:
+            return Outcome(exit_code=STILL_HERE, output="simulated")  # a status check would not tell
+        return outcome
+
+    def _carry(self, machine: Machine, call: AgentCall) -> bool:
+        """Move a running guest in one instant, if it can reach its target; return whether it has moved."""
+        aim, guest = self._machines[call.target], machine.resources.get(call.resource)
+        is_there = aim.powered and aim.frozen_since is None and self._reach(machine.nodeid, aim.nodeid)
+        if guest is None or guest.truth is not Truth.WHOLE or not is_there or call.resource in aim.resources:
+            return False
+        self.resources.remove(machine, call.resource)
+        self.resources.put(aim, call.resource, guest)
+        self._counts["migrations"] += 1
+        return True
 
     def _dice(self, machine: Machine) -> Random:
         if machine.nodeid not in self._chance:
-            self._chance[machine.nodeid] = dice(self._seed, f"agents of {machine.name}")
+            self._chance[machine.nodeid] = dice(self._scenario.seed, f"agents of {machine.name}")
         return self._chance[machine.nodeid]
-
-
-def _look_at(machine: Machine, service: ServiceName) -> Look:
-    """Return what a new daemon does with a service that runs, by the notes of those before it."""
-    may_run = () if machine.notes_lost else machine.services.keys()
-    return first_look(service, may_run=may_run, stopped=surely_stopped([service], machine.services))

@@ -1,6 +1,5 @@
 """The simulated boot server: what machines without a disk forget when they lose their power, and what they boot with."""
 
-from standfast.cluster.epoch import Epoch
 from standfast.cluster.race_memory import RaceMemory
 from standfast.conf.model import Cluster
 from standfast.fencing.two_node_race import Past
@@ -37,7 +36,6 @@ class BootServer:
     def power_gone(self, machine: Machine) -> None:
         """Everything that a machine without a disk knew is lost."""
         if machine.diskless:
-            machine.epoch_seen = Epoch()
             machine.memory = RaceMemory(Past(), Past())
             machine.staged = None
             machine.blank = True

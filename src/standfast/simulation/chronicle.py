@@ -9,7 +9,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from standfast.ids import NodeId, ServiceName
-from standfast.resources.delta import Delta
+from standfast.resources.agent_call import AgentOperation
 from standfast.wire.operations import Code
 
 Point = tuple[int, int, int]
@@ -143,7 +143,7 @@ class Heard(Struct, frozen=True):
 
 
 class Began(Struct, frozen=True):
-    """Agents began to start or to stop a service."""
+    """A daemon began to start or to stop a service."""
 
     at_ms: int
     nodeid: NodeId
@@ -152,16 +152,15 @@ class Began(Struct, frozen=True):
 
 
 class Changed(Struct, frozen=True):
-    """Agents began to change parts of a running service, and leave the others alone."""
+    """A daemon began to change parts of a running service, and leave the others alone."""
 
     at_ms: int
     nodeid: NodeId
     service: ServiceName
-    delta: Delta
 
 
 class Assembled(Struct, frozen=True):
-    """What a service begins to start with: `parts` of the `named` ones in its file, `foreign` of them by unfit agents."""
+    """What a service was started with: `parts` of the `named` ones in its file, `foreign` of them by unfit agents."""
 
     at_ms: int
     nodeid: NodeId
@@ -187,6 +186,30 @@ class Became(Struct, frozen=True):
     at_ms: int
     nodeid: NodeId
     service: ServiceName
+    truth: Truth | None
+
+
+class AgentCalled(Struct, frozen=True):
+    """An agent was called for a resource; status checks are recorded only while its start is incomplete.
+
+    `is_owner`: the state that the node has names it as the service's owner.
+    """
+
+    at_ms: int
+    nodeid: NodeId
+    service: ServiceName
+    resource: str
+    operation: AgentOperation
+    is_owner: bool = True
+
+
+class ResourceBecame(Struct, frozen=True):
+    """What is true of a resource (a file, an address, a mount point, a guest) on a machine; None: it is gone."""
+
+    at_ms: int
+    nodeid: NodeId
+    service: ServiceName
+    resource: str
     truth: Truth | None
 
 
@@ -377,6 +400,8 @@ Step = (
     | Assembled
     | Ended
     | Became
+    | AgentCalled
+    | ResourceBecame
     | FenceBegan
     | FenceEnded
     | Misled

@@ -1,7 +1,9 @@
 """The cluster.conf of a simulated cluster, as values."""
 
+from hashlib import blake2b
 from random import Random
 
+from msgspec import json
 from msgspec.structs import replace
 
 from standfast.conf.messaging import Messaging, QuorumDevice
@@ -22,6 +24,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.simulation.device_wiring import AGENT, methods_of
 from standfast.simulation.fault import UpdateFile
 from standfast.simulation.scenario import Scenario
+from standfast.simulation.trees import CHECK_S
 
 FIRST_GUEST = 100
 
@@ -61,8 +64,13 @@ def first_cluster(scenario: Scenario, version: int) -> Cluster:
             post_join_delay_s=scenario.post_join_delay_s, post_fail_delay_s=scenario.post_fail_delay_s
         ),
         messaging=Messaging(device=QuorumDevice(host="arbiter") if scenario.silent_votes else None),
-        rm=ResourceManager(domains=(domain,), services=services),
+        rm=ResourceManager(domains=(domain,), services=services, status_poll_interval_s=CHECK_S),
     )
+
+
+def make_document(cluster: Cluster) -> str:
+    """Return a text that stands for the configuration's file: equal only for equal configurations."""
+    return f"version {cluster.config_version} {blake2b(json.encode(cluster), digest_size=6).hexdigest()}"
 
 
 def with_stranger(cluster: Cluster, name: str, nodeid: NodeId) -> Cluster:

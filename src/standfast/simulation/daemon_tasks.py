@@ -1,14 +1,12 @@
 """What simulated daemons set to work: agents of services, fence agents and disks."""
 
 from collections.abc import Callable, Mapping
-from typing import assert_never
 
 from standfast.cluster.participant_effects import (
     DropStaged,
     KeepEpoch,
     OfferConfig,
     StageConfig,
-    TakeInventory,
     Task,
     WriteConfig,
 )
@@ -16,19 +14,7 @@ from standfast.cluster.staging import proposed
 from standfast.conf.model import Cluster
 from standfast.fencing.domain import CancelAttempt, StartAttempt
 from standfast.ids import NodeId
-from standfast.services.tasks import (
-    ChangeService,
-    GiveUpWork,
-    InitializeService,
-    MigrateService,
-    ReleaseService,
-    RepairService,
-    SeekService,
-    StartService,
-    StopService,
-)
 from standfast.simulation import chronicle as steps
-from standfast.simulation.agents import ServiceAgents
 from standfast.simulation.disks import Disks
 from standfast.simulation.machine import Daemon, Machine
 from standfast.simulation.races import Races
@@ -44,7 +30,6 @@ class DaemonTasks:
         time: Timeline,
         chronicle: list[steps.Step],
         machines: Mapping[NodeId, Machine],
-        agents: ServiceAgents,
         fencing: Races,
         disks: Disks,
         offer: Callable[[Machine, OfferConfig], None],
@@ -53,7 +38,6 @@ class DaemonTasks:
         self._time = time
         self._chronicle = chronicle
         self._machines = machines
-        self._agents = agents
         self._fencing = fencing
         self._disks = disks
         self._offer = offer
@@ -63,24 +47,6 @@ class DaemonTasks:
         match task:
             case KeepEpoch():
                 self._disks.keep(machine, daemon, task.epoch)
-            case StartService():
-                self._agents.operate(machine, daemon, task.service, start=True)
-            case ChangeService():
-                self._agents.change(machine, daemon, task.service)
-            case StopService():
-                self._agents.operate(machine, daemon, task.service, start=False)
-            case InitializeService():
-                self._agents.initialize(machine, daemon, task.service)
-            case RepairService():
-                self._agents.repair(machine, daemon, task.service)
-            case MigrateService():
-                self._agents.migrate(machine, daemon, task.service, self._machines[task.target])
-            case SeekService():
-                self._agents.seek(machine, daemon, task.service)
-            case ReleaseService():
-                self._agents.release(machine, daemon, task.service)
-            case GiveUpWork():
-                self._agents.give_up(machine, daemon, task.service)
             case StartAttempt():
                 if task.nodeid not in self._machines:
                     text = f"{machine.name} fences node {task.nodeid}, which is none of the cluster's"
@@ -90,8 +56,6 @@ class DaemonTasks:
                 self._fencing.begin(machine, daemon, (task.nodeid, task.generation, task.number), victim)
             case CancelAttempt():
                 daemon.attempts.discard((task.nodeid, task.generation, task.number))
-            case TakeInventory():
-                self._agents.take_inventory(machine, daemon)
             case OfferConfig():
                 self._offer(machine, task)
             case StageConfig(request=request):
@@ -103,7 +67,7 @@ class DaemonTasks:
                 assert state is not None
                 self._disks.write(machine, daemon, state.config)
             case _:
-                assert_never(task)
+                daemon.services.perform(task)
 
 
 def _proposed(daemon: Daemon, request: str) -> Cluster:

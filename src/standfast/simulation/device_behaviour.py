@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 
 from msgspec.structs import replace
 
+from standfast.conf.model import ClusterNode
 from standfast.fencing.method_execution import IS_OFF, IS_ON, LIST, STATUS, Answer, Question
 from standfast.ids import NodeId
 from standfast.simulation.chronicle import AccessBack, AccessCut, Misled, Step
@@ -51,6 +52,11 @@ class Sockets:
         """Somebody switched a machine on, with all that it needs for that."""
         self._off = {(name, nodeid) for name, nodeid in self._off if nodeid != machine.nodeid}
         self._cut_off.discard(machine.nodeid)
+
+    def unfence(self, node: ClusterNode) -> None:
+        """Switch on the node's unfence devices."""
+        for step in node.unfence:
+            self._turn(self._devices[step.device], node.nodeid, on=True)
 
     def ask_ms(self, question: Question) -> int:
         """Return how long the device takes for an answer."""

@@ -1,11 +1,18 @@
 """The simulated disks: what a daemon writes is there some time later, or not at all."""
 
+import os
+import shutil
 from collections.abc import Callable
 from random import Random
+from tempfile import TemporaryDirectory
 
 from standfast.cluster.epoch import Epoch
-from standfast.cluster.participant_events import ConfigLaidOut, ConfigStored, EpochStored, Event
+from standfast.cluster.participant_effects import WriteStore
+from standfast.cluster.participant_events import ConfigLaidOut, ConfigStored, EpochStored, Event, StoreWritten
 from standfast.conf.model import Cluster
+from standfast.node.files.boot_and_epoch import write_epoch
+from standfast.node.files.place import make_folders
+from standfast.node.files.store_files import write_boot_copy, write_disk_copy
 from standfast.simulation.agents import Feed
 from standfast.simulation.chronicle import Staged, Step, Stored
 from standfast.simulation.machine import Daemon, Machine
@@ -13,7 +20,15 @@ from standfast.simulation.timeline import Timeline, dice
 
 WRITE_MS = (1, 60)
 TELL_MS = (0, 10)  # from the disk to the daemon that waits for it
+IN_MEMORY = "/dev/shm"
 NO_SPACE = "no space left on device"
+
+
+def make_directory() -> TemporaryDirectory[str]:
+    """Return a directory for the files of all machines; in memory if possible, where fsync costs nothing."""
+    return TemporaryDirectory(
+        prefix="standfast-sim-", dir=IN_MEMORY if os.access(IN_MEMORY, os.W_OK) else None
+    )
 
 
 class Disks:
@@ -24,6 +39,18 @@ class Disks:
         self._time = time
         self._chronicle = chronicle
         self._feed = feed
+
+    def prepare_start(self, machine: Machine) -> None:
+        """Create the directories for a daemon that starts."""
+        if machine.notes_lost:
+            shutil.rmtree(machine.place.running, ignore_errors=True)
+        machine.notes_lost = False
+        machine.staged = None  # a new daemon knows nothing of it, and removes it
+        make_folders(machine.place)
+
+    def power_gone(self, machine: Machine) -> None:
+        """Remove the files that a machine has in memory only."""
+        shutil.rmtree(machine.place.prefix if machine.diskless else machine.place.run_dir, ignore_errors=True)
 
     def write(self, machine: Machine, daemon: Daemon, cluster: Cluster) -> None:
         """Replace the configuration on a machine's disk."""
@@ -57,12 +84,28 @@ class Disks:
         """Put the epoch on a machine's disk."""
 
         def put() -> None:
-            machine.epoch_seen = epoch
+            write_epoch(machine.place.epoch, epoch)
 
         def told(ok: bool) -> Event:
             return EpochStored(epoch=epoch, ok=ok, text="" if ok else NO_SPACE)
 
         self._replace(machine, daemon, put, told)
+
+    def write_store(self, machine: Machine, daemon: Daemon, task: WriteStore) -> None:
+        """Write the store's boot copy now, and its disk copy after those that are queued."""
+        daemon.store_writes.append((task, write_boot_copy(machine.place, machine.boot_id, task.records)))
+
+        def write_oldest() -> None:
+            if machine.daemon is not daemon or machine.is_held_up(write_oldest):
+                return
+            oldest, boot_error = daemon.store_writes.popleft()
+            is_full = machine.disk_full_until > self._time.now_ms
+            error = NO_SPACE if is_full else write_disk_copy(machine.place, oldest)
+            self._feed(
+                machine, daemon.incarnation, StoreWritten(number=oldest.number, error=error or boot_error)
+            )
+
+        self._time.call_in(self._rng.randint(*WRITE_MS), write_oldest)
 
     def swap(self, machine: Machine, cluster: Cluster) -> None:
         """Put a file there by hand."""

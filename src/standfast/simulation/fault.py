@@ -256,6 +256,7 @@ class Moment(StrEnum):
     SERVICE_STOPPED = "ServiceStopped"
     POWERED_OFF = "PoweredOff"
     ANSWER_REQUEST = "AnswerRequest"
+    AGENT_CALLED = "AgentCalled"
 
 
 class Whom(StrEnum):

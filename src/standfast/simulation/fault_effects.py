@@ -64,7 +64,7 @@ def strike(world: World, fault: Fault) -> None:
             until_ms = max(world.agents.broken_until.get(name, 0), world.time.now_ms + fault.ms)
             world.agents.broken_until[name] = until_ms
         case faults.AgentsDiffer():
-            machines[fault.nodeid].agents = fault.agents
+            machines[fault.nodeid].install_agents(fault.agents)
             later(fault.ms, machines[fault.nodeid].agents_work)
         case faults.AgentsFail():
             _agents_fail(world, fault)

@@ -83,6 +83,11 @@ class Ledgers:
             now_ms,
         )
 
+    def add(self, me: Identity, line: LedgerLine, now_ms: int) -> None:
+        """Record what a daemon's service code writes into its history."""
+        if self.is_kept and not is_of_the_log(line.event):
+            self._tell(me, (line,), now_ms)
+
     def _begin(self, me: Identity, now_ms: int) -> None:
         last = self._lives.get(me.nodeid)
         sign = None if last is None else self._last_sign(last)

@@ -1,12 +1,15 @@
 """One simulated machine: its power, its clock, its disk, what really runs on it, and its daemon."""
 
+import asyncio
+from collections import deque
 from collections.abc import Callable
 from typing import Protocol
 
+from msgspec import Struct
+
 from standfast.cluster import participant
-from standfast.cluster.epoch import Epoch
 from standfast.cluster.participant import Participant
-from standfast.cluster.participant_effects import Effect
+from standfast.cluster.participant_effects import Effect, TakeInventory
 from standfast.cluster.participant_events import Event
 from standfast.cluster.race_memory import RaceMemory
 from standfast.cluster.replica import Identity
@@ -15,9 +18,13 @@ from standfast.engine.sim.sim import SimPort
 from standfast.fencing.domain import AttemptId
 from standfast.fencing.two_node_race import Past
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
-from standfast.resources.resource import ResourceNode
+from standfast.node.agents.agency import Outcome
+from standfast.node.files.place import Place
+from standfast.resources.agent_call import AgentOperation
+from standfast.services.tasks import InitializeService, ServiceTask
 from standfast.simulation.chronicle import Claim, Truth
 from standfast.simulation.configs import first_cluster, with_stranger
+from standfast.simulation.event_loop import VirtualLoop
 from standfast.simulation.fault import Agents
 from standfast.simulation.scenario import Scenario
 
@@ -37,33 +44,59 @@ class Core(Protocol):
         """Return when it wants TimePassed."""
 
 
-class Run:
-    """Agents at work on a service: a start or a stop that ends at some time, unless it is ended before.
+class Resource(Struct, frozen=True):
+    """A resource on a machine. `passes_early`: its status check passes although its start is incomplete."""
 
-    `aim` is the machine to which a guest migrates.
-    """
+    service: ServiceName  # that started it last
+    truth: Truth
+    passes_early: bool = False
 
-    def __init__(
-        self,
-        service: ServiceName,
-        *,
-        start: bool,
-        ok: bool,
-        incarnation: Incarnation,
-        aim: "Machine | None" = None,
-    ) -> None:
-        self.service = service
-        self.start = start
-        self.aim = aim
-        self.ok = ok
-        self.incarnation = incarnation
-        self.over = False
+
+class AgentCall(Struct, frozen=True, kw_only=True, eq=False):
+    """The process of a resource agent. `target` is the node to which a guest migrates."""
+
+    service: ServiceName
+    resource: str
+    operation: AgentOperation
+    target: str
+    has_other_users: bool
+    exited: asyncio.Future[Outcome]
+
+    @property
+    def starts(self) -> bool:
+        """Whether it brings the resource up."""
+        return self.operation in (AgentOperation.START, AgentOperation.RECOVER)
+
+
+class ServiceCode(Protocol):
+    """The part of a daemon that runs services; see daemon_services.py."""
+
+    loop: VirtualLoop
+
+    def perform(self, task: ServiceTask | InitializeService | TakeInventory) -> None:
+        """Begin a task of the core."""
+
+    def use(self, cluster: Cluster) -> None:
+        """Activate a configuration."""
+
+    def follow(self) -> None:
+        """React to a step of the core."""
+
+    def check_now(self, resource: str) -> None:
+        """Report a resource's failure."""
+
+    def stop_all(self, then: Callable[[], None]) -> None:
+        """Stop all services without the cluster."""
 
 
 class Daemon:
     """One life of a node's daemon. `attempts` are the fencings that somebody still waits for."""
 
     def __init__(self, participant: Participant, port: SimPort, claim: Claim) -> None:
+        self.services: ServiceCode
+        self.store_writes: deque[tuple[WriteStore, str]] = deque()  # with the boot copy's error
+        self.events: deque[Event] = deque()  # the first is being processed
+        self.is_ending = False  # it only stops its services
         self.participant = participant
         self.port = port
         self.claim = claim
@@ -92,12 +125,12 @@ class Machine:
         self.diskless = False  # it forgets everything when it loses its power
         self.blank = False  # it has, and has not booted since
         self.disk_full_until = 0
-        self.epoch_seen = Epoch()
+        self.place: Place  # its files, while the world is open
         self.memory = RaceMemory(Past(), Past())
         self.services: dict[ServiceName, Truth] = {}
-        self.trees: dict[ServiceName, ResourceNode | None] = {}  # by which its services run
+        self.resources: dict[str, Resource] = {}
+        self.calls: list[AgentCall] = []
         self.notes_lost = False  # of what may run here
-        self.runs: dict[ServiceName, Run] = {}
         self.daemon: Daemon | None = None
         self.core: Core = participant
         self.offset_ms = clock_ms
@@ -108,7 +141,6 @@ class Machine:
         self.stop_fails = 0
         self.hangs = 0
         self.slow = 0
-        self.looked_ms = 0  # when its services were checked last
 
     @property
     def own(self) -> bool:
@@ -150,9 +182,15 @@ class Machine:
         self.waiting.append(act)
         return True
 
+    def install_agents(self, agents: Agents) -> None:
+        """Replace the machine's agents; its daemon notices at once."""
+        before, self.agents = self.agents, agents
+        if self.daemon is not None and before is not agents:
+            self.daemon.services.use(self.daemon.participant.session.config)
+
     def agents_work(self) -> None:
         """Let the agents work as they should."""
-        self.agents = Agents.OURS
+        self.install_agents(Agents.OURS)
         self.start_fails = self.stop_fails = self.hangs = self.slow = 0
 
 

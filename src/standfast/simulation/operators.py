@@ -20,7 +20,7 @@ from standfast.cluster.state import (
 from standfast.ids import NodeId
 from standfast.services.proposal import ServiceRequest
 from standfast.simulation import chronicle as steps
-from standfast.simulation.configs import service_name, updated
+from standfast.simulation.configs import make_document, service_name, updated
 from standfast.simulation.fault import Ask, AskVotes, UpdateFile
 from standfast.simulation.machine import Machine
 from standfast.simulation.timeline import Timeline
@@ -58,7 +58,7 @@ class Operators:
         if state is None:
             return None
         cluster = updated(state.config, update)
-        document = f"version {cluster.config_version}"
+        document = make_document(cluster)
         request_id = self._next_id(machine, "update")
         return self._made(
             ConfigRequest(id=request_id, asked_by=machine.nodeid, document=document, cluster=cluster)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from standfast.cluster.participant_events import AttemptEnded
-from standfast.cluster.race_memory import RaceMemory, follow, goes_first, other_of_two, trying, with_router
+from standfast.cluster.race_memory import RaceMemory, goes_first, other_of_two, trying, with_router
 from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import AttemptId
 from standfast.fencing.listening_time import SECOND_S, listen_s
@@ -75,7 +75,6 @@ class Races:
         state = daemon.participant.session.state
         is_silent = not self._clients.reaches_router(machine.nodeid)
         if state is not None and machine.frozen_since is None:
-            machine.memory = follow(machine.memory, state, machine.nodeid)
             is_paired = len(state.members) > 1
             if not is_silent or (was_silent and is_paired):
                 machine.memory = with_router(machine.memory, "" if is_silent else "router")
@@ -87,7 +86,6 @@ class Races:
         if state is None or record is None:
             return
         was_heard = record.incarnation is not None
-        machine.memory = follow(machine.memory, state, machine.nodeid)
         hears = self._links.are_whole(machine.nodeid, victim.nodeid)
         seen = self._clients.outlook(
             machine.nodeid,

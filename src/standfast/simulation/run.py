@@ -97,7 +97,8 @@ def run_world(world: World) -> Result:
     """Run a world to its end, and judge it."""
     violations: list[str] = []
     try:
-        violations = live(world)
+        with world:
+            violations = live(world)
     except Exception as error:  # noqa: BLE001 - whatever the core raises is what is looked for
         violations = [f"BUG at {world.time.now_ms} ms: {_last_line(error)}"]
     if len(before_deceit(world.chronicle)) < len(world.chronicle):

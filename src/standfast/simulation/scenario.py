@@ -44,6 +44,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
     devices: tuple[Device, ...] = ()  # for fencing; empty: a socket of its own for each machine
     wires: Wires | None = None  # between two machines and their clients; None: nothing is known of them
     guests: bool = False  # the services are virtual machines
+    structural: bool = False  # services have several resources of several types, which updates rearrange
     diskless: tuple[NodeId, ...] = ()  # machines that forget everything when they lose their power
     copy_version: int = 1  # config_version of the boot server's copy at first
     copy_late_ms: int | None = None  # how long after the cluster it has a new version; None: never

@@ -1,48 +1,63 @@
-"""The resource trees of simulated services, made by the core from what the agents of a machine say of themselves."""
+"""The agents that simulated machines have installed, and the real identity of the resources in a configuration."""
 
-from collections.abc import Mapping
-from functools import lru_cache
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
 
 from msgspec.structs import replace
 
-from standfast.conf.model import Cluster, ResourceElement, ResourceManager
+from standfast.conf.model import Cluster, ResourceElement
 from standfast.ids import ServiceName
+from standfast.resources.agent import AgentMetadata
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.pacemaker_only import why_refused
-from standfast.resources.resource import ResourceNode, Tree
-from standfast.resources.tree import build_trees
 from standfast.simulation.fault import Agents
 
+CHECK_S = 3  # interval of the status checks
 PART = "script"  # the type of which a machine may have another agent, or none
+SHARED = "clusterfs"  # the type that several services and nodes may use at once
 PACEMAKERS = """<resource-agent><action name="promote"/></resource-agent>
 start() { crm_attribute --query --name leader; }"""
 
-
-def tree_of(cluster: Cluster, service: ServiceName, agents: Agents = Agents.OURS) -> Tree | None:
-    """Return the service's tree on a machine with these agents, None where it is not configured."""
-    return _trees(cluster.rm, agents).get(service)
+# Deliberately independent of how the cluster identifies resources.
+_IDENTIFYING = {PART: "file", "ip": "address", "fs": "mountpoint", SHARED: "mountpoint", "vm": "name"}
 
 
-def trees_of(cluster: Cluster) -> Mapping[ServiceName, ResourceNode]:
-    """Return the trees of all services that can be loaded."""
-    trees = _trees(cluster.rm, Agents.OURS)
-    return {name: tree.root for name, tree in trees.items() if tree.root is not None}
-
-
-def named_parts(cluster: Cluster, service: ServiceName) -> int:
-    """Return how many resources the file names for a service, itself included."""
-    return next((_count(s.element) for s in cluster.rm.services if s.name == service), 0)
-
-
-def _count(element: ResourceElement) -> int:
-    return 1 + sum(_count(child) for child in element.children)
-
-
-@lru_cache(maxsize=256)
-def _trees(rm: ResourceManager, agents: Agents) -> dict[ServiceName, Tree]:
-    known = dict(BUILTIN_AGENTS)
+@cache
+def describe_agents(agents: Agents) -> Mapping[str, AgentMetadata]:
+    """Return the metadata of a machine's agents: the built-in ones, with short check intervals."""
+    known = {}
+    for kind, agent in BUILTIN_AGENTS.items():
+        actions = (replace(a, interval_s=min(a.interval_s, CHECK_S)) for a in agent.actions if not a.depth)
+        known[kind] = replace(agent, actions=tuple(actions))
     if agents is Agents.NONE:
         del known[PART]
     elif agents is Agents.PACEMAKERS:
         known[PART] = replace(known[PART], refusal=why_refused(PACEMAKERS))
-    return {tree.service: tree for tree in build_trees(rm, known).trees}
+    return known
+
+
+def identify_resource(kind: str, get_attribute: Callable[[str], str | None]) -> str:
+    """Return what an agent really runs, such as `script /etc/db`; "" for a container or a reference."""
+    value = get_attribute(_IDENTIFYING[kind]) if kind in _IDENTIFYING else None
+    return "" if value is None else f"{kind} {value}"
+
+
+def is_shared(resource: str) -> bool:
+    """Tell whether several services and nodes may use the resource at once."""
+    return resource.startswith(SHARED)
+
+
+def list_resources(cluster: Cluster, service: ServiceName) -> frozenset[str]:
+    """Return the exclusive resources that a configuration gives a service."""
+    return frozenset(identify_resource(one.type, one.get) for one in list_elements(cluster, service)) - {""}
+
+
+def list_elements(cluster: Cluster, service: ServiceName) -> list[ResourceElement]:
+    """Return the service's element and all below it."""
+    return [one for s in cluster.rm.services if s.name == service for one in _flatten(s.element)]
+
+
+def _flatten(element: ResourceElement) -> Iterator[ResourceElement]:
+    yield element
+    for child in element.children:
+        yield from _flatten(child)

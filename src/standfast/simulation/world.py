@@ -3,9 +3,11 @@
 Nothing here knows what is right: it only does what it is told, and remembers what really happened.
 """
 
+import logging
 from collections import Counter
+from contextlib import ExitStack
 from functools import cache, lru_cache, partial
-from typing import assert_never
+from typing import Self, assert_never
 
 from standfast.cluster.entry import Entry, decode, encode
 from standfast.cluster.participant_effects import (
@@ -26,11 +28,11 @@ from standfast.cluster.participant_events import (
     Delivered,
     Event,
     QuorumSeen,
-    StoreWritten,
     TimePassed,
     Viewed,
     Woke,
 )
+from standfast.cluster.race_memory import follow
 from standfast.cluster.replica import Identity
 from standfast.cluster.state import ClusterState, OperatorRequest
 from standfast.engine.contract import EngineEvent, Message, Notice, Quorum
@@ -39,17 +41,21 @@ from standfast.errors import EngineError, RefusedError
 from standfast.ids import Incarnation, NodeId
 from standfast.membership.view import View
 from standfast.membership.votes import vote_table
+from standfast.node.daemon.startup_inputs import restore_identity
+from standfast.node.files.place import place_under
+from standfast.node.files.store_files import remove_boot_copy
 from standfast.simulation import chronicle as steps
 from standfast.simulation.agents import ServiceAgents
 from standfast.simulation.awaited_moments import Aims
 from standfast.simulation.boot_server import BootServer
 from standfast.simulation.client_network import ClientNetwork
-from standfast.simulation.configs import first_cluster
+from standfast.simulation.configs import first_cluster, make_document
 from standfast.simulation.daemon_recordings import Tape
+from standfast.simulation.daemon_services import DaemonServices, Surroundings
 from standfast.simulation.daemon_tasks import DaemonTasks
 from standfast.simulation.device_agents import DeviceAgents
 from standfast.simulation.device_behaviour import Sockets
-from standfast.simulation.disks import Disks
+from standfast.simulation.disks import Disks, make_directory
 from standfast.simulation.entries import folded, has_taken, shown, taken
 from standfast.simulation.fault import AskVotes, Moment
 from standfast.simulation.fences import LAG_MS, FenceAgents
@@ -70,7 +76,7 @@ _decode = lru_cache(maxsize=4096)(decode)
 
 
 class World:
-    """Everything that is, at one moment of virtual time."""
+    """Everything that is, at one moment of virtual time. Machines can run only inside `with world`."""
 
     def __init__(self, scenario: Scenario, *, keep_log: bool = False, tape: Tape | None = None) -> None:
         self.scenario = scenario
@@ -101,7 +107,7 @@ class World:
         told = (self.time, self.chronicle, self.counts)
         see = self.aims.see
         self.agents = ServiceAgents(
-            *told, seed=scenario.seed, feed=self.feed, see=see, reach=self.links.are_whole
+            *told, scenario=scenario, machines=self.machines, see=see, reach=self.links.are_whole
         )
         self.fences = FenceAgents(*told, seed=scenario.seed, feed=self.feed, see=see, switch=self.switch)
         self.sockets = Sockets(
@@ -122,16 +128,37 @@ class World:
             time=self.time,
             chronicle=self.chronicle,
             machines=self.machines,
-            agents=self.agents,
             fencing=self.races,
             disks=self.disks,
             offer=lambda machine, offer: self.ask(machine, self.operators.brought_request(machine, offer)),
         )
+        self.surroundings = Surroundings(
+            time=self.time,
+            chronicle=self.chronicle,
+            ledgers=self.ledgers,
+            agents=self.agents,
+            sockets=self.sockets,
+            feed=self.feed,
+        )
+        self._cleanup = ExitStack()
         self.corrupted = False
         self._judged: dict[NodeId, ClusterState] = {}
         disks = tuple((n, m.disk.config_version) for n, m in self.machines.items())
         revoted = any(isinstance(s.fault, AskVotes) and s.fault.what != "kill" for s in scenario.schedule)
         self.chronicle.append(steps.Setting(0, scenario.two_node, disks, revoted))
+
+    def __enter__(self) -> Self:
+        """Give the machines their directories, and silence the daemons' logs."""
+        self._cleanup.callback(logging.disable, logging.root.manager.disable)
+        logging.disable()
+        directory = self._cleanup.enter_context(make_directory())
+        for machine in (*self.machines.values(), self.stranger):
+            machine.place = place_under(f"{directory}/{machine.name}")
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Close the daemons' event loops and remove their files."""
+        self._cleanup.close()
 
     # Machines
 
@@ -174,6 +201,7 @@ class World:
         machine.waiting.clear()
         machine.powered = False
         self.agents.power_gone(machine)
+        self.disks.power_gone(machine)
         self.boot_server.power_gone(machine)
         self.network.host_down(machine.nodeid)
         self._happened(machine, steps.PowerOff(self.time.now_ms, machine.nodeid), "off")
@@ -214,7 +242,6 @@ class World:
             name=name,
             incarnation=machine.next_incarnation(),
             boot_id=machine.boot_id,
-            epoch_seen=machine.epoch_seen,
         )
         deliver = partial(self._deliver, machine, me.incarnation)
         try:
@@ -222,7 +249,9 @@ class World:
         except RefusedError:
             self.time.call_in(500, lambda: self.start_daemon(machine))  # its last life has not quite gone yet
             return
-        document = f"version {machine.disk.config_version}"
+        self.disks.prepare_start(machine)
+        me = restore_identity(machine.place, me)
+        document = make_document(machine.disk)
         node = machine.core.create(me, machine.disk, document)
         if self.tape is not None:
             self.tape.begin(me, machine.disk, document)
@@ -231,14 +260,19 @@ class World:
             claim = steps.Claim.NOT_LISTED
         elif cluster != machine.disk.name:
             claim = steps.Claim.OTHER_CLUSTER
-        machine.daemon = Daemon(node, port, claim)
-        machine.staged = None  # a new daemon knows nothing of it, and removes it
+        machine.daemon = daemon = Daemon(node, port, claim)
+        daemon.services = self.make_services(machine, daemon)
+        self._cleanup.callback(daemon.services.loop.close)
         self.counts["daemons: started"] += 1
         step = steps.DaemonUp(self.time.now_ms, machine.nodeid, claim)
         self._happened(machine, step, f"daemon {me.incarnation} starts")
-        self.agents.check(machine, me.incarnation)
+        daemon.services.loop.run_ready()
         self.races.watch(machine, machine.daemon)
         self.aims.see(Moment.DAEMON_UP, machine.nodeid, machine.nodeid)
+
+    def make_services(self, machine: Machine, daemon: Daemon) -> DaemonServices:
+        """Return the service code of a daemon that starts; tests of earlier releases override this."""
+        return DaemonServices(self.surroundings, machine, daemon)
 
     def kill_daemon(self, machine: Machine) -> None:
         """End the daemon; what it started goes on."""
@@ -251,6 +285,7 @@ class World:
     def _daemon_gone(self, machine: Machine) -> None:
         if machine.daemon is None:
             return
+        machine.daemon.services.loop.kill()
         machine.daemon = None
         self._judged.pop(machine.nodeid, None)
         self._happened(machine, steps.DaemonDown(self.time.now_ms, machine.nodeid), "daemon gone")
@@ -291,6 +326,14 @@ class World:
                 assert_never(event)
 
     def _feed(self, machine: Machine, daemon: Daemon, event: Event) -> None:
+        """Process an event; one that an effect causes waits for the remaining effects."""
+        daemon.events.append(event)
+        if len(daemon.events) == 1:
+            while daemon.events and machine.daemon is daemon and not daemon.is_ending:
+                self._step(machine, daemon, daemon.events[0])
+                daemon.events.popleft()
+
+    def _step(self, machine: Machine, daemon: Daemon, event: Event) -> None:
         local_ms = machine.local_ms(self.time.now_ms)
         wall_ms = 1_000_000_000 + self.time.now_ms
         node, effects = machine.core.step(daemon.participant, event, local_ms, wall_ms // 1000)
@@ -307,6 +350,8 @@ class World:
                 self.chronicle.append(taken(self.time.now_ms, machine.nodeid, state))
             self._judged[machine.nodeid] = state
             self.chronicle.append(folded(self.time.now_ms, machine.nodeid, state))
+            machine.memory = follow(machine.memory, state, machine.nodeid)
+        daemon.services.follow()
         for effect in effects:
             if machine.daemon is not daemon:
                 return
@@ -342,6 +387,7 @@ class World:
             case Send():
                 self._send(machine, daemon, effect.entry)
             case UseConfig():
+                daemon.services.use(effect.cluster)
                 self.boot_server.hear(machine, effect.cluster)
                 if machine.own:
                     self.chronicle.append(
@@ -361,23 +407,24 @@ class World:
                 outnumbered = is_outnumbered(daemon, self.machines.values(), self.votes)
                 step = steps.Refused(self.time.now_ms, machine.nodeid, effect.text, outnumbered)
                 self._happened(machine, step, f"refused: {effect.text}")
-                self.kill_daemon(machine)
+                daemon.is_ending = True
+                daemon.services.stop_all(partial(self.kill_daemon, machine))
             case Restart():
                 self.time.say(f"{machine.name} restarts: {effect.because}")
                 self.counts["daemons: evicted"] += 1
                 self.kill_daemon(machine)
                 self.time.call_in(self._rng.randint(*RESTART_MS), lambda: self.start_daemon(machine))
-            case WriteStore(number=number):
-                self.time.call_in(
-                    1, partial(self.feed, machine, daemon.incarnation, StoreWritten(number=number))
-                )
+            case WriteStore():
+                self.disks.write_store(machine, daemon, effect)
             case UseVotes():
                 daemon.port.configure(effect.table)
             case Die():
                 self.counts["daemons: killed by an operator"] += 1
                 self.time.say(f"{machine.name} dies: {effect.because}")
                 self.kill_daemon(machine)
+                self.agents.kill_all(machine)
             case Leave():
+                remove_boot_copy(machine.place)
                 self.counts["daemons: left"] += 1
                 self._happened(machine, steps.Left(self.time.now_ms, machine.nodeid), "leaves")
                 daemon.port.leave()

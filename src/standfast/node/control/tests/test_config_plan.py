@@ -48,7 +48,13 @@ def test_resource_that_will_be_left_out_is_told_once() -> None:
 def plan_handover(*commands, extra=""):
     """Return the plan for moving the address of service `one` into service `two`."""
     story = ClusterStory()
-    for command in ("nodes 1 2", "service service:one has=10.0.0.1", "service service:two", "begin", *commands):
+    for command in (
+        "nodes 1 2",
+        "service service:one has=10.0.0.1",
+        "service service:two",
+        "begin",
+        *commands,
+    ):
         story.tell(command)
     state = story.world.machines[NodeId(1)].daemon.session.state
     services = f'<service name="one">{extra}</service><service name="two"><ip address="10.0.0.1"/></service>'
@@ -63,6 +69,9 @@ def test_plan_names_the_stops_that_a_start_waits_for():
 
 
 def test_plan_promises_no_handover_from_a_service_that_cannot_change():
-    for plan in (plan_handover("ask -Z service:one by=1"), plan_handover(extra='<ocf.site.absent name="x"/>')):
+    for plan in (
+        plan_handover("ask -Z service:one by=1"),
+        plan_handover(extra='<ocf.site.absent name="x"/>'),
+    ):
         assert plan.services == ()
         assert any(need.startswith("service:two cannot start, change or fail over") for need in plan.needs)

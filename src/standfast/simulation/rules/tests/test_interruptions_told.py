@@ -2,7 +2,6 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
-from standfast.resources.delta import Delta
 from standfast.simulation.chronicle import (
     Became,
     Began,
@@ -64,7 +63,7 @@ def test_service_after_which_nobody_has_to_look_is_not_missed(event: str) -> Non
 
 
 def test_parts_that_are_replaced_while_the_rest_runs_are_no_interruption() -> None:
-    steps = (Changed(10_000, A, S, Delta()), Became(10_000, A, S, Truth.PART), BACK)
+    steps = (Changed(10_000, A, S), Became(10_000, A, S, Truth.PART), BACK)
     assert judged(steps) is Judgement.HELD
 
 

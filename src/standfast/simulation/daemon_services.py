@@ -1,0 +1,175 @@
+"""The daemon's real service code (ServiceCare) for one life of a simulated daemon."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.cluster.participant_effects import TakeInventory
+from standfast.cluster.participant_events import Event, WorkEnded
+from standfast.conf.model import Cluster, ClusterNode
+from standfast.ids import ServiceName
+from standfast.node.agents import installed_agents
+from standfast.node.daemon.service_care import ServiceCare
+from standfast.node.fencing.devices import Done
+from standfast.node.services.gate import Gate
+from standfast.services.tasks import ChangeService, InitializeService, ServiceTask, StartService, StopService
+from standfast.simulation.agency import SimulatedAgency
+from standfast.simulation.agents import Feed, ServiceAgents
+from standfast.simulation.chronicle import Assembled, Began, Changed, Step
+from standfast.simulation.device_behaviour import Sockets
+from standfast.simulation.event_loop import VirtualLoop
+from standfast.simulation.fault import Agents
+from standfast.simulation.ledgers import Ledgers
+from standfast.simulation.machine import Daemon, Machine
+from standfast.simulation.timeline import Timeline
+from standfast.simulation.trees import describe_agents, identify_resource, list_elements
+from standfast.wire.ledger import LedgerLine
+
+UNFENCE_S = 0.1
+
+_PROGRAMS = {kind: installed_agents.Program(kind, "/") for kind in describe_agents(Agents.OURS)}
+
+
+class Surroundings(Struct, frozen=True, kw_only=True):
+    """The parts of the world that the service code of a daemon touches."""
+
+    time: Timeline
+    chronicle: list[Step]
+    ledgers: Ledgers
+    agents: ServiceAgents
+    sockets: Sockets
+    feed: Feed
+
+
+class DaemonServices:
+    """Runs ServiceCare on a virtual event loop, and records its tasks in the chronicle."""
+
+    def __init__(self, world: Surroundings, machine: Machine, daemon: Daemon) -> None:
+        self.loop = VirtualLoop(world.time, machine)
+        self._world = world
+        self._machine = machine
+        self._daemon = daemon
+        self._gate = Gate(lambda: None)  # the world reports a freeze before it lets the loop continue
+        self._metadata = dict(describe_agents(machine.agents))
+        self._starts: dict[ServiceName, Assembled] = {}
+        self._care: ServiceCare
+        world.agents.resources.learn(machine.disk)
+        self.loop.create_task(self._live()).add_done_callback(self._raise_failure)
+
+    def perform(self, task: ServiceTask | InitializeService | TakeInventory) -> None:
+        """Begin a task of the core."""
+        world, machine = self._world, self._machine
+        if world.time.keep_log:
+            world.time.say(f"{machine.name} task {task}")
+        match task:
+            case StartService():
+                world.chronicle.append(Began(world.time.now_ms, machine.nodeid, task.service, start=True))
+                self._starts[task.service] = self._expect_start(task.service)
+            case StopService():
+                world.chronicle.append(Began(world.time.now_ms, machine.nodeid, task.service, start=False))
+            case ChangeService():
+                world.chronicle.append(Changed(world.time.now_ms, machine.nodeid, task.service))
+            case InitializeService():
+                world.agents.start_by_hand(machine, self._daemon.participant.session.config, task.service)
+            case _:
+                pass
+        self.loop.call_now(partial(self._care.perform, task))
+
+    def use(self, cluster: Cluster) -> None:
+        """Activate a configuration, with the agents that the machine has now."""
+        self._world.agents.resources.learn(cluster)
+        self._metadata.clear()
+        self._metadata.update(describe_agents(self._machine.agents))
+        self.loop.call_now(partial(self._care.workshop.use, cluster))
+
+    def follow(self) -> None:
+        """React to a step of the core, before its effects are performed."""
+        if self._daemon.participant.held:
+            self._gate.close()
+        else:
+            self._gate.open()
+
+    def check_now(self, resource: str) -> None:
+        """Report a resource's failure, as the kernel does for a process or an address."""
+        self.loop.call_soon(
+            self._care.workshop.check_now, lambda node: identify_resource(node.type, node.get) == resource
+        )
+
+    def stop_all(self, then: Callable[[], None]) -> None:
+        """Stop all services without the cluster, as a daemon does that was refused."""
+
+        async def stop() -> None:
+            self._gate.open()
+            await self._care.workshop.stop_all()
+            then()
+
+        self._care.workshop.tasks.create_task(stop())
+
+    def assemble(self, agency: SimulatedAgency, tasks: asyncio.TaskGroup) -> ServiceCare:
+        """Create the service code; tests of earlier releases override this."""
+        return ServiceCare(
+            self._machine.place,
+            installed_agents.Agents(metadata=self._metadata, programs=dict(_PROGRAMS)),
+            agency,
+            self._gate,
+            agent_folders=(),
+            bus="",
+            participant=lambda: self._daemon.participant,
+            tell=self._tell,
+            note=self._note,
+            unfence=self._unfence,
+            tasks=tasks,
+        )
+
+    async def _live(self) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            self._care = self.assemble(
+                SimulatedAgency(self._machine, self._world.agents, self._count_start), tasks
+            )
+            self._care.begin()
+            await self.loop.create_future()
+
+    def _raise_failure(self, life: asyncio.Task[None]) -> None:
+        failure = None if life.cancelled() else life.exception()
+        while isinstance(failure, BaseExceptionGroup):
+            failure = failure.exceptions[0]
+        if failure is not None and not self.loop.is_killed:
+            raise failure
+
+    def _expect_start(self, service: ServiceName) -> Assembled:
+        named = len(list_elements(self._daemon.participant.session.config, service))
+        foreign = int(self._machine.agents is Agents.PACEMAKERS)
+        return Assembled(self._world.time.now_ms, self._machine.nodeid, service, named, 0, foreign)
+
+    def _count_start(self, service: ServiceName) -> None:
+        if (start := self._starts.get(service)) is not None:
+            foreign = start.foreign and self._machine.agents is Agents.PACEMAKERS
+            self._starts[service] = replace(start, parts=start.parts + 1, foreign=int(foreign))
+
+    def _tell(self, event: Event) -> None:
+        if self.loop.is_killed:
+            return
+        world = self._world
+        if world.time.keep_log:
+            world.time.say(f"{self._machine.name} event {event}")
+        if isinstance(event, WorkEnded) and (start := self._starts.pop(event.service, None)) and event.ok:
+            world.chronicle.append(replace(start, at_ms=world.time.now_ms))
+        world.feed(self._machine, self._daemon.incarnation, event)
+
+    def _note(self, event: str, subject: str, text: str, unsure_ms: int = 0, /) -> None:
+        if not self.loop.is_killed:
+            world, me = self._world, self._daemon.participant.session.me
+            world.time.say(f"{self._machine.name} {event} {subject} {text}")
+            world.ledgers.add(
+                me,
+                LedgerLine(id="", at_ms=0, event=event, subject=subject, text=text, unsure_ms=unsure_ms),
+                world.time.now_ms,
+            )
+
+    async def _unfence(self, node: ClusterNode, _give_up: asyncio.Future[None]) -> Done:
+        await asyncio.sleep(UNFENCE_S)
+        self._world.sockets.unfence(node)
+        return Done(ok=True, text="")

@@ -1,0 +1,73 @@
+"""What really runs on the simulated machines, resource by resource, and what follows from that for services."""
+
+from collections import Counter, defaultdict
+
+from standfast.conf.model import Cluster
+from standfast.ids import ServiceName
+from standfast.simulation.chronicle import Became, ResourceBecame, Step, Truth
+from standfast.simulation.machine import Machine, Resource
+from standfast.simulation.timeline import Timeline
+from standfast.simulation.trees import PART, is_shared, list_resources
+
+
+class Resources:
+    """Changes `Machine.resources`, derives `Machine.services`, and records both in the chronicle."""
+
+    def __init__(self, time: Timeline, chronicle: list[Step], counts: Counter[str]) -> None:
+        self._time = time
+        self._chronicle = chronicle
+        self._counts = counts
+        self._definitions: defaultdict[ServiceName, set[frozenset[str]]] = defaultdict(set)
+        self._homes: dict[ServiceName, tuple[Machine, int]] = {}
+
+    def learn(self, cluster: Cluster) -> None:
+        """Remember a configuration: a service is whole when the resources of one of its definitions run."""
+        for service in cluster.rm.services:
+            self._definitions[service.name].add(list_resources(cluster, service.name))
+
+    def put(self, machine: Machine, name: str, resource: Resource) -> None:
+        """Record that a resource is on a machine."""
+        before = machine.resources.get(name, resource)
+        machine.resources[name] = resource
+        self._record(machine, name, resource.service, resource.truth)
+        if before.service != resource.service:
+            self._derive(machine, before.service)
+
+    def remove(self, machine: Machine, name: str) -> None:
+        """Record that nothing of a resource is left on a machine."""
+        if (resource := machine.resources.pop(name, None)) is not None:
+            self._record(machine, name, resource.service, None)
+
+    def fail(self, machine: Machine, name: str) -> None:
+        """Let a resource fail; it still needs a stop."""
+        self.put(machine, name, Resource(machine.resources[name].service, Truth.DEAD))
+
+    def kill_servers(self, machine: Machine) -> None:
+        """Kill the processes of all services; addresses, mounts and guests stay."""
+        for name in tuple(machine.resources):
+            if name.startswith(PART):
+                self.fail(machine, name)
+
+    def _record(self, machine: Machine, name: str, service: ServiceName, truth: Truth | None) -> None:
+        self._chronicle.append(ResourceBecame(self._time.now_ms, machine.nodeid, service, name, truth))
+        self._derive(machine, service)
+
+    def _derive(self, machine: Machine, service: ServiceName) -> None:
+        own = {n: r.truth for n, r in machine.resources.items() if r.service == service and not is_shared(n)}
+        before = machine.services.pop(service, None)
+        if Truth.DEAD in own.values():
+            machine.services[service] = Truth.DEAD
+        elif own:
+            is_whole = Truth.PART not in own.values() and frozenset(own) in self._definitions[service]
+            machine.services[service] = Truth.WHOLE if is_whole else Truth.PART
+        if (truth := machine.services.get(service)) is not before:
+            self._chronicle.append(Became(self._time.now_ms, machine.nodeid, service, truth))
+            if truth is Truth.WHOLE:
+                self._count_move(machine, service)
+
+    def _count_move(self, machine: Machine, service: ServiceName) -> None:
+        home, boots = self._homes.get(service, (machine, machine.boots))
+        if home is not machine:
+            lost = not home.powered or home.boots != boots
+            self._counts[f"moves: {'taken over' if lost else 'relocated'}"] += 1
+        self._homes[service] = (machine, machine.boots)
