@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from standfast.cluster import participant
 from standfast.cluster.participant import Participant
-from standfast.cluster.participant_effects import Effect, TakeInventory
+from standfast.cluster.participant_effects import Effect, TakeInventory, WriteStore
 from standfast.cluster.participant_events import Event
 from standfast.cluster.race_memory import RaceMemory
 from standfast.cluster.replica import Identity
