@@ -102,7 +102,7 @@ def _parser() -> argparse.ArgumentParser:
         "--kind",
         choices=[kind.value for kind in Kind],
         default=Kind.ANY.value,
-        help="what goes wrong: any fault (the default), or fence devices",
+        help="what goes wrong: any fault (the default), or a kind of docs/simulation.md",
     )
     shape = parser.add_mutually_exclusive_group()
     shape.add_argument("--json", action="store_true", help="print the report as JSON")
@@ -153,7 +153,9 @@ def _breaches(failed: list[Result], kind: Kind, err: TextIO, *, look_for_shorter
     breaches: list[Breach] = []
     for number, result in enumerate(sorted(failed, key=lambda r: r.seed)):
         scenario = scenario_of(result.seed, kind)
-        breach = Breach(seed=result.seed, sentences=result.violations, length=len(scenario.schedule))
+        breach = Breach(
+            seed=result.seed, sentences=result.violations, kind=kind, length=len(scenario.schedule)
+        )
         if look_for_shorter and number < SHORTEN_MAX:
             print(f"looking for a shorter schedule of seed {result.seed}", file=err)
             try:

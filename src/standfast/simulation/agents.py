@@ -107,7 +107,8 @@ class ServiceAgents:
             self._time.say(
                 f"{machine.name} agent exits {outcome.exit_code}: {call.operation} {call.resource}"
             )
-        call.exited.set_result(outcome)
+        if not call.exited.cancelled():
+            call.exited.set_result(outcome)
 
     def kill_all(self, machine: Machine) -> None:
         """Kill every agent and every server on a machine."""

@@ -202,6 +202,11 @@ class AgentCalled(Struct, frozen=True):
     operation: AgentOperation
     is_owner: bool = True
 
+    @property
+    def starts(self) -> bool:
+        """Whether the call brings the resource up."""
+        return self.operation in (AgentOperation.START, AgentOperation.RECOVER)
+
 
 class ResourceBecame(Struct, frozen=True):
     """What is true of a resource (a file, an address, a mount point, a guest) on a machine; None: it is gone."""
@@ -264,6 +269,30 @@ class Answered(Struct, frozen=True):
     request: str
     code: Code
     owner: NodeId | None = None
+
+
+class Promised(Struct, frozen=True):
+    """A decision is about to be answered with success and without a warning; `members` have stored it."""
+
+    at_ms: int
+    request: str
+    is_permanent: bool
+    members: tuple[NodeId, ...]
+
+
+class DecisionsSeen(Struct, frozen=True):
+    """An operator reads from the complete cluster which of its services and nodes are frozen or drained."""
+
+    at_ms: int
+    subjects: tuple[str, ...]
+    in_effect: tuple[tuple[str, str], ...]
+
+
+class MustDisable(Struct, frozen=True):
+    """A daemon found that a service with recovery="disable" has failed."""
+
+    at_ms: int
+    service: ServiceName
 
 
 class Acknowledged(Struct, frozen=True):
@@ -408,6 +437,9 @@ Step = (
     | Overridden
     | Asked
     | Answered
+    | Promised
+    | DecisionsSeen
+    | MustDisable
     | Acknowledged
     | Stored
     | Forgot

@@ -24,6 +24,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.simulation.device_wiring import AGENT, methods_of
 from standfast.simulation.fault import UpdateFile
 from standfast.simulation.scenario import Scenario
+from standfast.simulation.structured_services import draw_services
 from standfast.simulation.trees import CHECK_S
 
 FIRST_GUEST = 100
@@ -32,12 +33,14 @@ FIRST_GUEST = 100
 def first_cluster(scenario: Scenario, version: int) -> Cluster:
     """Return the configuration that a run begins with; `version` is its config_version."""
     rng = Random(scenario.seed)
+    unfences = scenario.structural and any(device.storage for device in scenario.devices)
     nodes = tuple(
         ClusterNode(
             name=f"node{n}",
             nodeid=NodeId(n),
             votes=scenario.votes[n - 1] if scenario.votes else 1,
             methods=methods_of(scenario.devices, NodeId(n)) or _own_socket(n),
+            unfence=methods_of(scenario.devices, NodeId(n))[0].steps if unfences else (),
         )
         for n in range(1, scenario.nodes + 1)
     )
@@ -64,7 +67,9 @@ def first_cluster(scenario: Scenario, version: int) -> Cluster:
             post_join_delay_s=scenario.post_join_delay_s, post_fail_delay_s=scenario.post_fail_delay_s
         ),
         messaging=Messaging(device=QuorumDevice(host="arbiter") if scenario.silent_votes else None),
-        rm=ResourceManager(domains=(domain,), services=services, status_poll_interval_s=CHECK_S),
+        rm=draw_services(rng, scenario.services)
+        if scenario.structural
+        else ResourceManager(domains=(domain,), services=services, status_poll_interval_s=CHECK_S),
     )
 
 

@@ -8,8 +8,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.participant_effects import TakeInventory
-from standfast.cluster.participant_events import Event, WorkEnded
-from standfast.conf.model import Cluster, ClusterNode
+from standfast.cluster.participant_events import CheckFailed, Event, WorkEnded
+from standfast.conf.model import Cluster, ClusterNode, Recovery
 from standfast.ids import ServiceName
 from standfast.node.agents import installed_agents
 from standfast.node.daemon.service_care import ServiceCare
@@ -18,7 +18,7 @@ from standfast.node.services.gate import Gate
 from standfast.services.tasks import ChangeService, InitializeService, ServiceTask, StartService, StopService
 from standfast.simulation.agency import SimulatedAgency
 from standfast.simulation.agents import Feed, ServiceAgents
-from standfast.simulation.chronicle import Assembled, Began, Changed, Step
+from standfast.simulation.chronicle import Assembled, Began, Changed, MustDisable, Step
 from standfast.simulation.device_behaviour import Sockets
 from standfast.simulation.event_loop import VirtualLoop
 from standfast.simulation.fault import Agents
@@ -157,6 +157,10 @@ class DaemonServices:
             world.time.say(f"{self._machine.name} event {event}")
         if isinstance(event, WorkEnded) and (start := self._starts.pop(event.service, None)) and event.ok:
             world.chronicle.append(replace(start, at_ms=world.time.now_ms))
+        if isinstance(event, CheckFailed):
+            services = self._daemon.participant.session.config.rm.services
+            if any(one.name == event.service and one.recovery is Recovery.DISABLE for one in services):
+                world.chronicle.append(MustDisable(world.time.now_ms, event.service))
         world.feed(self._machine, self._daemon.incarnation, event)
 
     def _note(self, event: str, subject: str, text: str, unsure_ms: int = 0, /) -> None:

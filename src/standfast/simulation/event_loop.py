@@ -27,6 +27,9 @@ class Host(Protocol):
     def virtual_ms(self, local_ms: int) -> int:
         """Return the virtual time at which the machine's clock shows `local_ms`."""
 
+    def count_step(self) -> None:
+        """Count a callback; the daemon may be killed after any of them."""
+
     def is_held_up(self, act: Callable[[], None]) -> bool:
         """If the machine is frozen, defer `act` until it thaws and return True."""
 
@@ -115,7 +118,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         if not self.is_killed and not self._host.is_held_up(self.run_ready):
             self._is_due = True
             self.call_now(self._drain)
-            self._is_due = False
+            self._is_due = self.is_killed
 
     def kill(self) -> None:
         """Run nothing any more, as after SIGKILL."""
@@ -124,6 +127,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def close(self) -> None:
         """Unwind all tasks, after the run is over."""
         self.kill()
+        self.call_now(partial(self._drain, is_unwinding=True))  # a task that never began leaks its coroutines
         while pending := [task for task in self._tasks if not task.done()]:
             for task in pending:
                 task.cancel()
@@ -137,4 +141,6 @@ class VirtualLoop(asyncio.BaseEventLoop):
             handle, callback, args = self._queue.popleft()
             if not handle.cancelled():
                 callback(*args)
+            if not self.is_killed:
+                self._host.count_step()
         raise AssertionError("the daemon's event loop never becomes idle")

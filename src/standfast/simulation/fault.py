@@ -28,6 +28,27 @@ class KillDaemon(Struct, frozen=True, tag=True):
     away_ms: int
 
 
+class KillAfterSteps(Struct, frozen=True, tag=True):
+    """A daemon is killed after so many effects and event loop callbacks, and started again `away_ms` later."""
+
+    nodeid: NodeId
+    steps: int
+    away_ms: int
+
+
+class KillAllDaemons(Struct, frozen=True, tag=True):
+    """All daemons are killed at once; each is started again after its own time, in the order of node ids."""
+
+    away_ms: tuple[int, ...]
+
+
+class ForceDown(Struct, frozen=True, tag=True):
+    """`standfast down --force` kills a daemon and its servers, and leaves the mounts; `up` follows `away_ms` later."""
+
+    nodeid: NodeId
+    away_ms: int
+
+
 class NotesLost(Struct, frozen=True, tag=True):
     """What a machine's daemons noted of the services that may run there is lost before the next one reads it."""
 
@@ -88,6 +109,13 @@ class ResourceBroken(Struct, frozen=True, tag=True):
     ms: int
 
 
+class CrashLoop(Struct, frozen=True, tag=True):
+    """For `ms`, a service fails right after each start."""
+
+    service: int
+    ms: int
+
+
 class Agents(StrEnum):
     """What a machine has for a part of its services."""
 
@@ -131,6 +159,7 @@ class Ask(Struct, frozen=True, tag=True):
     operation: Operation
     service: int
     target: NodeId | None
+    permanent: bool = False
 
 
 class AskOverride(Struct, frozen=True, tag=True):
@@ -159,6 +188,21 @@ class UpdateFile(Struct, frozen=True, tag=True):
     nodeid: NodeId
     service: int
     kind: str  # change, add, remove, touch
+
+
+class Restructure(Struct, frozen=True, tag=True):
+    """An operator proposes a configuration with the structural edits that `seed` draws."""
+
+    nodeid: NodeId
+    seed: int
+
+
+class Drain(Struct, frozen=True, tag=True):
+    """An operator drains or undrains the node `target`."""
+
+    nodeid: NodeId
+    target: NodeId
+    drained: bool
 
 
 class SwapFile(Struct, frozen=True, tag=True):
@@ -319,4 +363,10 @@ Fault = (
     | SecondDaemon
     | Corrupt
     | Aimed
+    | KillAfterSteps
+    | KillAllDaemons
+    | ForceDown
+    | CrashLoop
+    | Restructure
+    | Drain
 )

@@ -7,13 +7,14 @@ from msgspec.structs import replace
 
 from standfast.engine.contract import EngineEvent
 from standfast.errors import RefusedError
-from standfast.ids import NodeId
+from standfast.ids import NodeId, ServiceName
 from standfast.membership.votes import vote_table
 from standfast.simulation import chronicle as steps
 from standfast.simulation import fault as faults
-from standfast.simulation.configs import service_name
+from standfast.simulation.configs import service_name, updated
 from standfast.simulation.fault import Aimed, Blow, Fault
 from standfast.simulation.machine import Machine
+from standfast.simulation.structured_services import restructure
 from standfast.simulation.world import World
 from standfast.wire.operations import Operation
 
@@ -38,6 +39,17 @@ def strike(world: World, fault: Fault) -> None:
             world.kill_daemon(machines[fault.nodeid])
             if fault.away_ms:
                 later(fault.away_ms, partial(world.start_daemon, machines[fault.nodeid]))
+        case faults.KillAfterSteps():
+            doomed = machines[fault.nodeid]
+            doomed.countdown = fault.steps, partial(_blow, world, doomed, Blow.KILL, fault.away_ms)
+        case faults.KillAllDaemons():
+            for away_ms, machine in zip(fault.away_ms, machines.values(), strict=True):
+                _blow(world, machine, Blow.KILL, away_ms)
+        case faults.ForceDown():
+            _force_down(world, machines[fault.nodeid], fault.away_ms)
+        case faults.CrashLoop():
+            world.agents.crashing_until[_name_service(world, fault.service)] = world.time.now_ms + fault.ms
+            strike(world, faults.ServiceDies(fault.service))
         case faults.NotesLost():
             machines[fault.nodeid].notes_lost = True
             world.chronicle.append(steps.NotesLost(world.time.now_ms, fault.nodeid))
@@ -58,9 +70,9 @@ def strike(world: World, fault: Fault) -> None:
             world.clients.stop_router(fault.ms)
         case faults.ServiceDies():
             for machine in machines.values():
-                world.agents.end_by_itself(machine, service_name(fault.service))
+                world.agents.end_by_itself(machine, _name_service(world, fault.service))
         case faults.ResourceBroken():
-            name = service_name(fault.service)
+            name = _name_service(world, fault.service)
             until_ms = max(world.agents.broken_until.get(name, 0), world.time.now_ms + fault.ms)
             world.agents.broken_until[name] = until_ms
         case faults.AgentsDiffer():
@@ -77,6 +89,8 @@ def strike(world: World, fault: Fault) -> None:
             | faults.AskOverride()
             | faults.AskVotes()
             | faults.UpdateFile()
+            | faults.Restructure()
+            | faults.Drain()
             | faults.LeaveOrderly()
         ):
             _ask(world, fault)
@@ -112,10 +126,12 @@ def end_faults(world: World) -> None:
     world.fences.work()
     world.sockets.work()
     world.agents.broken_until.clear()
+    world.agents.crashing_until.clear()
     world.power_off(world.stranger)
     for machine in world.machines.values():
         machine.agents_work()
         machine.disk_full_until = 0
+        machine.countdown = None
         world.thaw(machine)
         machine.alias = None
         if not machine.own:
@@ -138,6 +154,24 @@ def ask_everywhere(world: World) -> None:
     """Operators ask what changes nothing, so that the log goes on until states have been compared."""
     for machine in world.machines.values():
         _ask(world, faults.Ask(machine.nodeid, Operation.UNFREEZE, 0, None))
+
+
+def _name_service(world: World, number: int) -> ServiceName:
+    """Return the service that a fault means; where updates rename them, by its position in the newest file."""
+    if not world.scenario.structural:
+        return service_name(number)
+    services = max(
+        (m.disk for m in world.machines.values()), key=lambda file: file.config_version
+    ).rm.services
+    return services[number % len(services)].name
+
+
+def _force_down(world: World, machine: Machine, away_ms: int) -> None:
+    if machine.powered and machine.frozen_since is None:
+        _blow(world, machine, Blow.KILL, away_ms)
+        world.agents.kill_all(machine)
+        machine.place.booted.unlink(missing_ok=True)
+        world.chronicle.append(steps.NotesLost(world.time.now_ms, machine.nodeid))
 
 
 def _hit(world: World, aimed: Aimed, nodeid: NodeId) -> None:
@@ -168,6 +202,8 @@ def _blow(world: World, machine: Machine, blow: Blow, ms: int) -> None:
         case Blow.SERVICES_DIE:
             for service in sorted(machine.services):
                 world.agents.end_by_itself(machine, service)
+        case Blow.UPDATE if world.scenario.structural:
+            _ask(world, faults.Restructure(machine.nodeid, ms))
         case Blow.UPDATE:
             _ask(world, faults.UpdateFile(machine.nodeid, 0, "change"))
         case Blow.RELOCATE:
@@ -199,7 +235,13 @@ def _agents_fail(world: World, fault: faults.AgentsFail) -> None:
 
 def _ask(
     world: World,
-    fault: faults.Ask | faults.AskOverride | faults.AskVotes | faults.UpdateFile | faults.LeaveOrderly,
+    fault: faults.Ask
+    | faults.AskOverride
+    | faults.AskVotes
+    | faults.UpdateFile
+    | faults.Restructure
+    | faults.Drain
+    | faults.LeaveOrderly,
 ) -> None:
     """An operator asks something of a daemon; one that cannot answer is not asked."""
     machine = world.machines[fault.nodeid]
@@ -214,9 +256,15 @@ def _ask(
         case faults.AskVotes():
             world.ask(machine, world.operators.votes_request(machine, fault, world.machines.values()))
         case faults.Ask():
-            world.ask(machine, world.operators.service_request(machine, fault))
+            world.ask(
+                machine, world.operators.service_request(machine, fault, _name_service(world, fault.service))
+            )
         case faults.UpdateFile():
-            world.ask(machine, world.operators.config_request(machine, fault))
+            world.ask(machine, world.operators.config_request(machine, partial(updated, update=fault)))
+        case faults.Restructure():
+            world.ask(machine, world.operators.config_request(machine, partial(restructure, seed=fault.seed)))
+        case faults.Drain():
+            world.ask(machine, world.operators.drain_request(machine, fault))
         case faults.LeaveOrderly():
             world.ask(machine, world.operators.leave_request(machine))
         case faults.AskOverride():

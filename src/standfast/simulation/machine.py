@@ -132,6 +132,7 @@ class Machine:
         self.calls: list[AgentCall] = []
         self.notes_lost = False  # of what may run here
         self.daemon: Daemon | None = None
+        self.countdown: tuple[int, Callable[[], None]] | None = None  # steps until a fault, and the fault
         self.core: Core = participant
         self.offset_ms = clock_ms
         self.per_mille = 1_000
@@ -181,6 +182,14 @@ class Machine:
             return False
         self.waiting.append(act)
         return True
+
+    def count_step(self) -> None:
+        """Count one step of the daemon, which a fault may be waiting for."""
+        if self.countdown is not None:
+            left, strike = self.countdown
+            self.countdown = (left - 1, strike) if left > 1 else None
+            if self.countdown is None:
+                strike()
 
     def install_agents(self, agents: Agents) -> None:
         """Replace the machine's agents; its daemon notices at once."""

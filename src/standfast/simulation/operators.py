@@ -1,13 +1,14 @@
 """The operators of a simulated cluster: what they ask, and what they are told."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from standfast.cluster.brought_config import may_be_taken_later
 from standfast.cluster.participant_effects import OfferConfig
 from standfast.cluster.participant_events import ConfigOffered
 from standfast.cluster.state import (
     ConfigRequest,
+    DrainRequest,
     ExpectedRequest,
     KillRequest,
     LeaveRequest,
@@ -17,12 +18,14 @@ from standfast.cluster.state import (
     OverrideRequest,
     VotesRequest,
 )
-from standfast.ids import NodeId
+from standfast.conf.model import Cluster
+from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import ServiceRequest
 from standfast.simulation import chronicle as steps
-from standfast.simulation.configs import make_document, service_name, updated
-from standfast.simulation.fault import Ask, AskVotes, UpdateFile
+from standfast.simulation.configs import make_document
+from standfast.simulation.fault import Ask, AskVotes, Drain
 from standfast.simulation.machine import Machine
+from standfast.simulation.structured_services import describe_services
 from standfast.simulation.timeline import Timeline
 from standfast.wire.operations import Code, Operation
 
@@ -37,9 +40,8 @@ class Operators:
         self._requests: dict[str, OperatorRequest] = {}
         self.asked: set[tuple[str, Operation]] = set()
 
-    def service_request(self, machine: Machine, ask: Ask) -> OperatorRequest:
+    def service_request(self, machine: Machine, ask: Ask, name: ServiceName) -> OperatorRequest:
         """Ask for one operation on a service."""
-        name = service_name(ask.service)
         request_id = self._next_id(machine, ask.operation.value, name)
         self.asked.add((name, ask.operation))
         return self._made(
@@ -49,15 +51,17 @@ class Operators:
                 service=name,
                 asked_by=machine.nodeid,
                 target=ask.target,
+                permanent=ask.permanent,
             )
         )
 
-    def config_request(self, machine: Machine, update: UpdateFile) -> OperatorRequest | None:
+    def config_request(self, machine: Machine, edit: Callable[[Cluster], Cluster]) -> OperatorRequest | None:
         """Propose the next version of the active configuration, changed; None where nobody knows it."""
         state = None if machine.daemon is None else machine.daemon.participant.session.state
         if state is None:
             return None
-        cluster = updated(state.config, update)
+        cluster = edit(state.config)
+        self._time.say(f"version {cluster.config_version}: {describe_services(cluster)}")
         document = make_document(cluster)
         request_id = self._next_id(machine, "update")
         return self._made(
@@ -74,6 +78,13 @@ class Operators:
                 cluster=offer.cluster,
                 brought=True,
             )
+        )
+
+    def drain_request(self, machine: Machine, drain: Drain) -> OperatorRequest:
+        """Drain or undrain a node."""
+        request_id = self._next_id(machine, "drain" if drain.drained else "undrain", f"node{drain.target}")
+        return self._made(
+            DrainRequest(id=request_id, asked_by=machine.nodeid, nodeid=drain.target, drained=drain.drained)
         )
 
     def leave_request(self, machine: Machine) -> OperatorRequest:
@@ -127,10 +138,13 @@ class Operators:
         at_ms = self._time.now_ms
         self._counts[f"answers: {outcome.code.name.lower().replace('_', ' ')}"] += 1
         self._time.say(f"answer to {outcome.request}: {outcome.code.name} {outcome.text}")
+        request = self._requests.get(outcome.request)
+        if isinstance(request, ServiceRequest | DrainRequest) and _is_promise(machine, outcome):
+            is_permanent = isinstance(request, DrainRequest) or request.permanent
+            self._chronicle.append(steps.Promised(at_ms, request.id, is_permanent, _members(machine)))
         self._chronicle.append(
             steps.Answered(at_ms, machine.nodeid, outcome.request, outcome.code, outcome.owner)
         )
-        request = self._requests.get(outcome.request)
         if isinstance(request, ConfigRequest) and outcome.code is Code.SUCCESS:
             content = hash(request.cluster)
             version = request.cluster.config_version
@@ -150,6 +164,13 @@ class Operators:
     def _made(self, request: OperatorRequest) -> OperatorRequest:
         self._requests[request.id] = request
         return request
+
+
+def _is_promise(machine: Machine, outcome: Outcome) -> bool:
+    """Whether the answer is a success without a warning, from a cluster that has the durable store."""
+    state = None if machine.daemon is None else machine.daemon.participant.session.state
+    has_store = state is not None and bool(state.store)
+    return has_store and outcome.code is Code.SUCCESS and "may not hold" not in outcome.text
 
 
 def _members(machine: Machine) -> tuple[NodeId, ...]:

@@ -22,6 +22,7 @@ class Breach(Struct, frozen=True, kw_only=True):
     seed: int
     sentences: tuple[str, ...]
     shortest: Scenario | None = None
+    kind: str = "any"
     length: int = 0  # faults in the schedule that the seed drew
 
 
@@ -68,7 +69,7 @@ def render_breach(breach: Breach, commit: str) -> str:
     if breach.shortest is not None:
         lines.append(f"  shortest schedule found: {len(breach.shortest.schedule)} of {breach.length} faults")
         lines.append(indent(scenario_source(breach.shortest), "    "))
-    lines.append(f"  everything that happened: ./run sim --seed {breach.seed} --log")
+    lines.append(f"  everything that happened: ./run sim --kind {breach.kind} --seed {breach.seed} --log")
     return "\n".join(lines)
 
 

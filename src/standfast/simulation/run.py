@@ -10,8 +10,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.replica import has_begun
-from standfast.cluster.state import ClusterState
+from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.simulation.chronicle import Settled
+from standfast.simulation.cleanup import clean_up
 from standfast.simulation.fault_effects import ask_everywhere, end_faults, start, start_everything, strike
 from standfast.simulation.machine import Machine
 from standfast.simulation.rules.ending import Excuses, LastLook, unfinished
@@ -25,6 +26,7 @@ from standfast.simulation.scenarios.faulty_fence_devices import draw_with_faulty
 from standfast.simulation.scenarios.lost_notes import draw_with_lost_notes
 from standfast.simulation.scenarios.migrating_guests import draw_with_migrating_guests
 from standfast.simulation.scenarios.missing_agents import draw_with_missing_agents
+from standfast.simulation.scenarios.structural import draw_failovers, draw_structural
 from standfast.simulation.scenarios.two_nodes_apart import draw_two_nodes_apart
 from standfast.simulation.shortening import shortest
 from standfast.simulation.world import World
@@ -50,6 +52,8 @@ class Kind(StrEnum):
     DISKLESS = "diskless"  # all faults, and machines that forget everything with their power
     APART = "apart"  # two nodes that lose each other, while links, switches and the router fail apart
     PARTS = "parts"  # all faults, and machines that lack an agent of a service
+    STRUCTURE = "structure"  # services of several resources, structural edits and operators' decisions
+    FAILOVERS = "failovers"  # the same clusters, which lose one node after the other
 
 
 class Result(Struct, frozen=True, kw_only=True):
@@ -79,6 +83,10 @@ def scenario_of(seed: int, kind: Kind = Kind.ANY) -> Scenario:
             return draw_diskless(seed)
         case Kind.APART:
             return draw_two_nodes_apart(seed)
+        case Kind.STRUCTURE:
+            return draw_structural(seed)
+        case Kind.FAILOVERS:
+            return draw_failovers(seed)
         case Kind.PARTS:
             return draw_with_missing_agents(seed)
 
@@ -145,6 +153,8 @@ def _left_alone(world: World) -> list[str]:
             continue
         if state is None or not unfinished(last_looks(world), _excuses(world)):
             return []
+        if world.scenario.structural and _find_complete_state(world) is not None:
+            return []
         for machine in world.machines.values():
             if state.member(machine.nodeid) is None and state.fence.victim(machine.nodeid) is None:
                 start(world, machine)
@@ -162,6 +172,8 @@ def _attended(world: World) -> list[str]:
         if world.time.now_ms >= admin_ms:
             admin_ms += ADMIN_MS
             start_everything(world)
+            if world.scenario.structural and (state := _find_complete_state(world)) is not None:
+                clean_up(world, state)
             if world.corrupted:
                 ask_everywhere(world)
         if not _advance_until(world, world.time.now_ms + LOOK_MS):
@@ -189,10 +201,25 @@ def _ruling_state(world: World) -> ClusterState | None:
     return None
 
 
+def _find_complete_state(world: World) -> ClusterState | None:
+    """Return the state if all nodes are online and have the same one."""
+    state, *others = map(_synced_state, world.machines.values())
+    if state is None or any(other != state for other in others):
+        return None
+    online = sum(member.status is MemberStatus.ONLINE for member in state.members)
+    return state if online == len(world.machines) else None
+
+
 def last_looks(world: World) -> tuple[LastLook, ...]:
     """Return how each machine stands."""
     return tuple(
-        LastLook(nodeid=m.nodeid, state=_synced_state(m), services=m.services, offers=_offers(m))
+        LastLook(
+            nodeid=m.nodeid,
+            state=_synced_state(m),
+            services=m.services,
+            offers=_offers(m),
+            resources=frozenset(m.resources),
+        )
         for m in world.machines.values()
     )
 

@@ -113,9 +113,9 @@ def _draw_schedule(rng: Random, ids: list[NodeId], services: int, end_ms: int) -
     schedule: list[Scheduled] = []
     for at_ms in times:
         kind = rng.choices(kinds, weights)[0]
-        schedule.append(Scheduled(at_ms, _draw(rng, kind, ids, services)))
+        schedule.append(Scheduled(at_ms, draw_fault(rng, kind, ids, services)))
         if kind in (faults.Ask, faults.UpdateFile, faults.KillDaemon) and rng.random() < 0.2:
-            schedule.append(Scheduled(at_ms, _draw(rng, kind, ids, services)))  # two at once
+            schedule.append(Scheduled(at_ms, draw_fault(rng, kind, ids, services)))  # two at once
     return tuple(schedule)
 
 
@@ -169,7 +169,8 @@ _BLOWS = {
 _OPERATIONS, _MOMENTS = tuple(Operation), tuple(faults.Moment)
 
 
-def _draw(rng: Random, kind: type[Fault], ids: list[NodeId], services: int) -> Fault:
+def draw_fault(rng: Random, kind: type[Fault], ids: list[NodeId], services: int) -> Fault:
+    """Return a random fault of one kind."""
     node = rng.choice(ids)
     ms = rng.choice((200, 900, 1_500, 4_000, 12_000, 30_000))
     service = rng.randrange(services)

@@ -158,7 +158,9 @@ class World:
 
     def __exit__(self, *_: object) -> None:
         """Close the daemons' event loops and remove their files."""
+        length = len(self.chronicle)
         self._cleanup.close()
+        del self.chronicle[length:]  # what tasks do while they are unwound is not part of the run
 
     # Machines
 
@@ -356,6 +358,7 @@ class World:
             if machine.daemon is not daemon:
                 return
             self._act(machine, daemon, effect)
+            machine.count_step()
         if (wake_ms := machine.core.next_wake_ms(daemon.participant, local_ms)) is None:
             daemon.wake_at = None
         else:

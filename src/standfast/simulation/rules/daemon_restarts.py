@@ -6,7 +6,9 @@ Pure.
 from collections.abc import Sequence
 
 from standfast.ids import NodeId, ServiceName
+from standfast.resources.agent_call import AgentOperation
 from standfast.simulation.chronicle import (
+    AgentCalled,
     Asked,
     Became,
     Began,
@@ -70,7 +72,9 @@ class _Calm:
         match step:
             case FenceBegan() if step.victim == self._restarting:
                 return f"node {step.victim} is to be fenced, although only its daemon was restarted"
-            case Began(start=False) if step.nodeid == self._restarting and step.service in self._ran:
+            case Began(start=False) | AgentCalled(operation=AgentOperation.STOP) if (
+                step.nodeid == self._restarting and step.service in self._ran
+            ):
                 return (
                     f"{step.service} is stopped on node {step.nodeid}, although only its daemon was restarted"
                 )

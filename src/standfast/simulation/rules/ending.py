@@ -14,6 +14,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.placement import Neighbourhood, dependency_met
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.simulation.chronicle import Truth
+from standfast.simulation.trees import is_shared, list_resources
 from standfast.wire.operations import Operation
 
 
@@ -23,6 +24,7 @@ class LastLook(Struct, frozen=True, kw_only=True):
     nodeid: NodeId
     state: ClusterState | None
     services: Mapping[ServiceName, Truth]
+    resources: frozenset[str]
     offers: bool = False  # a newer configuration than the cluster has
 
 
@@ -55,6 +57,19 @@ def unfinished(last_looks: tuple[LastLook, ...], excuses: Excuses) -> list[str]:
     if state.distribution is not None:
         lines.append(f"L2 version {state.distribution.version} is still not written everywhere")
     lines.extend(_services(state, last_looks, excuses))
+    return lines or _compare_resources(state, last_looks)
+
+
+def _compare_resources(state: ClusterState, last_looks: tuple[LastLook, ...]) -> list[str]:
+    """Each machine runs exactly the resources of its services, unless one of them is frozen or could not be stopped."""
+    lines: list[str] = []
+    for look in last_looks:
+        here = [r for r in state.services if look.nodeid == r.owner or look.nodeid in r.may_run_on]
+        if all(record.state is ServiceState.STARTED and not record.frozen for record in here):
+            wanted = {name for record in here for name in list_resources(state.config, record.name)}
+            running = {name for name in look.resources if not (here and is_shared(name))}
+            lines += (f"L1 {name} does not run on node {look.nodeid}" for name in sorted(wanted - running))
+            lines += (f"L1 {name} is left on node {look.nodeid}" for name in sorted(running - wanted))
     return lines
 
 

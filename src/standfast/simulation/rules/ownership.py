@@ -9,6 +9,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.simulation.chronicle import (
     AccessBack,
     AccessCut,
+    AgentCalled,
     Assembled,
     Became,
     Began,
@@ -126,7 +127,7 @@ def no_unfenced_recovery(history: Sequence[Step]) -> Verdict:
                 left.pop(step.victim, None)
             case DaemonUp():
                 left.pop(step.nodeid, None)
-            case Began(start=True):
+            case Began(start=True) | AgentCalled(starts=True):
                 other = next(
                     (n for n, services in left.items() if n != step.nodeid and step.service in services), None
                 )

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from standfast.ids import NodeId, ServiceName
 from standfast.simulation.chronicle import (
+    AgentCalled,
     Became,
     Began,
     DaemonDown,
@@ -41,13 +42,15 @@ def no_quorum_no_services(history: Sequence[Step]) -> Verdict:
         match step:
             case Folded():
                 continue
-            case Began(start=True) | FenceBegan():
+            case Began(start=True) | AgentCalled(starts=True) | FenceBegan():
                 if not lonely.is_known(step.nodeid):
                     text = f"whether node {step.nodeid} could be quorate when it began to act is not known"
                     return unknown("S2", step.at_ms, text)
                 if lonely.knows_it(step.nodeid, step.at_ms):
                     what = (
-                        f"starts {step.service}" if isinstance(step, Began) else f"fences node {step.victim}"
+                        f"fences node {step.victim}"
+                        if isinstance(step, FenceBegan)
+                        else f"starts {step.service}"
                     )
                     return broken("S2", step.at_ms, f"node {step.nodeid} {what} without quorum")
             case _:
@@ -132,7 +135,7 @@ def who_is_given_up_rests(history: Sequence[Step]) -> Verdict:
                 given_up.pop(step.nodeid, None)
                 for victim in [victim for victim, by in given_up.items() if by.forgets(step.nodeid)]:
                     del given_up[victim]
-            case Began(start=True) | FenceBegan():
+            case Began(start=True) | AgentCalled(starts=True) | FenceBegan():
                 since_ms = given_up[step.nodeid].since_ms if step.nodeid in given_up else step.at_ms
                 if step.at_ms - since_ms > NOTICE_MS:
                     text = f"node {step.nodeid} acts although it is to be fenced since {since_ms} ms"

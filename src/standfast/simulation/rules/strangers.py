@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from standfast.ids import NodeId
 from standfast.simulation.chronicle import (
+    AgentCalled,
     Began,
     Claim,
     DaemonUp,
@@ -40,7 +41,7 @@ def only_strangers_are_refused(history: Sequence[Step]) -> Verdict:
                     return unknown("N1", step.at_ms, f"node {step.nodeid} was refused, but never started")
                 if claims[step.nodeid] is Claim.TRUE and not step.outnumbered:
                     return broken("N1", step.at_ms, f"node {step.nodeid} is refused: {step.text}")
-            case Began(start=True) if claims.get(step.nodeid) is Claim.NOT_LISTED:
+            case Began(start=True) | AgentCalled(starts=True) if claims.get(step.nodeid) is Claim.NOT_LISTED:
                 return broken("N1", step.at_ms, f"node {step.nodeid} starts {step.service} as a stranger")
             case _:
                 pass

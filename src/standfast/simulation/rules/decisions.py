@@ -1,0 +1,108 @@
+"""What operators have decided holds: by a command that was acknowledged, or by a recovery policy.
+
+Pure.
+"""
+
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from standfast.ids import NodeId
+from standfast.simulation.chronicle import (
+    AgentCalled,
+    Answered,
+    Asked,
+    Began,
+    DecisionsSeen,
+    FenceBegan,
+    Forgot,
+    Froze,
+    Left,
+    LinksChanged,
+    MustDisable,
+    PowerOff,
+    Promised,
+    Setting,
+    Step,
+)
+from standfast.simulation.rules.verdict import Verdict, broken, held
+
+
+class _Promise(Struct, frozen=True):
+    """An acknowledged decision, and the nodes that still have it for certain."""
+
+    asked: Asked
+    is_permanent: bool
+    keepers: set[NodeId]
+
+
+def decisions_hold(history: Sequence[Step]) -> Verdict:
+    """O1: a disabled service does not start, and freezes and drains are in the end as they were acknowledged.
+
+    A promise ends with another request on the same subject, or when no node is left that has stored it: a temporary one
+    is kept until a reboot or a clean leave. In two-node mode, a node that was absent may act before it learns of it.
+    """
+    unanswered: dict[str, Asked] = {}
+    contested: set[str] = set()
+    promises: dict[str, _Promise] = {}
+    two_node = False
+    for step in history:
+        match step:
+            case Setting():
+                two_node = step.two_node
+            case Asked() if step.service:
+                if rivals := [name for name, other in unanswered.items() if other.service == step.service]:
+                    contested.update((step.request, *rivals))
+                unanswered[step.request] = step
+                promises.pop(step.service, None)
+            case Promised() if step.request not in contested and (asked := unanswered.get(step.request)):
+                promises[asked.service] = _Promise(asked, step.is_permanent, set(step.members))
+            case Answered():
+                unanswered.pop(step.request, None)
+            case PowerOff() | Left() | Forgot():
+                for kept in promises.values():
+                    if isinstance(step, Forgot) or not kept.is_permanent:
+                        kept.keepers.discard(step.nodeid)
+                promises = {subject: kept for subject, kept in promises.items() if kept.keepers}
+            case AgentCalled(starts=True) if promise := promises.get(step.service):
+                if promise.asked.operation == "disable" and (step.nodeid in promise.keepers or not two_node):
+                    text = f"node {step.nodeid} starts {step.service}, which was disabled at {promise.asked.at_ms} ms"
+                    return broken("O1", step.at_ms, text)
+            case DecisionsSeen() if lost := [p.asked for p in promises.values() if _is_lost(p.asked, step)]:
+                text = f"{lost[0].operation} {lost[0].service} of {lost[0].at_ms} ms was acknowledged, and is lost"
+                return broken("O1", step.at_ms, text)
+            case _:
+                pass
+    return held("O1")
+
+
+def _is_lost(asked: Asked, seen: DecisionsSeen) -> bool:
+    kind = asked.operation.removeprefix("un")
+    is_shown = kind in ("freeze", "drain") and asked.service in seen.subjects
+    return is_shown and ((kind, asked.service) in seen.in_effect) != (kind == asked.operation)
+
+
+def recovery_policy_holds(history: Sequence[Step]) -> Verdict:
+    """O2: a failed service with recovery="disable" starts again only on request, however daemons restart.
+
+    The failure may be forgotten if a node or the network fails as well.
+    """
+    unanswered: dict[str, str] = {}
+    failed: dict[str, int] = {}
+    for step in history:
+        match step:
+            case Asked():
+                unanswered[step.request] = step.service
+                failed.pop(step.service, None)
+            case Answered():
+                unanswered.pop(step.request, None)
+            case MustDisable() if step.service not in unanswered.values():
+                failed[step.service] = step.at_ms
+            case PowerOff() | Left() | FenceBegan() | LinksChanged() | Froze():
+                failed.clear()
+            case Began(start=True) if step.service in failed:
+                text = f'{step.service} failed at {failed[step.service]} ms, and starts again despite recovery="disable"'
+                return broken("O2", step.at_ms, text)
+            case _:
+                pass
+    return held("O2")

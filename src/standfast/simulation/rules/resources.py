@@ -1,0 +1,130 @@
+"""Rules about real resources (files, addresses, mount points, guests), whatever services and names they have.
+
+Pure.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+
+from standfast.ids import NodeId, ServiceName
+from standfast.resources.agent_call import AgentOperation
+from standfast.simulation.chronicle import (
+    AccessBack,
+    AccessCut,
+    AgentCalled,
+    DaemonUp,
+    PowerOff,
+    ResourceBecame,
+    Step,
+)
+from standfast.simulation.rules.verdict import Verdict, broken, held
+from standfast.simulation.trees import is_shared
+
+PROBES_MAX = 2  # status checks of a half-started resource; more means that the daemon monitors it as running
+
+
+def resources_run_once(history: Sequence[Step]) -> Verdict:
+    """S1: no exclusive resource is on two machines that reach the storage."""
+    present: defaultdict[NodeId, dict[str, ServiceName]] = defaultdict(dict)
+    cut_off: set[NodeId] = set()
+    for step in history:
+        match step:
+            case ResourceBecame(truth=None):
+                present[step.nodeid].pop(step.resource, None)
+            case ResourceBecame() if not is_shared(step.resource):
+                present[step.nodeid][step.resource] = step.service
+                holders = [n for n in present if step.resource in present[n] and n not in cut_off]
+                if len(holders) > 1:
+                    places = " and ".join(f"node {n} ({present[n][step.resource]})" for n in holders)
+                    return broken("S1", step.at_ms, f"{step.resource} is on {places}")
+            case AccessCut():
+                cut_off.add(step.nodeid)
+            case AccessBack():
+                cut_off.discard(step.nodeid)
+            case PowerOff():
+                cut_off.discard(step.nodeid)
+                present.pop(step.nodeid, None)
+            case _:
+                pass
+    return held("S1")
+
+
+def only_the_owner_starts(history: Sequence[Step]) -> Verdict:
+    """G1: an agent is called with start or recover only on the service's owner."""
+    for step in history:
+        if isinstance(step, AgentCalled) and step.starts and not step.is_owner:
+            text = f"node {step.nodeid} calls {step.operation} for {step.resource}, and does not own {step.service}"
+            return broken("G1", step.at_ms, text)
+    return held("G1")
+
+
+def unfenced_only_when_clean(history: Sequence[Step]) -> Verdict:
+    """U1: a machine gets its storage back only when no resource is left on it."""
+    present: defaultdict[NodeId, set[str]] = defaultdict(set)
+    for step in history:
+        match step:
+            case ResourceBecame(truth=None):
+                present[step.nodeid].discard(step.resource)
+            case ResourceBecame():
+                present[step.nodeid].add(step.resource)
+            case PowerOff():
+                present.pop(step.nodeid, None)
+            case AccessBack() if present[step.nodeid]:
+                return broken(
+                    "U1",
+                    step.at_ms,
+                    f"node {step.nodeid} is unfenced while it has {min(present[step.nodeid])}",
+                )
+            case _:
+                pass
+    return held("U1")
+
+
+def not_stopped_under_a_user(history: Sequence[Step]) -> Verdict:
+    """H1: a resource stays while any service that started it has not begun to stop it; only a shared one has two."""
+    users: defaultdict[tuple[NodeId, str], set[ServiceName]] = defaultdict(set)
+    for step in history:
+        match step:
+            case AgentCalled(starts=True):
+                using = users[step.nodeid, step.resource]
+                using.add(step.service)
+                if len(using) > 1 and not is_shared(step.resource):
+                    return broken(
+                        "H1",
+                        step.at_ms,
+                        f"{' and '.join(sorted(using))} both run {step.resource} on node {step.nodeid}",
+                    )
+            case AgentCalled(operation=AgentOperation.STOP | AgentOperation.MIGRATE):
+                users[step.nodeid, step.resource].discard(step.service)
+            case ResourceBecame(truth=None) if using := users[step.nodeid, step.resource]:
+                return broken(
+                    "H1",
+                    step.at_ms,
+                    f"{step.resource} is stopped on node {step.nodeid} while {min(using)} uses it",
+                )
+            case PowerOff():
+                users = defaultdict(
+                    set, {key: names for key, names in users.items() if key[0] != step.nodeid}
+                )
+            case _:
+                pass
+    return held("H1")
+
+
+def interrupted_starts_are_repeated(history: Sequence[Step]) -> Verdict:
+    """I1: no daemon takes a resource for running whose start was interrupted."""
+    checks: defaultdict[NodeId, Counter[str]] = defaultdict(Counter)
+    for step in history:
+        match step:
+            case AgentCalled(operation=AgentOperation.STATUS):
+                checks[step.nodeid][step.resource] += 1
+                if checks[step.nodeid][step.resource] > PROBES_MAX:
+                    text = f"node {step.nodeid} takes the interrupted start of {step.resource} in {step.service} as complete"
+                    return broken("I1", step.at_ms, text)
+            case AgentCalled():
+                del checks[step.nodeid][step.resource]
+            case DaemonUp():
+                checks.pop(step.nodeid, None)
+            case _:
+                pass
+    return held("I1")
