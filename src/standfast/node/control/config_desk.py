@@ -7,10 +7,11 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Request
-from standfast.cluster.packed_entries import PACKED_SINCE, bytes_max, pack
+from standfast.cluster.packed_entries import bytes_max, pack
 from standfast.cluster.participant import Participant, permission
+from standfast.cluster.releases import NEWS_SINCE, PACKED_SINCE
 from standfast.cluster.replica import spoken
-from standfast.cluster.state import NEWS_SINCE, ConfigRequest, HaltRequest, Outcome
+from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
 from standfast.conf.corosync.reload import announcements, needs_corosync, refusals
 from standfast.conf.load import Loaded
 from standfast.conf.model import Cluster
@@ -55,7 +56,7 @@ class ConfigDesk:
         tasks: asyncio.TaskGroup,
         follower: Follower | None,
         path: str,
-        boot_copy: BootServerCopy | None = None,
+        boot_copy: BootServerCopy,
         is_alone: bool = False,
     ) -> None:
         """`read` reads and checks a cluster.conf by the agents of this node; then `forest_of` knows those that it names.
@@ -143,9 +144,6 @@ class ConfigDesk:
 
     def _await_boot_server(self, callback: Callable[[str], None]) -> None:
         """Call back with "" once the new configuration would survive a power failure, or with a warning."""
-        if self._boot_copy is None:
-            callback("")
-            return
         self._boot_copy.follow(self._participant().session.state)
         self._boot_copy.call_when_settled(callback)
 

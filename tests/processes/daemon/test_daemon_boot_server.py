@@ -1,0 +1,136 @@
+"""Configuration changes on diskless nodes, with real daemons and the boot server's follower; a script replaces `ssh`."""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from tests.processes.daemon.town import Node, Town, eventually, town
+
+from standfast.alerting.status_problems import problems_in
+from standfast.boot.cluster_conf_nodes import read_configuration, write_configuration
+from standfast.boot.identity.identities import files_of, is_stale, read_shared
+from standfast.boot.settings_store import create_site
+from standfast.boot.site.paths import boot_paths_under
+from standfast.boot.site.settings import BootNode, Site
+from standfast.boot.tests.known_key import put_site_key
+
+BIN = Path(sys.executable).parent
+FOLLOW = """import sys, threading
+from standfast.boot.cluster_conf_sync import follow
+from standfast.boot.site.paths import boot_paths_under
+follow(boot_paths_under(sys.argv[1]), print, threading.Event())
+"""
+SSH = """#!/bin/sh
+while [ "$1" != -- ]; do host=$1; shift; done; shift
+STANDFAST_PREFIX=$(cat "${0%/*}/$host") exec "$@"
+"""
+
+
+class BootServer:
+    """The files of a boot server, and the two nodes that have booted with them."""
+
+    def __init__(self, directory: Path, cluster: Town) -> None:
+        self.cluster = cluster
+        self.proposed: dict[int, str] = {}
+        self.paths = boot_paths_under(str(directory))
+        nodes = tuple(
+            BootNode(name=n.name, macs=(f"00:0c:29:10:52:d{n.nodeid}",), address=f"10.1.4.20{n.nodeid}")
+            for n in cluster.nodes
+        )
+        self.site = Site(
+            network="10.1.4.0/24",
+            address="10.1.4.1",
+            interface="eth0",
+            domain="test",
+            www=f"{directory}/www",
+            nodes=nodes,
+        )
+        create_site(self.paths, self.site)
+        put_site_key(self.paths)
+        write_configuration(self.paths, cluster.conf())
+        Path(self.paths.machines).mkdir(parents=True)
+        (directory / "ssh").write_text(SSH)
+        (directory / "ssh").chmod(0o755)
+        for entry, node in zip(nodes, cluster.nodes, strict=True):
+            Path(self.paths.machines, node.name).write_text("5e" * 32)
+            (directory / f"root@{entry.address}").write_text(str(node.root))
+            for name, file in files_of(self.paths, self.site, entry, read_shared(self.paths)).items():
+                if name.startswith("etc/cluster/"):
+                    (node.root / name).write_bytes(file.data)
+        cluster.start(cluster.conf())
+
+    @contextmanager
+    def serve(self) -> Iterator[None]:
+        """Follow the nodes for the duration of the block."""
+        environment = {"PATH": f"{self.paths.prefix}:{BIN}:{os.environ['PATH']}"}
+        words = (sys.executable, "-c", FOLLOW, self.paths.prefix)
+        with subprocess.Popen(words, env=environment, start_new_session=True) as process:
+            try:
+                yield
+            finally:
+                os.killpg(process.pid, signal.SIGKILL)
+
+    def boots_with(self, version: int) -> bool:
+        """Whether this version is in the server's cluster.conf and in every node's boot files."""
+        paths, site = self.paths, self.site
+        return read_configuration(paths) == self.proposed[version] and not any(
+            is_stale(paths, site, node, files_of(paths, site, node, read_shared(paths)))
+            for node in site.nodes
+        )
+
+    def change(self, version: int, command: str) -> str:
+        """Activate a version on the first node, and return the command's output; {} stands for the file."""
+        node = self.cluster.nodes[0]
+        file = node.root / "new.conf" if "{}" in command else node.conf
+        text = self.cluster.conf(version=version)
+        if "reconfigure" in command:  # it accepts only a change that needs a full stop
+            text = text.replace('two_node="1" expected_votes="1"', "")
+            text = text.replace("</clusternodes>", '<clusternode name="vapp3" nodeid="3"/></clusternodes>')
+        self.proposed[version] = text
+        file.write_text(text)
+        done = run(node, *command.format(file).split())
+        assert done.returncode == 0, done
+        return done.stdout + done.stderr
+
+
+def run(node: Node, program: str, *words: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        (BIN / program, *words), env=node.environment, capture_output=True, text=True, check=False
+    )
+
+
+def list_alerts(node: Node) -> list[str]:
+    return [problem.about for problem in problems_in(node.status(), None) if "only in RAM" in problem.text]
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[BootServer]:
+    with town() as cluster:
+        yield BootServer(tmp_path, cluster)
+
+
+def test_warning_lasts_until_a_boot_server_returns_and_then_changes_wait_for_it(server: BootServer) -> None:
+    other = server.cluster.nodes[1]
+    assert "Warning: version 2 of cluster.conf exists only in RAM" in server.change(2, "ccs_tool update {}")
+    eventually(lambda: len(list_alerts(other)) == 2)
+    assert len(set(list_alerts(other))) == 1  # one alert for the cluster
+    assert "only in RAM" in run(other, "standfast", "status").stdout
+    with server.serve():
+        eventually(lambda: not list_alerts(other))
+        assert server.boots_with(2)
+        for version, command in enumerate(("ccs_tool update {}", "standfast reconfigure --yes {}"), 3):
+            assert "RAM" not in server.change(version, command)
+            assert server.boots_with(version)
+
+
+def test_other_commands_warn_without_a_boot_server(server: BootServer) -> None:
+    commands = ("standfast apply --yes {}", "cman_tool version -r 3", "standfast reconfigure --yes {}")
+    for version, command in enumerate(commands, 2):
+        assert f"Warning: version {version} of cluster.conf exists only in RAM" in server.change(
+            version, command
+        )
