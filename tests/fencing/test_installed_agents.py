@@ -13,6 +13,7 @@ from standfast.conf.model import FenceMethod, FenceStep
 from standfast.fencing.arguments import RUN_S_MAX, RUN_S_MIN, configured_action, run_ms_max, told
 from standfast.fencing.metadata import AgentMetadata
 from standfast.fencing.method import MethodTasks, method_tasks
+from standfast.fencing.unverified import explain_unverified
 from standfast.node.agents.agency import Agency
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agents.installed_fence_agents import AgentBook, agent_path
@@ -32,6 +33,9 @@ CUT_ACCESS = {
     f"fence_{name}" for name in ("brocade", "cisco_mds", "compute", "ifmib", "mpath", "sanbox2", "scsi")
 }  # the node runs on
 REBOOT_BY_THEMSELVES = {"fence_gce", "fence_sbd"}  # and could do it in parts
+CYCLE_ON_REQUEST = {
+    f"fence_{name}" for name in ("amt", "idrac", "ilo3", "ilo4", "ilo5", "imm", "ipmilan", "ipmilanplus")
+}
 OLDER_KEYS = {  # of agents of fence-agents 3.1 and before, on their standard input
     "fence_apc": "option switch port ipaddr login passwd",
     "fence_apc_snmp": "udpport community port",
@@ -95,10 +99,13 @@ def ask_all(folder: Path, agents: list[str]) -> dict[str, AgentMetadata | None]:
     return asyncio.run(run())
 
 
-def tasks_of(metadata: AgentMetadata, *others: str) -> MethodTasks:
+def tasks_of(metadata: AgentMetadata, *others: str, **options: str) -> MethodTasks:
     """Return what a method of this device, told to reboot, and of `others` has to do."""
     agents = (metadata.name, *others)
-    steps = tuple(FenceStep(device=agent, agent=agent, arguments=(("option", "reboot"),)) for agent in agents)
+    steps = tuple(
+        FenceStep(device=agent, agent=agent, arguments=(("option", "reboot"), *options.items()))
+        for agent in agents
+    )
     return method_tasks(FenceMethod(name="power", steps=steps), {metadata.name: metadata})
 
 
@@ -126,6 +133,18 @@ def test_every_installed_agent_is_understood(tmp_path: Path) -> None:
     beside = {agent: tasks_of(replace(m, name=agent), "a board") for agent, m in known.items()}
     assert {agent for agent, tasks in beside.items() if tasks.objection} == set()
     assert {agent for agent, tasks in beside.items() if not tasks.cuts[0].confirm} == CANNOT_TELL
+
+    cycles = {agent: tasks_of(replace(m, name=agent), method="cycle").cuts for agent, m in known.items()}
+    unverified = {agent for agent, cuts in cycles.items() if not (cuts and cuts[0].confirm)}
+    assert unverified == CANNOT_TELL | REBOOT_BY_THEMSELVES | CYCLE_ON_REQUEST  # as in docs/fencing.md
+    assert tasks_of(replace(known["fence_heuristics_ping"], name="/usr/sbin/fence_heuristics_ping")).objection
+    doubted = {
+        agent for agent, cuts in cycles.items() if not cuts or explain_unverified(cuts[0], known[agent])
+    }
+    assert doubted == unverified | {"fence_crosslink", "fence_dummy", "fence_evacuate"}
+    for value in "01":
+        (cut,) = tasks_of(known["fence_virsh"], missing_as_off=value).cuts
+        assert bool(explain_unverified(cut, known["fence_virsh"])) == (value == "1")
 
     alone = {agent: tasks_of(replace(m, name=agent)) for agent, m in known.items()}
     never_on = {agent for agent, tasks in alone.items() if tasks.cuts and not tasks.restores}

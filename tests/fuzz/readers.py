@@ -29,11 +29,13 @@ from standfast.decoding import UnreadableError
 from standfast.engine.corosync import group_frames
 from standfast.engine.local import frames, link_faults
 from standfast.errors import AgentError, EngineError, RefusedError, UnreachableError
+from standfast.fencing import sbd
 from standfast.ids import Incarnation
 from standfast.lab.client_protocol import MESSAGE_BYTES_MAX, Answer, Call, Report, Signal
 from standfast.lab.layout import LAYOUT_BYTES_MAX, LabLayout, read_layout
 from standfast.lab.machine_protocol import Boot, News, Order
 from standfast.node.agents import installed_agents, metadata_query, output
+from standfast.node.agents.output import OUTPUT_BYTES_MAX
 from standfast.node.corosync import node_list_sharing, node_list_telling
 from standfast.node.fencing import race
 from standfast.node.files import (
@@ -70,6 +72,11 @@ def _packed(one: entry.Entry) -> bytes:
     """An entry as a node sends a long one."""
     packed = zlib.compress(entry.encode(one))
     return entry.encode(entry.Barrier(number=0, incarnation=Incarnation(""), packed=packed))
+
+
+def read_sbd_output(data: bytes) -> tuple[str, int | None]:
+    text = data.decode(errors="replace")
+    return sbd.parse_message(text, "vapp2"), sbd.parse_msgwait_s(text)
 
 
 READERS = (
@@ -370,6 +377,16 @@ READERS = (
         read=plain(adoption.read_adoption),
         refuses=(UnreadableError,),
         covers=("agents/adopt/adoption.py:read_adoption",),
+    ),
+    Reader(
+        name="the slots and timeouts of an SBD disk",
+        writer="`sbd`",
+        bytes_max=OUTPUT_BYTES_MAX,
+        depth="–",
+        time="15 s",
+        sound=st.just(b"0\tvapp2\treset\tvapp1\nTimeout (msgwait)  : 10\n"),
+        read=plain(read_sbd_output),
+        is_cut_before=True,
     ),
     *DAEMON_FILE_READERS,
     *RICCI_READERS,

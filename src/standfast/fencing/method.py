@@ -18,6 +18,11 @@ from standfast.fencing.arguments import configured_action, reboots_by_itself
 from standfast.fencing.metadata import AgentMetadata
 
 ONLY_CONDITIONS = frozenset({"fence_heuristics_ping"})  # they must agree, and cut nothing themselves
+UNCHECKED_CYCLE = frozenset(
+    f"fence_{name}" for name in ("docker", "pve", "ilo_ssh", "ilo3_ssh", "ilo4_ssh", "ilo5_ssh", "zvmip")
+)
+"""Agents that get off and on despite method="cycle": their cycle succeeds even if the device refuses, or (zvmip) they
+have none. Source: fence-agents 4.12.1."""
 
 
 class DeviceTask(Struct, frozen=True, kw_only=True):
@@ -62,9 +67,9 @@ def method_tasks(method: FenceMethod, known: Mapping[str, AgentMetadata]) -> Met
         else:
             names_plugs = metadata is not None and "list" in metadata.actions
             cuts.append(DeviceTask(step=number, device=device, action=action, names_plugs=names_plugs))
-    if all(task.device.agent in ONLY_CONDITIONS for task in cuts):
+    if all(agent_name(task.device.agent) in ONLY_CONDITIONS for task in cuts):
         return MethodTasks(objection="none of its devices switches anything off; add one that does")
-    is_only = sum(task.device.agent not in ONLY_CONDITIONS for task in cuts) == 1
+    is_only = sum(agent_name(task.device.agent) not in ONLY_CONDITIONS for task in cuts) == 1
     parts = [_parts(task, known.get(task.device.agent), is_only=is_only) for task in cuts]
     given_back = [restore for _, restore in parts if restore is not None]
     return MethodTasks(
@@ -84,7 +89,8 @@ def _parts(
     off = next((name for name in ("off", "disable") if name in metadata.actions), "")
     if off and (_cuts_access(task.device, metadata) or (whole and "reboot" not in metadata.actions)):
         return replace(task, action=off, confirm=can_tell), None
-    if whole and is_only and reboots_by_itself(task.device.arguments, metadata):
+    may_cycle = is_only and agent_name(task.device.agent) not in UNCHECKED_CYCLE
+    if whole and may_cycle and reboots_by_itself(task.device.arguments, metadata):
         return replace(task, action="reboot"), None
     if not off or not can_tell or (whole and "on" not in metadata.actions):
         return task, None

@@ -36,7 +36,7 @@ class Proof(StrEnum):
     """What a check of a fence device has shown."""
 
     PROVEN = "proven"  # it answers, knows the node's state, and calls the plug by the node's name
-    UNPROVEN = "unproven"  # it answers and knows a state, but cannot say whose
+    UNPROVEN = "unproven"  # no defect was found, but a check cannot show that it fences this node
     FAILED = "failed"
 
 
@@ -128,6 +128,7 @@ class FenceRecord(Struct, frozen=True, kw_only=True):
     waited: tuple[ServiceName, ...] = ()
     generation: int = 0
     told: str = ""  # the last that it told the cluster
+    power_on_pending: bool = False  # it is to be switched on again, and this node has seen no result of that
 
 
 class PathReport(Struct, frozen=True, kw_only=True):

@@ -50,6 +50,10 @@ def explain(record: FenceRecord) -> str:
     if record.last_failure:
         lines.append(f"  failed   the last time because {printable(record.last_failure)}")
     lines += [f"  device   {_run(run)}" for run in record.runs]
+    if record.power_on_pending:
+        lines.append(
+            "  power    switching it on again is not confirmed; if it stays off, switch it on manually"
+        )
     lines.append(f"  took     {_duration(record.took_ms)} from the loss to the end")
     waited = ", ".join(record.waited) or "no service"
     lines.append(f"  waited   {waited}")

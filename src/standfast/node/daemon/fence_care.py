@@ -17,6 +17,7 @@ from standfast.node.fencing.device_checks import Assurance
 from standfast.node.fencing.devices import Devices
 from standfast.node.fencing.fencelog import FenceLog
 from standfast.node.fencing.latecomers import let_start
+from standfast.node.fencing.power_on import PowerOnRecovery
 from standfast.node.fencing.race import Race
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.place import Place
@@ -48,6 +49,7 @@ class FenceCare:
         self._devices = Devices(agency, gate, AgentBook(agency, agent_path(path), place.prefix))
         self.unfence = self._devices.unfence
         self._log = FenceLog(place.fencings)
+        self._power_on = PowerOnRecovery(me.nodeid, self._devices, self._log, history, tasks)
         self.desk = FenceDesk(
             me=me.nodeid,
             participant=participant,
@@ -89,6 +91,7 @@ class FenceCare:
     def look(self, state: ClusterState | None) -> None:
         """The participant may be another than before."""
         self._log.follow(state)
+        self._power_on.follow(self._shared_state())
         self.desk.moved()
         self._assurance.look(state)
         self._race.follow(state)

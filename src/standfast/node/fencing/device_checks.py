@@ -11,12 +11,13 @@ from contextlib import suppress
 from standfast.cluster.participant_events import DevicesChecked, Event
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
-from standfast.conf.model import ClusterNode, FenceStep
+from standfast.conf.model import ClusterNode, FenceMethod, FenceStep
 from standfast.fencing.device_checks import CheckReport, has_failed, is_due, to_slot_s, worst
 from standfast.fencing.domain import devices_in_use
 from standfast.fencing.method import DeviceTask
 from standfast.fencing.method_execution import IS_OFF, swapped
 from standfast.fencing.plug_identity import Identity, identify, plugs_of
+from standfast.fencing.unverified import explain_unverified
 from standfast.fencing.watchdog_wait import wait_s, with_wait
 from standfast.ids import NodeId
 from standfast.node.fencing.devices import Devices
@@ -148,7 +149,7 @@ class Assurance:
             with_wait(node, wait_s(state.config, lives.get(node.nodeid, 0))) for node in state.config.nodes
         )
         paths = [
-            await self._path(node, method.name, step, tuple(n.name for n in nodes if n is not node))
+            await self._path(node, method, step, tuple(n.name for n in nodes if n is not node))
             for node in nodes
             if node.nodeid != self._me
             for method in node.methods
@@ -164,7 +165,7 @@ class Assurance:
         )
 
     async def _path(
-        self, node: ClusterNode, method: str, step: FenceStep, others: tuple[str, ...]
+        self, node: ClusterNode, method: FenceMethod, step: FenceStep, others: tuple[str, ...]
     ) -> FencePath:
         """Ask one device for the node's state, and for what it calls the node's plug; a fencing goes before."""
         proof, text, ms = Proof.UNPROVEN, IN_USE, 0
@@ -172,19 +173,41 @@ class Assurance:
             begun_at = time.monotonic()
             self._device, self._give_up = step.device, self._loop.create_future()
             found = await self._prove(node, DeviceTask(step=0, device=step, action=""), others)
+            took_ms = int((time.monotonic() - begun_at) * 1000)
+            if found[0] is not Proof.FAILED:
+                found = await self._find_limitation(node, method, step) or found
             self._device = ""
             if not self._give_up.done():
-                (proof, text), ms = found, int((time.monotonic() - begun_at) * 1000)
+                (proof, text), ms = found, took_ms
                 break
         return FencePath(
             victim=node.nodeid,
-            method=method,
+            method=method.name,
             device=step.device,
             agent=step.agent,
             proof=proof,
             text=text,
             ms=ms,
         )
+
+    async def _find_limitation(
+        self, node: ClusterNode, method: FenceMethod, step: FenceStep
+    ) -> tuple[Proof, str] | None:
+        """Return why a device that answers correctly may still not fence the node, or None."""
+        metadata = await self._devices.book.metadata(step.agent, self._give_up)
+        if metadata is None or agent_name(step.agent) in MANUAL:
+            return None
+        tasks = await self._devices.plan_method(method, self._give_up)
+        if tasks.objection:
+            return Proof.FAILED, f"its method cannot be used: {tasks.objection}"
+        if disks := self._devices.find_sbd_disks(step, metadata, node.name):
+            if defect := await disks.find_defect(self._give_up):
+                return Proof.FAILED, defect
+            return Proof.UNPROVEN, (
+                f"the slot is readable, but only a drill shows that writes succeed and that sbd runs on {node.name}"
+            )
+        text = next((explain_unverified(task, metadata) for task in tasks.cuts if task.device == step), "")
+        return (Proof.UNPROVEN, text) if text else None
 
     async def _prove(self, node: ClusterNode, task: DeviceTask, others: tuple[str, ...]) -> tuple[Proof, str]:
         metadata = await self._devices.book.metadata(task.device.agent, self._give_up)

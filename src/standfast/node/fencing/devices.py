@@ -7,17 +7,21 @@ from collections.abc import Awaitable, Callable, Collection
 
 from msgspec import Struct
 
-from standfast.conf.model import Arguments, ClusterNode, FenceMethod
+from standfast.conf.fencing.fence_option_names import CUTS
+from standfast.conf.model import Arguments, ClusterNode, FenceMethod, FenceStep
 from standfast.conf.redact import hide_secrets
 from standfast.errors import RefusedError
 from standfast.fencing.arguments import configured_action, run_ms_max, told
+from standfast.fencing.metadata import AgentMetadata
 from standfast.fencing.method import DeviceTask, MethodTasks, method_tasks
 from standfast.fencing.method_execution import IS_OFF, LIST, STATUS, Answer, Ending, carry_out
 from standfast.fencing.record import shortened
+from standfast.fencing.sbd import find_sbd_target
 from standfast.node.agents.agency import Agency, Order, Outcome
 from standfast.node.agents.installed_fence_agents import AgentBook
 from standfast.node.agents.output import last_line
 from standfast.node.agents.password_sources import with_passwords
+from standfast.node.fencing.sbd_disks import SbdDisks
 from standfast.node.services.gate import Gate
 from standfast.wire.fencing import AgentRun, Result
 
@@ -95,6 +99,40 @@ class Devices:
                 return Done(ok=True, text=f"{how}{ending.extra}", runs=tuple(runs))
             reasons.append(f'method "{method.name}": {ending.reason}')
         return Done(ok=False, text="; ".join(reasons), runs=tuple(runs))
+
+    async def plan_method(self, method: FenceMethod, give_up: asyncio.Future[None]) -> MethodTasks:
+        """Return what each device of a method has to do, according to its agent's metadata."""
+        if not method.steps:
+            return MethodTasks(objection="it has no device; add one in cluster.conf")
+        known = {}
+        for agent in dict.fromkeys(step.agent for step in method.steps):
+            metadata = await self.book.metadata(agent, give_up)
+            if metadata is not None:
+                known[agent] = metadata
+        return method_tasks(method, known)
+
+    async def restore_power(
+        self, node: ClusterNode, cuts: tuple[AgentRun, ...], give_up: asyncio.Future[None]
+    ) -> Done:
+        """Switch a node on through the method that switched it off; `cuts` are the agent runs of that fencing."""
+        tasks = MethodTasks()
+        if cuts and cuts[-1].method < len(node.methods):
+            tasks = await self.plan_method(node.methods[cuts[-1].method], give_up)
+        if not tasks.restores or tasks.cuts[-1].device.device != cuts[-1].device:
+            return Done(ok=False, text="its fence method has changed, or its agent is unavailable")
+        runs = [
+            _run_of(cuts[-1].method, task, await self.ask(task, task.action, node.name, give_up))
+            for task in tasks.restores
+        ]
+        reasons = [run.said for run in runs if run.result is not Result.SUCCESS]
+        return Done(ok=not reasons, text="; ".join(reasons), runs=tuple(runs))
+
+    def find_sbd_disks(
+        self, step: FenceStep, metadata: AgentMetadata | None, nodename: str
+    ) -> SbdDisks | None:
+        """Return the disks of a fence_sbd device, or None for any other agent."""
+        target = find_sbd_target(step, metadata, nodename)
+        return None if target is None else SbdDisks(target, self._agency, self.book)
 
     async def find_off(self, node: ClusterNode, give_up: asyncio.Future[None]) -> bool:
         """Whether each device of the node's first method says that it has no power; switches nothing."""
@@ -175,17 +213,22 @@ class Devices:
         if not await self._gate.passed(give_up):
             return Answer(reason="given up", result=Result.FORK)
         begun_at = self._loop.time()
-        outcome = await self._agency.run(
-            Order(
-                program=program,
-                environment=self.book.environment,
-                given="".join(f"{name}={value}\n" for name, value in arguments).encode(),
-                limit_ms=limit_ms,
-                record=f"fence.{nodename}",
-            ),
-            give_up,
+        order = Order(
+            program=program,
+            environment=self.book.environment,
+            given="".join(f"{name}={value}\n" for name, value in arguments).encode(),
+            limit_ms=limit_ms,
+            record=f"fence.{nodename}",
         )
+        disks = self.find_sbd_disks(device, metadata, nodename) if not action or action in CUTS else None
+        if disks is None:
+            outcome, doubt = await self._agency.run(order, give_up), ""
+        else:
+            outcome, doubt = await disks.run_and_verify(order, give_up)
         ms = int((self._loop.time() - begun_at) * 1000)
+        if outcome.exit_code == 0 and doubt:
+            reason = shortened(f'{device.agent} for device "{device.device}" reported success, but {doubt}')
+            return Answer(reason=reason, result=Result.AGENT, ms=ms)
         if outcome.exit_code == 0:
             key = (device.device, action)
             self._longest[key] = max(ms, self._longest.get(key, 0))
@@ -218,7 +261,7 @@ class _Method:
 
     async def carry_out(self, method: FenceMethod, give_up: asyncio.Future[None]) -> Ending:
         """Ask and tell the devices what the method needs."""
-        tasks = await self._tasks(method, give_up)
+        tasks = await self._devices.plan_method(method, give_up)
         if tasks.objection:
             result = Result.CONFIG_DEVICE if method.steps else Result.NO_DEVICE
             self._note(AgentRun(method=self._number, step=0, result=result, said=tasks.objection))
@@ -244,16 +287,6 @@ class _Method:
         except StopIteration as end:
             ending: Ending = end.value
             return ending
-
-    async def _tasks(self, method: FenceMethod, give_up: asyncio.Future[None]) -> MethodTasks:
-        if not method.steps:
-            return MethodTasks(objection="it has no device; add one in cluster.conf")
-        known = {}
-        for agent in dict.fromkeys(step.agent for step in method.steps):
-            metadata = await self._devices.book.metadata(agent, give_up)
-            if metadata is not None:
-                known[agent] = metadata
-        return method_tasks(method, known)
 
     def _tell(self, task: DeviceTask, answer: Answer) -> None:
         run = _run_of(self._number, task, answer)

@@ -4,6 +4,7 @@ import logging
 from pathlib import Path
 
 from msgspec import json
+from msgspec.structs import replace
 
 from standfast.cluster.fence_status import record_of
 from standfast.cluster.state import ClusterState
@@ -29,6 +30,7 @@ class FenceLog:
         self._records = {_key(record): record for record in lines[-RECORDS_MAX:]}
         self._lines = len(lines)
         self._known: tuple[Fencing, ...] = ()
+        self._pending: tuple[FenceRecord, ...] | None = None
 
     @property
     def records(self) -> tuple[FenceRecord, ...]:
@@ -43,10 +45,20 @@ class FenceLog:
         for done in self._known:
             old = self._records.get(_key(done))
             # What the devices did can come later; the cluster itself forgets it after a while.
-            if old is None or len(done.runs) > len(old.runs):
-                self._add(record_of(state, done))
+            is_completed = old is not None and old.power_on_pending and done.runs not in ((), old.runs)
+            if old is None or len(done.runs) > len(old.runs) or is_completed:
+                self.add(replace(record_of(state, done), power_on_pending=done.giving_back))
 
-    def _add(self, record: FenceRecord) -> None:
+    def list_pending_power_ons(self) -> tuple[FenceRecord, ...]:
+        """Return the latest fencing of each node that is still to be switched on again."""
+        if self._pending is None:
+            latest = {record.nodeid: record for record in self._records.values()}
+            self._pending = tuple(record for record in latest.values() if record.power_on_pending)
+        return self._pending
+
+    def add(self, record: FenceRecord) -> None:
+        """Store a fencing, replacing an earlier record of the same one."""
+        self._pending = None
         self._records[_key(record)] = record
         if len(self._records) > RECORDS_MAX:
             del self._records[next(iter(self._records))]

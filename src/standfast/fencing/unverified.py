@@ -1,0 +1,34 @@
+"""Fence devices whose success cannot be verified, so that a check must not call them proven. Pure.
+
+Source: the agents of fence-agents 4.12.1; docs/fencing.md has the results for each.
+"""
+
+from standfast.conf.fencing.fence_agent_quirks import agent_name
+from standfast.conf.fencing.fence_option_names import canonical
+from standfast.fencing.arguments import told
+from standfast.fencing.metadata import AgentMetadata
+from standfast.fencing.method import DeviceTask
+
+_AGENTS = {
+    "fence_crosslink": "it switches nothing, and reports a node as off if its cable is unplugged",
+    "fence_dummy": "it switches nothing; it is meant for tests",
+    "fence_evacuate": "it switches nothing; it asks OpenStack to evacuate the host",
+}
+_OPTIONS = {
+    "missing_as_off": "a machine that the device does not find counts as off, even if it runs elsewhere",
+    "earlyexit": "the agent may report success before the reset is complete",
+    "warntimeout": "the agent may report success before the reset is complete",
+}
+
+
+def explain_unverified(task: DeviceTask, metadata: AgentMetadata) -> str:
+    """Return why a node may still be running after this task has succeeded, or "" if no reason is known."""
+    if text := _AGENTS.get(agent_name(task.device.agent)):
+        return text
+    for key, _ in told(task.device.arguments, metadata).arguments:
+        if text := _OPTIONS.get(canonical(key)):
+            return f"with {key}, {text}"
+    if task.confirm:
+        return ""
+    advice = '; set method="onoff"' if "status" in metadata.actions and metadata.parameter("method") else ""
+    return f"it answers, but a fencing through it cannot be verified{advice}"

@@ -1,0 +1,85 @@
+"""Switch a fenced node on again if the daemon that switched it off ended before it could.
+
+Every node records pending power-ons in its fence log, so the work survives a restart, a crash and the loss of that node.
+"""
+
+import asyncio
+import time
+
+from msgspec.structs import replace
+
+from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.model import ClusterNode
+from standfast.fencing.domain import devices_in_use
+from standfast.ids import NodeId
+from standfast.node.fencing.devices import Devices
+from standfast.node.fencing.fencelog import FenceLog
+from standfast.node.files.event_history import NodeHistory
+from standfast.wire.fencing import FenceRecord
+
+AGE_S_MAX = 300  # of a fencing whose power-on is resumed; later, somebody may be working on the machine
+
+
+class PowerOnRecovery:
+    """Resumes interrupted power-ons, one at a time, while this node is the online member with the lowest id."""
+
+    def __init__(
+        self, me: NodeId, devices: Devices, log: FenceLog, history: NodeHistory, tasks: asyncio.TaskGroup
+    ) -> None:
+        self._me = me
+        self._devices = devices
+        self._log = log
+        self._history = history
+        self._tasks = tasks
+        self._state: ClusterState | None = None
+        self._running: tuple[NodeId, asyncio.Future[None]] | None = None
+
+    def follow(self, state: ClusterState | None) -> None:
+        """Start, cancel or close power-ons. `state` is None unless this node is a member of a quorate cluster."""
+        self._state = state
+        if state is None:
+            return
+        if self._running is not None:
+            nodeid, give_up = self._running
+            if _is_being_fenced(state, nodeid) and not give_up.done():
+                give_up.set_result(None)
+            return
+        for record in self._log.list_pending_power_ons():
+            if any(done.giving_back and done.nodeid == record.nodeid for done in state.fence.history):
+                continue
+            node = state.node(record.nodeid)
+            if node is None or state.member(record.nodeid) or abs(time.time() - record.ended_s) > AGE_S_MAX:
+                self._close(record, "")
+            elif self._may_start(state, node):
+                self._running = node.nodeid, asyncio.get_running_loop().create_future()
+                self._tasks.create_task(self._resume(record, node, state.name_of(self._me), self._running[1]))
+                return
+
+    def _may_start(self, state: ClusterState, node: ClusterNode) -> bool:
+        online = (member.nodeid for member in state.members if member.status is MemberStatus.ONLINE)
+        devices = {step.device for method in node.methods for step in method.steps}
+        return (
+            min(online, default=None) == self._me
+            and not _is_being_fenced(state, node.nodeid)
+            and devices.isdisjoint(devices_in_use(state.fence, state.config.nodes))
+        )
+
+    async def _resume(
+        self, record: FenceRecord, node: ClusterNode, own_name: str, give_up: asyncio.Future[None]
+    ) -> None:
+        done = await self._devices.restore_power(node, record.runs, give_up)
+        text = f"{own_name} switched it on" if done.ok else f"it was not switched on again: {done.text}"
+        self._history.add("fence.power-on-resumed", node.name, text)
+        self._close(replace(record, runs=(*record.runs, *done.runs)), f"; {text}")
+        self._running = None
+        self.follow(self._state)
+
+    def _close(self, record: FenceRecord, outcome: str) -> None:
+        text = f"{record.text}; the power-on by {record.by} was interrupted{outcome}"
+        self._log.add(replace(record, text=text, power_on_pending=False))
+
+
+def _is_being_fenced(state: ClusterState, nodeid: NodeId) -> bool:
+    return state.fence.victim(nodeid) is not None or any(
+        cut.nodeid == nodeid and cut.until_ms is None for cut in state.fence.cuts
+    )

@@ -1,0 +1,39 @@
+"""A fenced node is switched on again although the fencing daemon ends between off and on."""
+
+from pathlib import Path
+
+import pytest
+from tests.plugs import Plugs
+from tests.processes.daemon.test_daemon_boot_server import run
+from tests.processes.daemon.town import eventually, town
+
+
+@pytest.mark.parametrize("ending", ["restart", "crash", "power failure"])
+def test_interrupted_power_on_is_resumed(tmp_path: Path, ending: str) -> None:
+    names = ("vapp1", "vapp2", "vapp3")
+    plugs = Plugs(tmp_path, *names)
+    plugs.has_fault("late")
+    with town(*names) as cluster:
+        conf = cluster.conf().replace("fence_lab", str(tmp_path / "fence_plugs"))
+        if ending == "power failure":  # the witness needs quorum alone
+            conf = conf.replace('"vapp3" votes="1"', '"vapp3" votes="3"')
+        cluster.start(conf)
+        fencer, victim, witness = cluster.nodes
+
+        def explain() -> str:
+            return "".join(run(node, "standfast", "why-fenced", "vapp2").stdout for node in (fencer, witness))
+
+        victim.power_off()
+        eventually(lambda: not (tmp_path / "fault").exists())
+        eventually(lambda: explain().count("switching it on again is not confirmed") == 2)
+        assert plugs.asked.count("on vapp2") == 1
+        if ending == "restart":
+            assert run(fencer, "standfast", "daemon", "restart").returncode == 0
+        elif ending == "crash":
+            fencer.kill()
+            fencer.start()
+        else:
+            fencer.power_off()
+        eventually(lambda: plugs.is_on("vapp2"))
+        eventually(lambda: "the power-on by vapp1 was interrupted; vapp" in explain())
+        assert plugs.asked.count("off vapp2") == 1
