@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from enum import IntEnum
 from typing import TextIO
 
+from standfast.this_machine.parameter_rules import Role, find_invalid_values
 from standfast.wire.agent_calls import DEADLINE_VARIABLE, SHORT, SHORTAGES, TARGET_VARIABLE, WARNING
 
 PROGRAM_PATH = (
@@ -15,6 +16,8 @@ PROGRAM_PATH = (
 )
 BY_HAND_S_MAX = 600.0  # longest run of an agent that the daemon did not start
 SPARE_S_MAX = 10.0  # what an agent keeps of its time, to end its program and to say why
+
+_KEY = "OCF_RESKEY_"
 
 
 class Exit(IntEnum):
@@ -67,11 +70,36 @@ def perform(
         say(out, f'operation "{operation}" is not one of: {" ".join(operations)} meta-data')
         return Exit.UNIMPLEMENTED
     try:
-        chosen(env, out)
+        if (checked := _apply_rules(agent, operation, env, out)) is not None:
+            chosen(checked, out)
     except OperationError as error:
         say(out, f"{instance(env)}: {error}")
         return Exit.SHORT if _is_short(error) else error.status
     return Exit.SUCCESS
+
+
+def _apply_rules(agent: str, operation: str, env: Mapping[str, str], out: TextIO) -> Mapping[str, str] | None:
+    """Return the environment without the invalid parameters that the operation can do without.
+
+    Returns None for the stop of a resource that cannot have started. Raises OperationError for an invalid parameter that
+    the operation needs, which is never the case for a stop.
+    """
+    values = {key.removeprefix(_KEY): text.strip() for key, text in env.items() if key.startswith(_KEY)}
+    invalid = find_invalid_values(agent, values)
+    for value in invalid:
+        if operation != "stop" and (value.role is not Role.TUNING or operation == "validate-all"):
+            raise OperationError(Exit.ARGUMENT, value.text)
+        if value.role is Role.IDENTITY:
+            say(out, f"{instance(env)} cannot have started, so there is nothing to stop: {value.text}")
+            return None
+    for value in invalid:
+        if value.role is Role.TUNING:
+            warn(out, f"{instance(env)} ignores an invalid value: {value.text}")
+    return {**env, **{f"{_KEY}{value.name}": "" for value in invalid}}
+
+
+def accept_parameters(_env: Mapping[str, str], _out: TextIO) -> None:
+    """Implement validate-all for an agent that needs no check beyond the rules that `perform` has applied."""
 
 
 def _print_metadata(agent: str, out: TextIO) -> int:
@@ -91,7 +119,7 @@ def instance(env: Mapping[str, str]) -> str:
 
 def parameter(env: Mapping[str, str], name: str) -> str:
     """Return a parameter's text without surrounding blanks; "" where it is not given."""
-    return env.get(f"OCF_RESKEY_{name}", "").strip()
+    return env.get(f"{_KEY}{name}", "").strip()
 
 
 def is_off(text: str) -> bool:
@@ -104,14 +132,9 @@ def is_on(env: Mapping[str, str], name: str) -> bool:
     return parameter(env, name).lower() in {"1", "yes", "true", "on"}
 
 
-def whole_number(env: Mapping[str, str], name: str, *, absent: int, highest: int) -> int:
-    """Return a parameter that is a number from 0 to `highest`; raises OperationError on anything else."""
-    text = parameter(env, name)
-    if not text:
-        return absent
-    if not (text.isascii() and text.isdigit() and int(text) <= highest):
-        raise OperationError(Exit.ARGUMENT, f'{name} "{text}" is no number from 0 to {highest}; write one')
-    return int(text)
+def whole_number(env: Mapping[str, str], name: str) -> int:
+    """Return a parameter that its rule declares as a number; 0 where it is not given."""
+    return int(parameter(env, name) or 0)
 
 
 def required(env: Mapping[str, str], name: str, example: str) -> str:
@@ -124,11 +147,8 @@ def required(env: Mapping[str, str], name: str, example: str) -> str:
 
 
 def absolute_path(env: Mapping[str, str], name: str, example: str) -> str:
-    """Return a parameter that must be an absolute path, without a slash at its end."""
-    text = required(env, name, example)
-    if not text.startswith("/") or "\0" in text:
-        raise OperationError(Exit.ARGUMENT, f'{name} "{text}" is no absolute path; write it with a leading /')
-    return text.rstrip("/") or "/"
+    """Return a required parameter that its rule declares as an absolute path, without a trailing slash."""
+    return required(env, name, example).rstrip("/") or "/"
 
 
 def advised_s(env: Mapping[str, str]) -> int:

@@ -8,9 +8,8 @@ import struct
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
-from typing import TextIO
 
-from standfast.agents.contract import Exit, Operation, OperationError, absolute_path, parameter
+from standfast.agents.contract import Operation, OperationError, absolute_path, parameter
 from standfast.agents.process_table import other_pids, read_of
 from standfast.agents.programs import call
 
@@ -28,15 +27,13 @@ _LAST_FRAGMENT = 0x8000_0000
 def of_server(
     env: Mapping[str, str], kernel: Mapping[str, Operation], ganesha: Mapping[str, Operation]
 ) -> Mapping[str, Operation]:
-    """Return the operations for the server that the parameter `server` names; for an unknown one, those that say so."""
-    return {"": kernel, "kernel": kernel, "ganesha": ganesha}.get(parameter(env, "server"), _OF_NOBODY)
+    """Return the operations for the server that the parameter `server` names."""
+    return ganesha if parameter(env, "server") == "ganesha" else kernel
 
 
 def memory_folder(env: Mapping[str, str]) -> Path:
     """Return the folder on the service's file system that takes the server's memory."""
     below = PurePosixPath(parameter(env, "nfspath") or ".clumanager/nfs")
-    if below.is_absolute() or ".." in below.parts:
-        raise OperationError(Exit.ARGUMENT, f'nfspath "{below}" does not lie below path; write it without /')
     return Path(absolute_path(env, "path", "/srv/data")) / below
 
 
@@ -79,23 +76,3 @@ def _answers(host: str, version: int) -> bool:
         return False
     # Mark, id, "reply", "accepted", verifier (two words), "success".
     return len(answer) >= 28 and struct.unpack("!7I", answer[:28])[1:] == (_CALL_ID, 1, 0, 0, 0, 0)
-
-
-def _refuse(env: Mapping[str, str], _out: TextIO) -> None:
-    raise OperationError(
-        Exit.ARGUMENT, f'server "{parameter(env, "server")}" is neither kernel nor ganesha; write one of them'
-    )
-
-
-def _nothing(_env: Mapping[str, str], _out: TextIO) -> None:
-    """Stop what was never started."""
-
-
-_OF_NOBODY = {
-    "start": _refuse,
-    "stop": _nothing,
-    "status": _refuse,
-    "monitor": _refuse,
-    "recover": _refuse,
-    "validate-all": _refuse,
-}

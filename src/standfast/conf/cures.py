@@ -123,5 +123,5 @@ CURES = {
     "I133": "Let `status` end with 0 where the program runs, and with 3 where it does not.",
     "I134": "The agent's author advises it; see its manual page, such as `man ocf_heartbeat_Filesystem`.",
     "I135": "Leave `monitor_link` out at the addresses by which clients come, or write 1.",
-    "I136": "The job would not start, nor its service: mend the attribute as the message says.",
+    "I136": "The resource agent refuses this value: correct the attribute as the message says.",
 }

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from msgspec import Struct
 
 from standfast.conf.document import Document
+from standfast.conf.model import Arguments
 
 
 class Machine(Struct, frozen=True, kw_only=True):
@@ -39,9 +40,9 @@ class Machine(Struct, frozen=True, kw_only=True):
     ] = {}  # why agents that it has cannot run in this cluster, by type in lower case
     lacks_drbdadm: bool = False  # the file has a `drbd`, and this machine not the program for it
     without_status: frozenset[str] = frozenset()  # files of `script` resources that know no such action
-    unreadable_times: Mapping[
-        tuple[str, str], str
-    ] = {}  # what our `cron` agent says against an attribute with this value
+    invalid_values: Mapping[
+        tuple[str, Arguments], Arguments
+    ] = {}  # by type and attributes of a resource: each attribute that its built-in agent refuses, and why
     shadowed: Mapping[
         str, str
     ] = {}  # files of other people's agents that are not used, since we have one of the type

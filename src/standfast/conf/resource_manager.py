@@ -312,7 +312,7 @@ def _check_resource(element: Element, where: str, agents: Agents) -> Iterator[Fi
         if name is not None and not (element.get(name) or "").strip(BLANKS):
             yield error(element.spot, "I56", f"{where}: {element.name} without {name}")
     address = (element.get("address") or "").strip(BLANKS)
-    if element.name == "ip" and address and _bare_address(address) is None:
+    if element.name == "ip" and address and parse_bare_address(address) is None:
         yield error(element.at("address"), "I90", f'{where}: ip address "{address}" is not an IP address')
 
 
@@ -361,7 +361,7 @@ def _key_of(element: Element) -> str | None:
     return "name" if kind in _NAMED or kind.startswith("ocf.") else _KEYS.get(kind)
 
 
-def _bare_address(text: str) -> str | None:
+def parse_bare_address(text: str) -> str | None:
     """Return an address without its prefix and in one spelling, None where it is none."""
     if usual := _USUAL_ADDRESS.fullmatch(text):  # ipaddress takes twenty times as long
         return usual[1]
@@ -373,4 +373,4 @@ def _bare_address(text: str) -> str | None:
 
 def plain_address(text: str) -> str:
     """Return an address without its prefix and in one spelling, for it is the same one; other text as it is."""
-    return _bare_address(text.strip(BLANKS)) or text
+    return parse_bare_address(text.strip(BLANKS)) or text

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from standfast.conf.document import BLANKS, Element, walk, without_actions
 from standfast.conf.findings import Finding, error, warning
 from standfast.conf.machine import Machine
-from standfast.conf.resource_manager import service_name
+from standfast.conf.resource_manager import parse_bare_address, service_name
 
 _Parts = Sequence[tuple[Element, Sequence[Element]]]  # each child of <rm>, and it with all resources in it
 
@@ -65,7 +65,7 @@ def check_left_out(root: Element, of_rm: Sequence[Element], machine: Machine) ->
     places = [element for part, inside in parts if part.name in {"service", "vm"} for element in inside]
     yield from _check_agents(of_rm, machine)
     yield from _check_scripts(of_rm, machine.without_status)
-    yield from _check_jobs(of_rm, machine.unreadable_times)
+    yield from _check_values(of_rm, machine)
     yield from _check_required(parts, machine)
     yield from _check_forbidden(places, machine.forbidden)
     yield from _check_references(places, machine.instances)
@@ -107,13 +107,16 @@ def _check_scripts(of_rm: Sequence[Element], without_status: Collection[str]) ->
             )
 
 
-def _check_jobs(of_rm: Sequence[Element], unreadable: Mapping[tuple[str, str], str]) -> Iterator[Finding]:
-    """An error: the job would not start on any node, and take its service with it."""
-    jobs = (one for one in of_rm if one.name.lower() == "cron")
-    for job in jobs if unreadable else ():
-        for name, value in job.attributes:
-            if (name, value) in unreadable:
-                yield error(job.at(name), "I136", f"cron {job.get('name') or ''}: {unreadable[name, value]}")
+def _check_values(of_rm: Sequence[Element], machine: Machine) -> Iterator[Finding]:
+    """Yield an error for each value that a built-in agent refuses on every node."""
+    for element in of_rm if machine.invalid_values else ():
+        for name, reason in machine.invalid_values.get((element.name, element.attributes), ()):
+            if (element.name, name) == ("ip", "address") and not parse_bare_address(
+                (element.get(name) or "").strip(BLANKS)
+            ):
+                continue  # already reported as I90
+            label = element.get("name") or element.get("address") or "defaults"
+            yield error(element.at(name), "I136", f"{element.name} {label}: {reason}")
 
 
 def _is_unchecked(element: Element) -> bool:

@@ -5,7 +5,7 @@ import shutil
 import stat
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from msgspec import Struct
@@ -18,6 +18,7 @@ from standfast.conf.findings import Finding
 from standfast.conf.load import Loaded, load_document
 from standfast.conf.machine import Machine
 from standfast.conf.messaging_build import fence_devices, nodes_of, text_of
+from standfast.conf.model import Arguments
 from standfast.conf.parse import read
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import AgentError
@@ -41,6 +42,7 @@ from standfast.this_machine.agent_descriptions import (
 )
 from standfast.this_machine.disks import disk_number, file_status
 from standfast.this_machine.host_lookup import addresses_of
+from standfast.this_machine.parameter_rules import RULES, find_invalid_values
 
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 IP_BYTES_MAX = 64 * 1024 * 1024  # longest answer of it
@@ -137,7 +139,7 @@ def see_machine(
         lacks_drbdadm=any(element.name.lower() == "drbd" for element in of_rm)
         and shutil.which("drbdadm", path=search_path(environ)) is None,
         without_status=frozenset(_without_status(of_rm)),
-        unreadable_times={} if "cron" in others else _unreadable_times(of_rm),
+        invalid_values=_collect_invalid_values(of_rm, others.keys() - CERTAIN_AGENTS.keys()),
         shadowed=_shadowed(installed),
         instances={kind: agent.maxinstances for kind, agent in known_agents.items()},
         unique={
@@ -223,20 +225,26 @@ def _without_status(of_rm: Sequence[Element]) -> Iterator[str]:
             yield file
 
 
-def _unreadable_times(of_rm: Sequence[Element]) -> Mapping[tuple[str, str], str]:
-    """Return what our agent would say against the schedules and time zones of jobs."""
-    jobs = [one for one in of_rm if one.name.lower() == "cron"]
-    if not jobs:
-        return {}
-    from standfast.cron_times import read_schedule, read_zone  # only here: it costs start-up time
-
-    readers = {"schedule": read_schedule, "timezone": read_zone}
+def _collect_invalid_values(
+    of_rm: Sequence[Element], replaced: Collection[str]
+) -> Mapping[tuple[str, Arguments], Arguments]:
+    """Return the attributes that the built-in agents refuse; the types in `replaced` have third-party agents."""
+    defaults = {
+        one.name.lower(): one.attributes
+        for section in of_rm
+        if section.name == "resource-defaults"
+        for one in section.elements()
+    }
     found = {}
-    for name, value in {pair for job in jobs for pair in job.attributes if pair[0] in readers}:
-        try:
-            readers[name](value.strip())
-        except ValueError as error:
-            found[name, value] = str(error)
+    for element in of_rm:
+        kind = element.name.lower()
+        if kind not in RULES or kind in replaced or element.get("ref") is not None:
+            continue
+        values = {name: text.strip() for name, text in (*defaults.get(kind, ()), *element.attributes)}
+        # An absent value may be inherited, and missing required attributes have a check of their own.
+        invalid = [one for one in find_invalid_values(kind, values) if element.get(one.name)]
+        if invalid:
+            found[element.name, element.attributes] = tuple((one.name, one.text) for one in invalid)
     return found
 
 

@@ -154,7 +154,7 @@ def test_job_that_fails_is_told_and_no_failure_of_the_service(cron: Cron) -> Non
         ("command", "reports", 2, "absolute path"),
         ("command", "/nowhere/reports", 5, "is no program on this node"),
         ("timezone", "../Mars", 2, "is not known"),
-        ("interrupted", "yes", 2, "neither"),
+        ("interrupted", "yes", 2, "not one of: again skip"),
         ("user", "no-such", 5, "there is no user"),
         ("path", "", 2, "cron has no path"),
         ("path", "/nowhere", 5, "is its file system mounted?"),

@@ -214,7 +214,7 @@ def test_server_that_the_oldest_release_has_started_goes_on_with_today_s_agents(
         ({"options": "rw,subtree_check"}, 2, 'cannot do what the option "subtree_check" says'),
         ({"path": "/proc/sys"}, 1, "does not export /proc/sys: "),
         ({"target": "nobody.invalid"}, 1, 'target "nobody.invalid" has no address'),
-        ({"server": "ganesh"}, 2, 'server "ganesh" is neither kernel nor ganesha'),
+        ({"server": "ganesh"}, 2, 'server "ganesh" is not one of: kernel ganesha'),
     ],
 )
 def test_export_that_cannot_be_is_refused_and_the_others_stay(

@@ -190,3 +190,29 @@ def test_output_stays_below_run_where_no_log_can_be_written(bench: Bench) -> Non
     bench.agent("process", "start", **perl(bench, f'$| = 1; print "words"; {TITLED}'))
     left(bench)
     assert (bench.folder / "run/standfast/output/process%3Aone").read_text() == "words"
+
+
+@pytest.mark.parametrize("failure", ["exit 1", "kill -9 0"], ids=["exit", "killed"])
+@pytest.mark.parametrize("is_marked", [True, False])
+def test_stop_after_a_failed_start_ends_the_server_that_it_left(
+    bench: Bench, failure: str, is_marked: bool
+) -> None:
+    server = "setsid sh -c 'echo $$ >left; exec sleep 1000'"
+    ready = "[ -s left ]"
+    if not is_marked:
+        server = f"env -i {server} >/dev/null 2>&1"
+        if failure != "exit 1":  # a timeout comes long after the agent has seen the server
+            ready += ' && grep -qs "^$(cat left) " run/standfast/starting/*one'
+    file = bench.folder / "crane"
+    file.write_text(
+        f"#!/bin/sh\ncd {bench.folder}\ncase $1 in\nstatus) exit 3 ;;\nstop) ;;\n"
+        f"start) ({server} &); until {ready}; do sleep 0.01; done; {failure} ;;\nesac\n"
+    )
+    file.chmod(0o755)
+    given = {"file": str(file), "shutdown_wait": "1"}
+    assert bench.agent("script", "start", **given)[0] != 0
+    assert is_alive(left(bench))
+    assert bench.agent("script", "status", **given)[0] == 1
+    assert bench.agent("script", "stop", **given)[0] == 0
+    assert not is_alive(left(bench))
+    assert bench.agent("script", "status", **given)[0] == 7

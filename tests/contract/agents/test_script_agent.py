@@ -130,8 +130,8 @@ def test_script_below_a_file_is_not_installed(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("file", "sentence"),
     [
-        ("", 'script has no file; give it one, such as file="/etc/init.d/http"'),
-        ("init.d/http", 'file "init.d/http" is no absolute path; write it with a leading /'),
+        ("", 'script has no file; add file="..."'),
+        ("init.d/http", 'file "init.d/http" is not an absolute path; begin it with /'),
         ("/dev/null", "/dev/null is a device, not a script; name the script itself"),
         ("/etc", "/etc is a directory, not a script; name the script itself"),
     ],

@@ -187,7 +187,7 @@ def _address(given: str, server: Running, survey: Survey) -> tuple[str, list[str
     text = given or (outer[0] if len(outer) == 1 and outer[0] not in own else "")
     if not text:
         return "", ["It has no address that goes with it: name a free one with --address."] * bool(heard), []
-    address, prefix = parse_address(text, "")
+    address, prefix = parse_address(text)
     if str(address) in own:
         raise AdoptError(f"{address} is this machine's own address; name a free one of its network")
     choose_interface(here, Wanted(address=address, prefix=prefix, interface=None, monitors_link=False))

@@ -100,7 +100,7 @@ def _disks(needs: Needs) -> Iterator[Lack]:
 def _address(needs: Needs) -> Iterator[Lack]:
     if needs.address:
         try:
-            address, prefix = parse_address(needs.address, "")
+            address, prefix = parse_address(needs.address)
             choose_interface(
                 interfaces(), Wanted(address=address, prefix=prefix, interface=None, monitors_link=True)
             )

@@ -31,11 +31,9 @@ from standfast.agents.programs import REPORT_BYTES_MAX, call, must, said
 from standfast.agents.servers.server_process import end_server, main_process, note_main_process
 from standfast.decoding import UnreadableError, from_json
 
-WAIT_S_MAX = 3600
 ANSWER_S_MAX = 20.0  # how long the program may be unable to tell what is with a container that is to stop
 COMMAND_DEPTH = 10  # from this depth on, a status check also runs monitor_cmd inside
 _PAUSE_S = 0.5
-_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*")
 # Last, so that they count: nobody but the cluster starts a container again, and what has ended can still be asked why.
 _OURS = ("--detach", "--restart=no", "--rm=false", "--name")
 
@@ -93,13 +91,7 @@ def container_agent(program: str, package: str) -> Main:
     """Return the agent whose containers `program` runs."""
 
     def name_of(env: Mapping[str, str]) -> str:
-        name = required(env, "name", "web")
-        if not _NAME.fullmatch(name):
-            raise OperationError(
-                Exit.ARGUMENT,
-                f'name "{name}" cannot be a container\'s; use letters, digits, "_", "." and "-"',
-            )
-        return name
+        return parameter(env, "name")
 
     def look(name: str) -> _State | None:
         """Return the container's state; None where there is none of this name."""
@@ -132,10 +124,7 @@ def container_agent(program: str, package: str) -> Main:
                 time.sleep(_PAUSE_S)
 
     def words(env: Mapping[str, str], parameter_name: str) -> list[str]:
-        try:
-            return shlex.split(parameter(env, parameter_name))
-        except ValueError as error:
-            raise OperationError(Exit.ARGUMENT, f"{parameter_name} cannot be read: {error}") from None
+        return shlex.split(parameter(env, parameter_name))
 
     def make(env: Mapping[str, str], name: str) -> None:
         image = required(env, "image", "docker.io/library/nginx")
@@ -157,7 +146,7 @@ def container_agent(program: str, package: str) -> Main:
     def remove(env: Mapping[str, str], out: TextIO, name: str) -> None:
         wait_s = math.inf
         if parameter(env, "shutdown_wait"):
-            wait_s = whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX)
+            wait_s = whole_number(env, "shutdown_wait")
         found = insist(env, name)
         if found is not None:
             if found.state.status == "paused":  # it would not hear anything
@@ -210,7 +199,6 @@ def container_agent(program: str, package: str) -> Main:
             )
 
     def validate(env: Mapping[str, str], _out: TextIO) -> None:
-        name_of(env)
         required(env, "image", "docker.io/library/nginx")
 
     operations = {

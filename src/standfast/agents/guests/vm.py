@@ -108,10 +108,7 @@ def _begin(env: Mapping[str, str]) -> None:
 
 
 def _runs(program: str) -> bool:
-    try:
-        words = shlex.split(program)
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"status_program cannot be read: {error}") from None
+    words = shlex.split(program)
     return call(words, package="the program").returncode == 0
 
 

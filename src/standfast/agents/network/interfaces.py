@@ -10,6 +10,7 @@ from msgspec import Struct, field, json
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.decoding import UnreadableError, from_json
+from standfast.this_machine.parameter_rules import find_invalid_values
 
 Address = IPv4Address | IPv6Address
 
@@ -77,27 +78,12 @@ def family_of(address: Address) -> str:
     return "inet" if address.version == 4 else "inet6"
 
 
-def parse_address(text: str, family: str) -> tuple[Address, int | None]:
-    """Read `ADDRESS[/prefix]`; `family` is inet, inet6, or auto or "" for what the address says."""
-    if not text:
-        raise OperationError(Exit.ARGUMENT, 'ip has no address; give it one, such as address="10.1.4.150"')
-    try:
-        whole = ip_interface(text)
-    except ValueError:
-        raise OperationError(
-            Exit.ARGUMENT,
-            f'address "{text}" is no IPv4 or IPv6 address; write it as 10.1.4.150 or 10.1.4.150/24',
-        ) from None
-    address = whole.ip
-    if family not in {"", "auto", family_of(address)}:
-        raise OperationError(
-            Exit.ARGUMENT,
-            f'address "{text}" is not of family "{family}"; remove family or write {family_of(address)}',
-        )
-    is_own = isinstance(address, IPv6Address) and (address.is_loopback or "%" in text)
-    if address.is_unspecified or address.is_multicast or is_own:
-        raise OperationError(Exit.ARGUMENT, f'address "{text}" cannot be moved between nodes; choose another')
-    return address, whole.network.prefixlen if "/" in text else None
+def parse_address(text: str) -> tuple[Address, int | None]:
+    """Parse `ADDRESS[/prefix]`; raises OperationError unless it can be a virtual IP."""
+    if invalid := find_invalid_values("ip", {"address": text}):
+        raise OperationError(Exit.ARGUMENT, invalid[0].text)
+    whole = ip_interface(text)
+    return whole.ip, whole.network.prefixlen if "/" in text else None
 
 
 def parse_routes(text: bytes) -> tuple[Route, ...]:

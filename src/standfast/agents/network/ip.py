@@ -11,6 +11,7 @@ from typing import TextIO
 from standfast.agents.contract import (
     Exit,
     OperationError,
+    accept_parameters,
     check_level,
     is_off,
     parameter,
@@ -18,6 +19,7 @@ from standfast.agents.contract import (
     run,
     say,
     time_left_s,
+    whole_number,
 )
 from standfast.agents.network.cluster_addresses import is_link
 from standfast.agents.network.icmp_echo import answers_echo
@@ -35,7 +37,6 @@ from standfast.agents.network.loopback_claims import claim, is_claimed, is_loopb
 from standfast.agents.network.neighbours import link_of
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
-PAUSE_S_MAX = 3600  # longest sleeptime
 RETURN_S = 10.0  # how long a network that is restarted may take to have a static address again
 _PAUSE_S = 0.1
 ECHO_DEPTH = 10  # from this depth on, a status check also asks the address for an echo
@@ -89,7 +90,6 @@ def _add(interface: Interface, address: Address, prefix: int) -> None:
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     address = _wanted(env).address
-    pause_s = _pause_s(env)
     if is_loopback(address):
         release(_run_dir(env), address)
         return
@@ -113,7 +113,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         )
     # Differs from rgmanager: no pause of 10 s unless sleeptime asks for it, because it only delays the takeover:
     # connections to an address that is gone cannot end any better by waiting.
-    time.sleep(pause_s)
+    time.sleep(min(whole_number(env, "sleeptime"), time_left_s(env)))
 
 
 def _status(env: Mapping[str, str], out: TextIO) -> None:
@@ -168,29 +168,14 @@ def _check_echo(address: Address, out: TextIO) -> None:
         raise OperationError(Exit.NOT_RUNNING, f"{address} does not answer an echo request")
 
 
-def _validate(env: Mapping[str, str], _out: TextIO) -> None:
-    _wanted(env)
-    _pause_s(env)
-
-
 def _wanted(env: Mapping[str, str]) -> Wanted:
-    address, prefix = parse_address(parameter(env, "address"), parameter(env, "family").lower())
+    address, prefix = parse_address(parameter(env, "address"))
     return Wanted(
         address=address,
         prefix=prefix,
         interface=parameter(env, "prefer_interface") or None,
         monitors_link=not is_off(parameter(env, "monitor_link")),
     )
-
-
-def _pause_s(env: Mapping[str, str]) -> int:
-    text = parameter(env, "sleeptime") or "0"
-    if not (text.isascii() and text.isdigit() and int(text) <= PAUSE_S_MAX):
-        raise OperationError(
-            Exit.ARGUMENT,
-            f'sleeptime "{text}" is no number of seconds from 0 to {PAUSE_S_MAX}; write one, or none',
-        )
-    return int(text)
 
 
 def _is_link(env: Mapping[str, str], address: Address) -> bool:
@@ -207,7 +192,7 @@ _OPERATIONS = {
     "status": _status,
     "monitor": _status,
     "recover": _recover,
-    "validate-all": _validate,
+    "validate-all": accept_parameters,
 }
 
 

@@ -11,6 +11,7 @@ from typing import TextIO
 from standfast.agents.contract import (
     Exit,
     OperationError,
+    accept_parameters,
     parameter,
     perform,
     required,
@@ -22,9 +23,15 @@ from standfast.agents.contract import (
 from standfast.agents.programs import must
 
 PACKAGE = "iproute2"
-METRIC_MAX = 2**32 - 1
 RETURN_S = 10.0  # how long a network that is restarted may take to reach the gateway again
 _PAUSE_S = 0.1
+# What `ip route show` reports for a device, table or address family with which no such route can exist.
+_IMPOSSIBLE = (
+    "Cannot find device",
+    "table does not exist",
+    "table id value is invalid",
+    "is expected rather than",
+)
 
 
 def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
@@ -37,43 +44,24 @@ def _destination(env: Mapping[str, str]) -> IPv4Network | IPv6Network:
     if text == "default":
         gateway = parameter(env, "gateway") or parameter(env, "source")
         return ip_network("::/0" if ":" in gateway else "0.0.0.0/0")
-    try:
-        return ip_network(text)
-    except ValueError as error:
-        raise OperationError(
-            Exit.ARGUMENT, f'destination "{text}" is no network: {error}; write one, or "default"'
-        ) from None
+    return ip_network(text)
 
 
 def _way(env: Mapping[str, str]) -> tuple[str, ...]:
     """Return the words of ip-route(8) that say where the route leads."""
     words: list[str] = []
     for name, word in (("gateway", "via"), ("source", "src")):
-        text = parameter(env, name)
-        if not text:
-            continue
-        try:
+        if text := parameter(env, name):
             words += [word, str(ip_address(text))]
-        except ValueError:
-            raise OperationError(Exit.ARGUMENT, f'{name} "{text}" is no address') from None
-    device = parameter(env, "device")
-    if device.startswith("-") or any(character.isspace() for character in device):
-        raise OperationError(Exit.ARGUMENT, f'device "{device}" is no interface; see: ip link')
-    if device:
+    if device := parameter(env, "device"):
         words += ["dev", device]
-    if not ("via" in words or device):
-        raise OperationError(Exit.ARGUMENT, 'route needs a gateway or a device; give it gateway="10.1.4.1"')
     return tuple(words)
 
 
 def _key(env: Mapping[str, str]) -> tuple[str, ...]:
     """Return the words by which the kernel tells this route from others."""
     table = parameter(env, "table") or "main"
-    if not table.replace("_", "a").replace("-", "a").isalnum() or table.startswith("-"):
-        raise OperationError(
-            Exit.ARGUMENT, f'table "{table}" is no routing table; see: ip route show table all'
-        )
-    metric = whole_number(env, "metric", absent=0, highest=METRIC_MAX)
+    metric = whole_number(env, "metric")
     return (str(_destination(env)), "table", table, *(("metric", str(metric)) if metric else ()))
 
 
@@ -83,7 +71,12 @@ def _ip(env: Mapping[str, str], *words: str) -> str:
 
 def _is_there(env: Mapping[str, str]) -> bool:
     """Tell whether the route exists and leads where it should."""
-    return bool(_ip(env, "show", "exact", *_key(env), *_way(env)).strip())
+    try:
+        return bool(_ip(env, "show", "exact", *_key(env), *_way(env)).strip())
+    except OperationError as failure:
+        if any(words in str(failure) for words in _IMPOSSIBLE):
+            return False
+        raise
 
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
@@ -122,18 +115,13 @@ def _status(env: Mapping[str, str], _out: TextIO) -> None:
         )
 
 
-def _validate(env: Mapping[str, str], _out: TextIO) -> None:
-    _key(env)
-    _way(env)
-
-
 _OPERATIONS = {
     "start": _start,
     "stop": _stop,
     "recover": _recover,
     "status": _status,
     "monitor": _status,
-    "validate-all": _validate,
+    "validate-all": accept_parameters,
 }
 
 

@@ -15,10 +15,10 @@ from standfast.agents.contract import (
     Operation,
     OperationError,
     absolute_path,
+    accept_parameters,
     is_off,
     parameter,
     perform,
-    required,
     run,
 )
 from standfast.agents.nfs.ganesha import allow, deny, is_allowed
@@ -26,7 +26,6 @@ from standfast.agents.nfs.ganesha_conf import read_options, read_target
 from standfast.agents.nfs_common import PACKAGE, of_server
 from standfast.agents.programs import must
 
-_OPTIONS = re.compile(r"[A-Za-z0-9_=:./@-]+(,[A-Za-z0-9_=:./@-]+)*")
 _WORLD = {"*": "<world>"}
 _HOST = re.compile(r"[A-Za-z0-9._-]+")
 
@@ -38,10 +37,7 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
 
 def _export(env: Mapping[str, str]) -> tuple[str, str]:
     """Return the client and the folder."""
-    target, path = required(env, "target", "10.1.4.0/24"), absolute_path(env, "path", "/srv/data")
-    if target.startswith("-") or any(character.isspace() for character in target):
-        raise OperationError(Exit.ARGUMENT, f'target "{target}" is no client; see: man exports')
-    return target, path
+    return parameter(env, "target"), absolute_path(env, "path", "/srv/data")
 
 
 def parse_exports(text: str) -> frozenset[tuple[str, str]]:
@@ -75,8 +71,6 @@ def _full_name(host: str) -> str:
 
 def _options(env: Mapping[str, str]) -> str:
     given = parameter(env, "options").replace(" ", "")
-    if given and not _OPTIONS.fullmatch(given):
-        raise OperationError(Exit.ARGUMENT, f'options "{given}" are no export options; see: man exports')
     fsid = parameter(env, "fsid")
     own = f"fsid={fsid}" if fsid and "fsid=" not in given else ""
     return ",".join(filter(None, (own, given)))
@@ -111,11 +105,6 @@ def _status(env: Mapping[str, str], _out: TextIO) -> None:
     target, path = _export(env)
     if not _is_exported(env):
         raise OperationError(Exit.NOT_RUNNING, f"{path} is not exported to {target}")
-
-
-def _validate(env: Mapping[str, str], _out: TextIO) -> None:
-    _export(env)
-    _options(env)
 
 
 def _allow(env: Mapping[str, str], out: TextIO) -> None:
@@ -173,7 +162,7 @@ _KERNEL = {
     "status": _status,
     "monitor": _status,
     "recover": _recovery(_stop, _start),
-    "validate-all": _validate,
+    "validate-all": accept_parameters,
 }
 _GANESHA = {
     "start": _allow,

@@ -60,7 +60,7 @@ def _part(env: Mapping[str, str], program: str) -> dict[str, str]:
 def _words(env: Mapping[str, str], program: str) -> tuple[str, ...]:
     if program != "rpc.statd":
         return (program, "-F")
-    port = whole_number(env, "statdport", absent=0, highest=65535)
+    port = whole_number(env, "statdport")
     return (program, "-F", "--no-notify", *(("-p", str(port)) if port else ()))
 
 

@@ -98,10 +98,7 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
     run_folder(
         "/run/lock/apache2", dict(environment).get("APACHE_RUN_USER", "root")
     )  # as apache2ctl makes it
-    try:
-        options = shlex.split(parameter(env, "httpd_options"))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"httpd_options cannot be read: {error}") from None
+    options = shlex.split(parameter(env, "httpd_options"))
     name = parameter(env, "name")
 
     def words(file: Path) -> tuple[str, ...]:

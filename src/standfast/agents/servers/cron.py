@@ -16,7 +16,6 @@ from standfast.agents.process_table import name_of
 from standfast.agents.program_output import output_path
 from standfast.agents.servers.cron_job import Job, Memory, job_of, recall, remember, shown
 from standfast.agents.servers.cron_runner import READY
-from standfast.agents.servers.server_agent import WAIT_S_MAX
 from standfast.agents.servers.server_process import (
     Command,
     check_server,
@@ -81,11 +80,7 @@ def _take_over(job: Job, name: str, out: TextIO) -> None:
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
-    wait_s = 0
-    try:
-        wait_s = whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX)
-    except OperationError as error:
-        say(out, f"{error}; it has all the time of the stop")
+    wait_s = whole_number(env, "shutdown_wait")
     end_server(env, out, wait_s=wait_s or math.inf, hurry=signal.SIGINT)
 
 

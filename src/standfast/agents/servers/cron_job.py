@@ -19,7 +19,7 @@ from standfast.decoding import UnreadableError, from_json
 from standfast.wire.paths import quoted
 
 MEMORY_BYTES = 512  # one sector: it is written whole or not at all, and in its place, so on a full disk, too
-INTERRUPTED = ("again", "skip")
+
 
 _TIME_S_MAX = 2**37  # in the year 6325
 
@@ -52,15 +52,10 @@ class Memory(Struct, frozen=True, kw_only=True):
 def job_of(env: Mapping[str, str]) -> Job:
     """Read the resource's parameters; raises OperationError."""
     words = command_words(env, "/usr/local/bin/reports")
-    interrupted = parameter(env, "interrupted") or INTERRUPTED[0]
-    if interrupted not in INTERRUPTED:
-        raise OperationError(Exit.ARGUMENT, f'interrupted "{interrupted}" is neither "again" nor "skip"')
+    interrupted = parameter(env, "interrupted") or "again"
     folder = Path(absolute_path(env, "path", "/srv/shop"))
-    try:
-        schedule = read_schedule(required(env, "schedule", "0 2 * * *"))
-        zone = read_zone(parameter(env, "timezone"))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, str(error)) from None
+    schedule = read_schedule(required(env, "schedule", "0 2 * * *"))
+    zone = read_zone(parameter(env, "timezone"))
     return Job(
         schedule=schedule,
         zone=zone,

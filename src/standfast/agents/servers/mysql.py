@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, instance, parameter, run, say, warn
+from standfast.agents.contract import instance, parameter, run, say, warn
 from standfast.agents.programs import call
 from standfast.agents.servers.default_sockets_and_pid_files import SOCKET_BYTES_MAX, link, take
 from standfast.agents.servers.listening import Exchange
@@ -41,10 +41,7 @@ _GREETINGS = tuple(
 
 def _command(env: Mapping[str, str], out: TextIO) -> Command:
     config = existing_file(env, "config_file", "/etc/my.cnf", "/etc/mysql/my.cnf")
-    try:
-        options = shlex.split(parameter(env, "mysqld_options"))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"mysqld_options cannot be read: {error}") from None
+    options = shlex.split(parameter(env, "mysqld_options"))
     addresses = parameter(env, "listen_address") or ",".join(service_addresses(env))
     # The program obeys the first --user that it meets, and warns of any other.
     users = [option.removeprefix("--user=") for option in options if option.startswith("--user=")]

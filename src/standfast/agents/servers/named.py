@@ -37,10 +37,7 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
     config = Path(existing_file(env, "config_file", *USUAL))
     directory = parameter(env, "named_working_dir")
     base = Path(directory) if Path(directory).is_dir() else config.parent
-    try:
-        options = shlex.split(parameter(env, "named_options"))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"named_options cannot be read: {error}") from None
+    options = shlex.split(parameter(env, "named_options"))
     users = [
         word[2:] or "".join(options[at : at + 1]) for at, word in enumerate(options, 1) if word[:2] == "-u"
     ]

@@ -34,10 +34,7 @@ _REFUSED = Exchange(says=b"HEAD * HTTP/1.0\r\n\r\n", answers=(b"",))
 
 def _words(env: Mapping[str, str]) -> tuple[str, ...]:
     config = existing_file(env, "config_file")
-    try:
-        options = shlex.split(parameter(env, "nginx_options"))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"nginx_options cannot be read: {error}") from None
+    options = shlex.split(parameter(env, "nginx_options"))
     return (find_program(PACKAGE, "nginx"), "-c", config, *options)
 
 

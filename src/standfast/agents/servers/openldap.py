@@ -43,10 +43,7 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
     config = next((path for path in (given, *elsewhere) if Path(path).exists()), None)
     if config is None:
         raise OperationError(Exit.NOT_INSTALLED, f"{given} does not exist on this node; name it: config_file")
-    try:
-        options = shlex.split(parameter(env, "slapd_options"))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"slapd_options cannot be read: {error}") from None
+    options = shlex.split(parameter(env, "slapd_options"))
     run_folder("/run/slapd", "openldap")
     listen = urls(parameter(env, "url_list") or "ldap:///", service_addresses(env))
     source = "-F" if Path(config).is_dir() else "-f"

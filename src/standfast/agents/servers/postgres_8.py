@@ -41,10 +41,7 @@ _ACCEPTS = frozenset(("ready", "standby"))
 
 
 def _options(env: Mapping[str, str]) -> list[str]:
-    try:
-        return shlex.split(parameter(env, "postmaster_options"))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"postmaster_options cannot be read: {error}") from None
+    return shlex.split(parameter(env, "postmaster_options"))
 
 
 def _data(env: Mapping[str, str], config: str) -> Path:

@@ -10,7 +10,7 @@ import time
 from collections.abc import Mapping
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, parameter, perform, required, run, whole_number
+from standfast.agents.contract import parameter, perform, required, run, whole_number
 from standfast.agents.servers.data_users import end_data_users, note_data
 from standfast.agents.servers.server_process import (
     Command,
@@ -20,8 +20,6 @@ from standfast.agents.servers.server_process import (
     start_server,
 )
 
-WAIT_S_MAX = 3600
-
 
 def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
     """Run one operation of the process resource and return its exit code."""
@@ -30,16 +28,7 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
 
 def command_words(env: Mapping[str, str], example: str) -> tuple[str, ...]:
     """Return the words of the parameter `command`; raises OperationError."""
-    text = required(env, "command", example)
-    try:
-        words = tuple(shlex.split(text))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"command cannot be read: {error}; mend its quotes") from None
-    if not words or not words[0].startswith("/"):
-        raise OperationError(
-            Exit.ARGUMENT, f'command "{text}" does not begin with an absolute path; write the program\'s'
-        )
-    return words
+    return tuple(shlex.split(required(env, "command", example)))
 
 
 def _command(env: Mapping[str, str]) -> Command:
@@ -49,7 +38,7 @@ def _command(env: Mapping[str, str]) -> Command:
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     command = _command(env)
-    wait_s = whole_number(env, "startup_wait", absent=0, highest=WAIT_S_MAX)
+    wait_s = whole_number(env, "startup_wait")
     if main_process(env) is not None:
         return
     sound_at = time.monotonic() + wait_s
@@ -60,7 +49,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     wait_s = math.inf
     if parameter(env, "shutdown_wait"):
-        wait_s = whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX)
+        wait_s = whole_number(env, "shutdown_wait")
     _note_data(env)
     end_server(env, out, wait_s=wait_s, number=_stop_signal(env))
     end_data_users(env, out, wait_s=wait_s, number=_stop_signal(env))
@@ -73,12 +62,7 @@ def _note_data(env: Mapping[str, str]) -> None:
 
 def _stop_signal(env: Mapping[str, str]) -> int:
     name = parameter(env, "stop_signal").upper().removeprefix("SIG") or "TERM"
-    try:
-        return signal.Signals[f"SIG{name}"]
-    except KeyError:
-        raise OperationError(
-            Exit.ARGUMENT, f'stop_signal "{name}" is no signal; write one, such as INT; see: kill -l'
-        ) from None
+    return signal.Signals[f"SIG{name}"]
 
 
 def _status(env: Mapping[str, str], _out: TextIO) -> None:
@@ -88,7 +72,6 @@ def _status(env: Mapping[str, str], _out: TextIO) -> None:
 
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:
     _command(env)
-    _stop_signal(env)
 
 
 _OPERATIONS = {

@@ -46,10 +46,7 @@ def _make(config: str) -> str:
 def _command(env: Mapping[str, str], _out: TextIO) -> Command:
     config = _config(env)
     make = _make(config)
-    try:
-        options = shlex.split(parameter(env, "redis_options"))
-    except ValueError as error:
-        raise OperationError(Exit.ARGUMENT, f"redis_options cannot be read: {error}") from None
+    options = shlex.split(parameter(env, "redis_options"))
     given = parameter(env, "program")
     usual = (f"{make}-server", "redis-server", "valkey-server")
     program = find_program(f"{make}-server", *((given,) if given else usual))

@@ -2,6 +2,7 @@
 
 They are in its control group. Where there is none, and for those that have left it (su and sudo open a session of their
 own), two marks count: the resource's name in their environment, and its file as their output. A program can lose both.
+After a script's failed start, the processes that were recorded during that start count as well.
 """
 
 import os
@@ -12,6 +13,7 @@ from standfast.agents.contract import instance
 from standfast.agents.process_table import other_pids, read_of, stat_fields
 from standfast.agents.program_output import own_outputs
 from standfast.agents.servers.control_group import members
+from standfast.agents.servers.unfinished_start import find_start_processes
 from standfast.wire.paths import PREFIX_VARIABLE
 
 
@@ -20,7 +22,7 @@ def resource_processes(env: Mapping[str, str]) -> list[int]:
     marks = {f"OCF_RESOURCE_INSTANCE={instance(env)}".encode()}
     if prefix := env.get(PREFIX_VARIABLE, ""):
         marks.add(f"{PREFIX_VARIABLE}={prefix}".encode())
-    grouped, outputs, session = set(members(env)), own_outputs(env), os.getsid(0)
+    grouped, outputs, session = {*members(env), *find_start_processes(env)}, own_outputs(env), os.getsid(0)
     found = []
     for pid in other_pids():
         fields = stat_fields(pid)

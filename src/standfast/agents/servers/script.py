@@ -36,6 +36,7 @@ from standfast.agents.servers.script_processes import (
     take_in_orphans,
     wait_for,
 )
+from standfast.agents.servers.unfinished_start import has_unfinished_start, track_start
 from standfast.agents.systemd_ordering import free_to_stop, stop_after_daemon, unit_of_script
 from standfast.resources.initscript_knows_status import DOES_NOT_RUN, knows_status
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
@@ -49,13 +50,7 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
 
 
 def check_file(text: str) -> None:
-    """Raise OperationError where `text` is not the absolute path of an executable file with something in it."""
-    if not text:
-        raise OperationError(
-            Exit.ARGUMENT, 'script has no file; give it one, such as file="/etc/init.d/http"'
-        )
-    if not text.startswith("/") or "\0" in text:
-        raise OperationError(Exit.ARGUMENT, f'file "{text}" is no absolute path; write it with a leading /')
+    """Raise OperationError where `text` is not the path of an executable file with something in it."""
     try:
         found = Path(text).stat()
     except (FileNotFoundError, NotADirectoryError):
@@ -177,9 +172,10 @@ def _kind(mode: int) -> str:
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     take_in_orphans()
-    _execute(env, out, "start")
-    unit = unit_of_script(Path(parameter(env, "file")))
-    note_left(env, unit)
+    with track_start(env):
+        _execute(env, out, "start")
+        unit = unit_of_script(Path(parameter(env, "file")))
+        note_left(env, unit)
     note_data(env, still_left(env))
     if unit:
         stop_after_daemon(unit)
@@ -235,7 +231,8 @@ def _ask_status(env: Mapping[str, str], out: TextIO) -> None:
     except OperationError as error:
         if error.status is not Exit.NOT_RUNNING:
             raise
-        if left := still_left(env) or (roots(resource_processes(env)) if is_started(env) else ()):
+        may_run = is_started(env) or has_unfinished_start(env)
+        if left := still_left(env) or (roots(resource_processes(env)) if may_run else ()):
             names = names_of([Process(pid, name_of(pid)) for pid in left])
             raise OperationError(Exit.GENERIC, f"{error}, but {names} does") from None
         if has_data_users(env):

@@ -31,12 +31,12 @@ from standfast.agents.program_stop import FAILED_S, Ending
 from standfast.agents.programs import must
 from standfast.agents.servers.control_group import members, remove_group
 from standfast.agents.servers.resource_processes import resource_processes, roots
+from standfast.agents.servers.unfinished_start import forget_start, has_unfinished_start
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 WATCHED_MAX = 16  # of one script; what a server makes for its work is not counted, only what stands alone
 BURIAL_S_MAX = 3.0  # how long an ended process is given to lose its number
 GRACE_S = 5.0  # how long what a script's stop has left may end by itself, before it is asked to
-WAIT_S_MAX = 3600
 
 _LOOK_S = 0.005
 _SET_CHILD_SUBREAPER = 36
@@ -93,7 +93,7 @@ def end_left(env: Mapping[str, str], out: TextIO, *, is_failed: bool) -> None:
     data needs its workers.
     """
 
-    at_first = resource_processes(env) if _noted(env) or members(env) else []
+    at_first = resource_processes(env) if _noted(env) or members(env) or has_unfinished_start(env) else []
     killed = set(
         filter(is_killed, at_first)
     )  # it has nothing to save; the daemon knows of a start that hangs so
@@ -109,11 +109,12 @@ def end_left(env: Mapping[str, str], out: TextIO, *, is_failed: bool) -> None:
             if time.monotonic() >= ask_at or not ending.goes_on(found):
                 ending.press(left)
     remove_group(env)
+    forget_start(env)
 
 
 def shutdown_wait_s(env: Mapping[str, str]) -> int:
     """Return the time that cluster.conf gives the script's program to end, 0 where it gives none."""
-    return whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX)
+    return whole_number(env, "shutdown_wait")
 
 
 def is_started(env: Mapping[str, str]) -> bool:

@@ -24,7 +24,6 @@ from standfast.agents.contract import (
     parameter,
     perform,
     required,
-    say,
     whole_number,
 )
 from standfast.agents.program_stop import FAILED_S
@@ -44,7 +43,6 @@ from standfast.wire.agent_calls import ADDRESSES_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
 ANSWER_DEPTH = 10  # from this depth on, a status check talks to the server
-WAIT_S_MAX = 3600
 READY_S_MAX = 1.0  # how long a stop asks whether a server is ready
 RETURN_S = 2.0  # how soon somebody who restarts a server by hand starts it again: pg_ctl looks each second, or more often
 
@@ -102,19 +100,14 @@ def agent_of(application: Application) -> Main:
         command = application.command(env, out)
         within_s = math.inf
         if not application.recovers:
-            wait_s = whole_number(env, "startup_wait", absent=application.startup_wait_s, highest=WAIT_S_MAX)
-            within_s = max(wait_s, advised_s(env), 1)
+            within_s = max(application.startup_wait_s, advised_s(env), 1)
         start_server(env, command, out, lambda: application.is_ready(env) and answers(env), within_s)
         stand_in(env, application.units(env))
 
     def stop(env: Mapping[str, str], out: TextIO) -> None:
         # Differs from rgmanager: what is missing or wrong in the configuration does not keep a server from being ended.
         # Old files, and Red Hat's own examples, have shutdown_wait="0", which never meant to kill a server at once.
-        wait_s = 0
-        try:
-            wait_s = whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX)
-        except OperationError as error:
-            say(out, f"{error}; it has all the time of the stop")
+        wait_s = whole_number(env, "shutdown_wait")
         usual_s = math.inf
         if main_process(env) is None:
             may_return = was_told_to_end(env)

@@ -16,8 +16,8 @@ from typing import TextIO
 from standfast.agents.contract import (
     Exit,
     OperationError,
+    parameter,
     perform,
-    required,
     run,
     say,
     time_left_s,
@@ -46,7 +46,6 @@ from standfast.wire.agent_calls import UNIT_UP, unit_name
 ANSWER_S_MAX = 20.0  # how long systemd may leave a question unanswered
 INSIST_S = 5.0  # how long it is told again to start or stop a unit, where nothing of it is to be seen
 QUICK_S = 0.5  # a unit that stops within this time needs no more than systemd gives it
-WAIT_S_MAX = 3600
 
 _PAUSE_S = 0.2
 _NOTHING = re.compile(r"\{ path=(/usr)?/bin/true ;")
@@ -65,10 +64,7 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
 
 
 def _unit(env: Mapping[str, str]) -> str:
-    text = required(env, "unit", "nginx.service")
-    if text.startswith("-") or "/" in text or any(character.isspace() for character in text):
-        raise OperationError(Exit.ARGUMENT, f'unit "{text}" is no unit; see: systemctl list-unit-files')
-    return unit_name(text)
+    return unit_name(parameter(env, "unit"))
 
 
 def _look(env: Mapping[str, str], unit: str) -> dict[str, str]:
@@ -169,9 +165,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
 
 def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[str, str]) -> None:
     """Stop a unit by the rule of all stops; `found` is what systemd has said of it before."""
-    wait_s = Ending(
-        env, out, wait_s=whole_number(env, "shutdown_wait", absent=0, highest=WAIT_S_MAX) or math.inf
-    ).wait_s
+    wait_s = Ending(env, out, wait_s=whole_number(env, "shutdown_wait") or math.inf).wait_s
     kill_at = time.monotonic() + wait_s
     if is_suspended(int(found.get("MainPID") or 0)):  # else its ExecStop= waits in vain
         call(("systemctl", "kill", "--signal=CONT", "--", unit), package="systemd")

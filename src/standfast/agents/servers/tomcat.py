@@ -53,12 +53,7 @@ def _settings(env: Mapping[str, str]) -> dict[str, str]:
 
 def _options(env: Mapping[str, str], settings: Mapping[str, str]) -> str:
     """Return the options of the Java machine. catalina.sh has a shell read them, to which cluster.conf must not speak."""
-    try:
-        given = shlex.join(shlex.split(parameter(env, "catalina_options")))
-    except ValueError as error:
-        raise OperationError(
-            Exit.ARGUMENT, f"catalina_options cannot be read: {error}; mend its quotes"
-        ) from None
+    given = shlex.join(shlex.split(parameter(env, "catalina_options")))
     return " ".join(filter(None, (_LISTEN_OR_END, settings.get("CATALINA_OPTS"), given)))
 
 

@@ -8,6 +8,7 @@ from standfast.agents.contract import (
     Exit,
     OperationError,
     absolute_path,
+    accept_parameters,
     is_on,
     perform,
     run,
@@ -68,17 +69,13 @@ def _recover(env: Mapping[str, str], out: TextIO) -> None:
     _start(env, out)
 
 
-def _validate(env: Mapping[str, str], _out: TextIO) -> None:
-    _places(env)
-
-
 _OPERATIONS = {
     "start": _start,
     "stop": _stop,
     "status": _status,
     "monitor": _status,
     "recover": _recover,
-    "validate-all": _validate,
+    "validate-all": accept_parameters,
 }
 
 

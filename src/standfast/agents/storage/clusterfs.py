@@ -20,8 +20,6 @@ from standfast.agents.storage.mounts import check_mount, make_point, mount, moun
 from standfast.agents.storage.selffence import or_fence
 from standfast.agents.storage.unmounting import unmount
 
-KINDS = frozenset(("gfs", "gfs2", "ocfs2"))
-
 _DEVICE, _POINT = "/dev/shared/data", "/srv/data"
 
 
@@ -30,17 +28,8 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
     return perform("clusterfs", _OPERATIONS, operation, env, out)
 
 
-def _kind(env: Mapping[str, str]) -> str:
-    kind = parameter(env, "fstype")
-    if kind and kind not in KINDS:
-        raise OperationError(
-            Exit.ARGUMENT, f'fstype "{kind}" is not one of: {" ".join(sorted(KINDS))}; for others there is fs'
-        )
-    return kind
-
-
 def _start(env: Mapping[str, str], out: TextIO) -> None:
-    point, kind = absolute_path(env, "mountpoint", _POINT), _kind(env)
+    point, kind = absolute_path(env, "mountpoint", _POINT), parameter(env, "fstype")
     disk = find_disk(required(env, "device", _DEVICE))
     make_point(point)
     there = mounted_at(point)
@@ -86,8 +75,6 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
 
 
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:
-    _kind(env)
-    absolute_path(env, "mountpoint", _POINT)
     find_disk(required(env, "device", _DEVICE))
 
 

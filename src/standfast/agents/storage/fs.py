@@ -38,9 +38,6 @@ from standfast.agents.storage.selffence import or_fence
 from standfast.agents.storage.unmounting import unmount
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
-KINDS = frozenset(
-    ("ext2", "ext3", "ext4", "btrfs", "xfs", "jfs", "reiserfs", "f2fs", "vfat", "exfat", "vxfs", "tmpfs")
-)
 CHECKED_KINDS = frozenset(("ext2", "vfat"))  # without a journal: checked before each mount
 MOUNT_TRIES = 3
 RETRY_S = 3.0  # between two tries to mount: a device may only just appear
@@ -53,7 +50,7 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
 
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
-    point, kind = absolute_path(env, "mountpoint", "/srv/data"), _kind(env)
+    point, kind = absolute_path(env, "mountpoint", "/srv/data"), parameter(env, "fstype")
     if kind == "tmpfs":
         device = "tmpfs"
         make_point(point)
@@ -165,7 +162,9 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
     there = mounted_at(point)
     if there is None:
         raise OperationError(Exit.NOT_RUNNING, f"nothing is mounted on {point}")
-    if _kind(env) != "tmpfs" and not shows(there, find_disk(required(env, "device", "/dev/sdb1"))):
+    if parameter(env, "fstype") != "tmpfs" and not shows(
+        there, find_disk(required(env, "device", "/dev/sdb1"))
+    ):
         raise OperationError(Exit.NOT_RUNNING, f"{there.source} is mounted on {point}, not this device")
     if is_on(env, "quick_status"):
         return
@@ -179,15 +178,8 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
 
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:
     absolute_path(env, "mountpoint", "/srv/data")
-    if _kind(env) != "tmpfs":
+    if parameter(env, "fstype") != "tmpfs":
         find_disk(required(env, "device", "/dev/sdb1"))
-
-
-def _kind(env: Mapping[str, str]) -> str:
-    kind = parameter(env, "fstype")
-    if kind and kind not in KINDS:
-        raise OperationError(Exit.ARGUMENT, f'fstype "{kind}" is not one of: {" ".join(sorted(KINDS))}')
-    return kind
 
 
 _OPERATIONS = {

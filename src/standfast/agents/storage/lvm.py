@@ -18,9 +18,9 @@ from standfast.agents.cluster_members import peers
 from standfast.agents.contract import (
     Exit,
     OperationError,
+    accept_parameters,
     parameter,
     perform,
-    required,
     run,
     say,
     warn,
@@ -61,11 +61,7 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
 
 def _names(env: Mapping[str, str]) -> tuple[str, str]:
     """Return the volume group, and one volume or ""."""
-    group, volume = required(env, "vg_name", "vg_data"), parameter(env, "lv_name")
-    for name in (group, volume):
-        if name.startswith("-") or "/" in name or any(character.isspace() for character in name):
-            raise OperationError(Exit.ARGUMENT, f'"{name}" is no name of LVM; see: vgs, and lvs')
-    return group, volume
+    return parameter(env, "vg_name"), parameter(env, "lv_name")
 
 
 def _ask(program: str, fields: str, group: str) -> _Report:
@@ -200,16 +196,12 @@ def _status(env: Mapping[str, str], _out: TextIO) -> None:
         raise OperationError(Exit.NOT_RUNNING, f"{group}: not active: {', '.join(missing)}")
 
 
-def _validate(env: Mapping[str, str], _out: TextIO) -> None:
-    _names(env)
-
-
 _OPERATIONS = {
     "start": _start,
     "stop": _stop,
     "status": _status,
     "monitor": _status,
-    "validate-all": _validate,
+    "validate-all": accept_parameters,
 }
 
 

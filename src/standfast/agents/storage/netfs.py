@@ -7,6 +7,7 @@ from standfast.agents.contract import (
     Exit,
     OperationError,
     absolute_path,
+    accept_parameters,
     is_on,
     parameter,
     perform,
@@ -28,10 +29,7 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
 
 
 def _kind(env: Mapping[str, str]) -> str:
-    kind = parameter(env, "fstype").lower() or "nfs"
-    if kind not in OPTIONS:
-        raise OperationError(Exit.ARGUMENT, f'fstype "{kind}" is not one of: {" ".join(OPTIONS)}')
-    return kind
+    return parameter(env, "fstype").lower() or "nfs"
 
 
 def _source(env: Mapping[str, str]) -> str:
@@ -94,17 +92,12 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
     check_mount(env, out, point)
 
 
-def _validate(env: Mapping[str, str], _out: TextIO) -> None:
-    _source(env)
-    _point(env)
-
-
 _OPERATIONS = {
     "start": _start,
     "stop": _stop,
     "status": _status,
     "monitor": _status,
-    "validate-all": _validate,
+    "validate-all": accept_parameters,
 }
 
 

@@ -26,7 +26,7 @@ def interface(name: str, *addresses: str, flags: tuple[str, ...] = UP) -> Interf
 
 
 def wanted(text: str = "10.1.4.150", *, interface: str | None = None, monitors_link: bool = True) -> Wanted:
-    address, prefix = parse_address(text, "auto")
+    address, prefix = parse_address(text)
     return Wanted(address=address, prefix=prefix, interface=interface, monitors_link=monitors_link)
 
 
@@ -95,39 +95,13 @@ def test_every_place_of_an_address_is_found_however_it_is_spelled() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "family", "expected"),
+    ("text", "expected"),
     [
-        ("10.1.4.150", "", ("10.1.4.150", None)),
-        ("10.1.4.150/24", "inet", ("10.1.4.150", 24)),
-        ("FD00:4::150/64", "inet6", ("fd00:4::150", 64)),
-        ("127.0.0.9", "auto", ("127.0.0.9", None)),
+        ("10.1.4.150", ("10.1.4.150", None)),
+        ("10.1.4.150/24", ("10.1.4.150", 24)),
+        ("FD00:4::150/64", ("fd00:4::150", 64)),
     ],
 )
-def test_address_is_read(text: str, family: str, expected: tuple[str, int | None]) -> None:
-    address, prefix = parse_address(text, family)
+def test_address_is_read(text: str, expected: tuple[str, int | None]) -> None:
+    address, prefix = parse_address(text)
     assert (str(address), prefix) == expected
-
-
-@pytest.mark.parametrize(
-    ("text", "family", "sentence"),
-    [
-        ("", "auto", "ip has no address"),
-        ("10.1.4", "auto", 'address "10.1.4" is no IPv4 or IPv6 address'),
-        ("10.1.4.150/33", "auto", "is no IPv4 or IPv6 address"),
-        ("vapp1", "auto", "is no IPv4 or IPv6 address"),
-        ("10.1.4.150; rm -rf /", "auto", "is no IPv4 or IPv6 address"),
-        ("10.1.4.150", "inet6", 'is not of family "inet6"; remove family or write inet'),
-        ("fd00::1", "inet", 'is not of family "inet"; remove family or write inet6'),
-        ("fd00::1", "decnet", 'is not of family "decnet"'),
-        ("0.0.0.0", "auto", "cannot be moved between nodes"),
-        ("224.0.0.1", "auto", "cannot be moved between nodes"),
-        ("::1", "auto", "cannot be moved between nodes"),
-        ("fe80::1%eth0/64", "auto", "cannot be moved between nodes"),
-        ("0:0::1/128", "auto", "cannot be moved between nodes"),
-    ],
-)
-def test_text_that_is_no_usable_address_is_an_invalid_argument(text: str, family: str, sentence: str) -> None:
-    with pytest.raises(OperationError) as caught:
-        parse_address(text, family)
-    assert caught.value.status is Exit.ARGUMENT
-    assert sentence in str(caught.value)

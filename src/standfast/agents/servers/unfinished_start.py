@@ -1,0 +1,86 @@
+"""The record of a script's start that has not succeeded, by which the following stop finds what it left running.
+
+The record is created before the script runs, because the agent may be killed at any moment. While the script runs, the
+agent is a subreaper and adds its descendants to the record: without a control group, nothing else identifies a process
+that has replaced both its environment and its standard output.
+"""
+
+import os
+import signal
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from standfast.agents.contract import instance
+from standfast.agents.process_table import began, other_pids, stat_fields
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
+
+INTERVAL_S = 0.25  # between two updates of the record
+
+
+@contextmanager
+def track_start(env: Mapping[str, str]) -> Iterator[None]:
+    """Record the processes that the block starts; the record is removed only if the block succeeds."""
+    record = _locate_record(env)
+
+    def update() -> None:
+        with suppress(OSError):  # /run is full: the empty record still makes the stop search
+            pids = {*find_start_processes(env), *_add_descendants([os.getpid()])} - {os.getpid()}
+            new = record.with_name(f"{record.name}+new")
+            new.write_text("".join(f"{pid} {began(pid)}\n" for pid in pids))
+            new.replace(record)
+
+    def handle_timer(*_: object) -> None:
+        update()
+        signal.setitimer(signal.ITIMER_REAL, INTERVAL_S)
+
+    with suppress(OSError):
+        record.parent.mkdir(parents=True, exist_ok=True)
+        record.touch()
+    signal.signal(signal.SIGALRM, handle_timer)
+    signal.setitimer(signal.ITIMER_REAL, INTERVAL_S)
+    try:
+        try:
+            yield
+        finally:
+            signal.signal(signal.SIGALRM, lambda *_: None)  # a pending signal must not set the timer again
+            signal.setitimer(signal.ITIMER_REAL, 0)
+    except Exception:
+        update()
+        raise
+    forget_start(env)
+
+
+def has_unfinished_start(env: Mapping[str, str]) -> bool:
+    """Tell whether a start has failed or was interrupted, and no stop has cleaned up since."""
+    return _locate_record(env).exists()
+
+
+def find_start_processes(env: Mapping[str, str]) -> set[int]:
+    """Return the recorded processes that still run, with their descendants."""
+    try:
+        lines = [line.partition(" ") for line in _locate_record(env).read_text().splitlines()]
+        return _add_descendants(int(pid) for pid, _, start in lines if began(int(pid)) == start)
+    except (FileNotFoundError, NotADirectoryError, ValueError):
+        return set()
+
+
+def forget_start(env: Mapping[str, str]) -> None:
+    """Remove the record."""
+    with suppress(OSError):
+        _locate_record(env).unlink()
+
+
+def _add_descendants(pids: Iterable[int]) -> set[int]:
+    found = list(pids)
+    children: dict[int, list[int]] = {}
+    for pid in other_pids() if found else ():
+        if fields := stat_fields(pid):
+            children.setdefault(int(fields[1]), []).append(pid)
+    for pid in found:  # the list grows
+        found += children.pop(pid, ())
+    return set(found)
+
+
+def _locate_record(env: Mapping[str, str]) -> Path:
+    return Path(paths_under(env.get(PREFIX_VARIABLE, "")).run_dir, "starting", quoted(instance(env)))
