@@ -1,12 +1,15 @@
 """Debian's Redis with a copy of Debian's file, and its data on a small disk."""
 
 import os
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from tests.contract.agents.apart import ADDRESS, main_process, server_apart, shell
+from tests.contract.agents.network import eventually
 from tests.contract.agents.standing import Bench
+from tests.processes.daemon.marked_processes import is_alive
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 
@@ -87,3 +90,33 @@ def test_one_that_was_restarted_by_hand_does_not_outlive_the_stop(bench: Bench) 
 def test_disk_that_is_not_mounted_starts_nothing(bench: Bench) -> None:
     status, text = bench.agent("redis", "start", **REDIS | {"directory": "/mnt/other"})
     assert (status, "is its file system mounted?" in text) == (5, True)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "crashes"), [("no", "yes", False), ("no", "yes", True), ("yes", "no", False)]
+)
+def test_node_with_the_previous_appendonly_mode_is_refused(
+    bench: Bench, old: str, new: str, crashes: bool
+) -> None:
+    shell(bench, f"echo 'include /mnt/*.conf' >>/etc/redis/redis.conf; echo appendonly {old} >/mnt/mode.conf")
+    assert bench.agent("redis", "start", **REDIS)[0] == 0
+    shell(bench, f"{CLIENT} set order 16; {CLIENT} config set appendonly {new}")
+    assert eventually(lambda: "aof_rewrite_in_progress:0" in shell(bench, f"{CLIENT} info persistence"))
+    shell(bench, f"{CLIENT} set order 17")
+    if crashes:
+        pid = main_process(bench, "redis")
+        os.kill(pid, signal.SIGKILL)
+        assert eventually(lambda: not is_alive(pid))
+    assert bench.agent("redis", "stop", **REDIS)[0] == 0
+    status, text = bench.agent("redis", "start", **REDIS)
+    assert (status, f"set appendonly {new} in /etc/redis/redis.conf on every node" in text) == (6, True)
+    shell(bench, f"echo appendonly {new} >/mnt/mode.conf")
+    assert bench.agent("redis", "start", **REDIS)[0] == 0
+    assert shell(bench, f"{CLIENT} get order") == "17\n"
+
+
+def test_appendonly_is_refused_while_the_data_are_only_in_a_snapshot(bench: Bench) -> None:
+    bench.agent("redis", "start", **REDIS)
+    bench.agent("redis", "stop", **REDIS)
+    status, text = bench.agent("redis", "start", **REDIS, redis_options="--appendonly yes")
+    assert (status, "would start empty" in text) == (6, True)

@@ -253,3 +253,17 @@ def test_user_of_samba_on_its_disk_signs_in_on_another_node(machine: Machine) ->
     assert machine.start("samba", "127.0.0.1", config_file="/srv/smb.conf")[0] == 0
     said = machine.shell("smbclient -s /srv/smb.conf -U daemon%word //127.0.0.1/share -c 'pwd' 2>&1 || true")
     assert "Current directory" in said, said
+
+
+def test_mariadb_continues_its_binary_log_under_another_pid_file(machine: Machine) -> None:
+    given = mariadb(machine, "crane", "/run/mysqld/mysqld.sock", "log_bin")
+    client = "mariadb -S /run/mysqld/mysqld.sock -NBe"
+    as_packaged = given | {"mysqld_options": "--user=nobody --pid-file=/srv/crane/mysqld.pid"}
+    assert machine.start("mariadb", "127.0.0.2", **as_packaged)[0] == 0
+    machine.shell(f"{client} 'create database a'")
+    machine.bench.agent("mariadb", "stop", **as_packaged)
+    assert machine.start("mariadb", "127.0.0.2", **given)[0] == 0
+    assert (
+        machine.shell(f"{client} 'select @@log_bin_basename, @@gtid_binlog_pos'")
+        == "/srv/crane/mysqld-bin\t0-1-1"
+    )

@@ -86,6 +86,14 @@ def mariadb(server: Running) -> Survey:
         notes.append(
             f"It has innodb_flush_log_at_trx_commit = {known['innodb_flush_log_at_trx_commit']}: {_LOST}."
         )
+    host = known.get("hostname", "").partition(".")[0]
+    for setting in ("log_bin", "relay_log"):
+        name = Path(known.get(f"{setting}_basename", "")).name
+        if host and name.startswith((f"{host}-", f"{host}.")):
+            notes.append(
+                f"Its log {name} is named after this host. The agent keeps that name on other nodes, but a unit does "
+                f"not, which can lose transactions: set {setting} = {name} on every node."
+            )
     if known.get("wsrep_on") == "ON":
         raise AdoptError("it is a member of a Galera cluster, which keeps itself; leave it to that")
     folders = [known.get(name, "") for name in _MARIADB_FOLDERS]
@@ -122,7 +130,8 @@ def redis(server: Running) -> Survey:
     if known.get("appendonly") == "no":
         notes.append(
             "It has appendonly no: when it is killed or its node dies, all since its last snapshot is lost. Turn that on "
-            'while it runs, never in its file first, or it starts empty: "CONFIG SET appendonly yes", "CONFIG REWRITE".'
+            'while it runs, never in its file first, or it starts empty: "CONFIG SET appendonly yes", "CONFIG REWRITE". '
+            "Then copy the rewritten file to every node."
         )
     if known.get("appendfsync", "always") != "always" and known.get("appendonly") == "yes":
         notes.append(f"It has appendfsync {known['appendfsync']}, not always: {_LOST}.")

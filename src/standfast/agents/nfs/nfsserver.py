@@ -21,11 +21,11 @@ from standfast.agents.contract import (
     warn,
     whole_number,
 )
-from standfast.agents.nfs import ganesha
+from standfast.agents.nfs import ganesha, lock_notification
 from standfast.agents.nfs.nfs_memory import recall
 from standfast.agents.nfs_common import PACKAGE, is_mountd_there, memory_folder, nfs_answers, of_server
 from standfast.agents.programs import must
-from standfast.agents.servers.server_agent import find_program
+from standfast.agents.servers.server_agent import find_program, service_addresses
 from standfast.agents.servers.server_process import Command, end_server, main_process, start_server
 from standfast.agents.storage.mounts import mount, mounted_at
 from standfast.agents.storage.unmounting import unmount
@@ -37,6 +37,8 @@ FILES = ("etab", "rmtab", "state")
 OWNER = "standfast-owner"  # the file beside them that names the resource whose memory it is
 
 _UNDER_NAME = "import os, socket, sys; socket.sethostname(sys.argv[1]); os.execv(sys.argv[2], sys.argv[2:])"
+_NOTIFIER = "sm-notify"
+_LOCKS_LOST = "NFSv3 clients are not told to reclaim their locks"
 _HELPERS = (
     "rpc.mountd",
     "nfsdcld",
@@ -85,6 +87,12 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             Exit.GENERIC, f"{STATE} is another NFS server's already; a node can have one nfsserver only"
         )
     must(("exportfs", "-r"), package=PACKAGE)
+    queues: list[Path] = []
+    if there is None or not nfs_answers():  # a server that is already running has kept its locks
+        try:
+            queues = lock_notification.queue_notifications(folder, service_addresses(env))
+        except OSError as error:
+            warn(out, f"{_LOCKS_LOST}: cannot write below {folder}: {error.strerror}")
     for program in _HELPERS:
         if program in _OPTIONAL and shutil.which(program) is None:
             continue
@@ -96,6 +104,17 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
                 raise
             warn(out, f"it goes on without {program}: {failure}")  # rpc.statd needs rpcbind, for instance
     _start_threads(recall(folder).identity)
+    if queues:
+        _start_notifier(env, queues, out)
+
+
+def _start_notifier(env: Mapping[str, str], queues: list[Path], out: TextIO) -> None:
+    command = Command(words=(sys.executable, "-m", lock_notification.__name__, *map(str, queues)))
+    try:
+        find_program("nfs-common", _NOTIFIER)
+        start_server(_part(env, _NOTIFIER), command, out, lambda: True, within_s=10)
+    except OperationError as failure:
+        warn(out, f"{_LOCKS_LOST}: {failure}")
 
 
 def _start_threads(name: str) -> None:
@@ -122,7 +141,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     is_ours = _is_ours(env)  # a stop also comes after a refused start, and before the first one
     if is_ours and shutil.which("rpc.nfsd") is not None:
         must(("rpc.nfsd", "0"), package=PACKAGE)
-    for program in reversed(_HELPERS):
+    for program in (_NOTIFIER, *reversed(_HELPERS)):
         end_server(_part(env, program), out)
     with suppress(OSError):
         if is_ours and mounted_at(STATE) is not None:

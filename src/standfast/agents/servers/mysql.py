@@ -10,10 +10,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import instance, parameter, run, say, warn
+from standfast.agents.contract import Exit, OperationError, instance, parameter, run, say, warn
 from standfast.agents.programs import call
 from standfast.agents.servers.default_sockets_and_pid_files import SOCKET_BYTES_MAX, link, take
 from standfast.agents.servers.listening import Exchange
+from standfast.agents.servers.mysql_logs import pin_log_names
 from standfast.agents.servers.server_agent import (
     Application,
     agent_of,
@@ -54,6 +55,10 @@ def _command(env: Mapping[str, str], out: TextIO) -> Command:
         warn(out, f"{text}; listen_address chooses another")
         addresses = first
     settings = _settings(program, config, options)
+    try:
+        log_names = pin_log_names(Path(settings.get("datadir") or DATA), settings)
+    except OSError as error:
+        raise OperationError(Exit.GENERIC, f"cannot read {error.filename}: {error.strerror}") from None
     words = (
         program,
         f"--defaults-file={config}",
@@ -61,6 +66,7 @@ def _command(env: Mapping[str, str], out: TextIO) -> Command:
         f"--pid-file={_lock(env)}",
         *((f"--bind-address={addresses}",) if addresses else ()),
         *(option for option in options if not option.startswith("--user=")),
+        *log_names,
         *_socket(env, program, settings, out),
     )
     return Command(words=words, package=PACKAGE, logs=_logs(settings))
@@ -73,8 +79,12 @@ def _settings(program: str, config: str, options: list[str]) -> dict[str, str]:
         *f" {told.partition(':')[2].strip()}".split(" --"),
         *(word.removeprefix("--") for word in options),
     ]
-    pairs = (word.strip().partition("=") for word in words)
-    return {name.replace("_", "-"): value for name, _, value in pairs}
+    settings: dict[str, str] = {}
+    for written, _, value in (word.strip().partition("=") for word in words):
+        name = written.replace("_", "-").removeprefix("loose-")
+        settings.pop(name, None)  # a repeated option moves to the end
+        settings[name] = value
+    return settings
 
 
 def _socket(

@@ -12,6 +12,7 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError, instance, parameter, required, run, say, warn
 from standfast.agents.programs import call
 from standfast.agents.servers.listening import Exchange, endpoints, is_answered
+from standfast.agents.servers.redis_persistence import Persistence
 from standfast.agents.servers.server_agent import (
     Application,
     agent_of,
@@ -55,6 +56,11 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
         raise OperationError(
             Exit.NOT_INSTALLED, f'directory "{data}" does not exist on this node; is its file system mounted?'
         )
+    if main_process(env) is None:
+        try:
+            _read_persistence(env).check_mode()
+        except OSError as error:
+            raise OperationError(Exit.GENERIC, f"cannot read {error.filename}: {error.strerror}") from None
     run_folder(str(_lock(env).parent), user)
     addresses = service_addresses(env)
     words = (
@@ -65,6 +71,28 @@ def _command(env: Mapping[str, str], _out: TextIO) -> Command:
         *options,
     )
     return Command(words=words, user=user, package=f"{make}-server")
+
+
+def _read_persistence(env: Mapping[str, str], pid: int | None = None) -> Persistence:
+    data = parameter(env, "directory")
+    options = (*(("--dir", data) if data else ()), *shlex.split(parameter(env, "redis_options")))
+    return Persistence(_config(env), options, pid)
+
+
+def _record_mode(env: Mapping[str, str], out: TextIO, *, is_stopping: bool = False) -> None:
+    """Record whether the running server writes an append-only file. A failure does not fail the operation."""
+    if (pid := main_process(env)) is None:
+        return
+    try:
+        persistence = _read_persistence(env, pid)
+        # A server that is still starting, or already exiting, has no such file open in either mode.
+        if persistence.is_appending(pid):
+            persistence.record_mode(is_appending=True, is_stopping=is_stopping)
+        elif _says(env, b"") and not persistence.is_appending(pid):
+            persistence.record_mode(is_appending=False, is_stopping=is_stopping)
+    except (OSError, ValueError, OperationError) as error:
+        if main_process(env) is not None:
+            warn(out, f"{instance(env)}: cannot record its appendonly mode: {error}")
 
 
 def _saving_at_end(program: str) -> tuple[str, ...]:
@@ -103,7 +131,11 @@ _itself = agent_of(
 
 def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
     """Run one operation of the redis resource and return its exit code."""
+    if operation == "stop":
+        _record_mode(env, out, is_stopping=True)
     status = _itself(operation, {**env, "OCF_RESKEY_kill": parameter(env, "kill") or "no"}, out)
+    if operation in {"start", *CHECKS} and status == Exit.SUCCESS:
+        _record_mode(env, out)
     if operation in CHECKS and status == Exit.SUCCESS and _says(env, b"-DENIED"):
         warn(
             out,
