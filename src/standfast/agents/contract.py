@@ -6,10 +6,17 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from enum import IntEnum
-from typing import TextIO
+from typing import NoReturn, TextIO
 
 from standfast.this_machine.parameter_rules import Role, find_invalid_values
-from standfast.wire.agent_calls import DEADLINE_VARIABLE, SHORT, SHORTAGES, TARGET_VARIABLE, WARNING
+from standfast.wire.agent_calls import (
+    DEADLINE_VARIABLE,
+    PRECAUTION_VARIABLE,
+    SHORT,
+    SHORTAGES,
+    TARGET_VARIABLE,
+    WARNING,
+)
 
 PROGRAM_PATH = (
     "/sbin:/usr/sbin:/bin:/usr/bin"  # where agents look for programs when the environment has no PATH
@@ -59,6 +66,28 @@ def warn(out: TextIO, text: str) -> None:
     say(out, f"{WARNING}{text}")
 
 
+def is_precautionary(env: Mapping[str, str]) -> bool:
+    """Tell whether this is the stop of a resource that the cluster has not started, or tried to start, on this node."""
+    return env.get(PRECAUTION_VARIABLE) == "1"
+
+
+def report_removal(env: Mapping[str, str], out: TextIO, text: str) -> None:
+    """Report what a stop has removed: as a warning, which goes into the history, if the stop is precautionary."""
+    if is_precautionary(env):
+        warn(out, f"{text} on {os.uname().nodename} as a precaution: the cluster had not started it there")
+    else:
+        say(out, text)
+
+
+def refuse_removal(reason: str) -> NoReturn:
+    """Fail a precautionary stop that has found the machine's own configuration, so that no other node starts it."""
+    raise OperationError(
+        Exit.STILL_HERE,
+        f"{reason} on {os.uname().nodename}, and was left alone; correct the resource in cluster.conf, or release it "
+        "there manually, then disable and enable the service",
+    )
+
+
 def perform(
     agent: str, operations: Mapping[str, Operation], operation: str, env: Mapping[str, str], out: TextIO
 ) -> int:
@@ -84,8 +113,7 @@ def _apply_rules(agent: str, operation: str, env: Mapping[str, str], out: TextIO
     Returns None for the stop of a resource that cannot have started. Raises OperationError for an invalid parameter that
     the operation needs, which is never the case for a stop.
     """
-    values = {key.removeprefix(_KEY): text.strip() for key, text in env.items() if key.startswith(_KEY)}
-    invalid = find_invalid_values(agent, values)
+    invalid = find_invalid_values(agent, parameters(env))
     for value in invalid:
         if operation != "stop" and (value.role is not Role.TUNING or operation == "validate-all"):
             raise OperationError(Exit.ARGUMENT, value.text)
@@ -120,6 +148,11 @@ def instance(env: Mapping[str, str]) -> str:
 def parameter(env: Mapping[str, str], name: str) -> str:
     """Return a parameter's text without surrounding blanks; "" where it is not given."""
     return env.get(f"{_KEY}{name}", "").strip()
+
+
+def parameters(env: Mapping[str, str]) -> dict[str, str]:
+    """Return all parameters by name, without surrounding whitespace."""
+    return {key.removeprefix(_KEY): text.strip() for key, text in env.items() if key.startswith(_KEY)}
 
 
 def is_off(text: str) -> bool:

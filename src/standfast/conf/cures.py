@@ -124,4 +124,5 @@ CURES = {
     "I134": "The agent's author advises it; see its manual page, such as `man ocf_heartbeat_Filesystem`.",
     "I135": "Leave `monitor_link` out at the addresses by which clients come, or write 1.",
     "I136": "The resource agent refuses this value: correct the attribute as the message says.",
+    "I140": "Correct the resource, or remove the address, route, mount or volume from the node's own configuration.",
 }

@@ -43,6 +43,9 @@ class Machine(Struct, frozen=True, kw_only=True):
     invalid_values: Mapping[
         tuple[str, Arguments], Arguments
     ] = {}  # by type and attributes of a resource: each attribute that its built-in agent refuses, and why
+    own_resources: Mapping[
+        tuple[str, Arguments], str
+    ] = {}  # by type and attributes of a resource: what it names of this machine's own configuration
     shadowed: Mapping[
         str, str
     ] = {}  # files of other people's agents that are not used, since we have one of the type

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from standfast.conf.corosync.node_addresses import names_in, service_addresses
 from standfast.conf.document import Document, Element, all_of_rm, without_actions
@@ -42,18 +42,23 @@ from standfast.this_machine.agent_descriptions import (
 )
 from standfast.this_machine.disks import disk_number, file_status
 from standfast.this_machine.host_lookup import addresses_of
+from standfast.this_machine.own_configuration import (
+    is_primary_address,
+)
+from standfast.this_machine.own_resources import IP_S_MAX, find_own_resources
 from standfast.this_machine.parameter_rules import RULES, find_invalid_values
+from standfast.wire.paths import PREFIX_VARIABLE
 
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 IP_BYTES_MAX = 64 * 1024 * 1024  # longest answer of it
-IP_S_MAX = 5.0  # longest run of `ip address`
 _NUMBERS = frozenset({"integer", "second"})  # kinds of parameters in the metadata of fence agents
 
 
 class _Address(Struct):
     family: str = ""
     local: str = ""
-    prefixlen: int = 0
+    prefix: int = field(default=0, name="prefixlen")
+    nodad: bool = False
     scope: str = ""
 
 
@@ -85,6 +90,7 @@ def see_machine(
     )
     installed = types_in(Path(AGENT_DIRECTORY))
     known_agents = {**BUILTIN_AGENTS, **others, **CERTAIN_AGENTS}
+    interfaces = _list_interfaces(search_path(environ))
     return Machine(
         hostname=os.uname().nodename,
         agents=frozenset((*BUILTIN_AGENTS, *installed, *_ocf_agents(Path(OCF_ROOT)))),
@@ -118,7 +124,13 @@ def see_machine(
             for agent, known in described.items()
         },
         addresses={} if root is None else _node_addresses(root, of_rm),
-        networks=own_networks(search_path(environ)),
+        networks=_list_networks(interfaces),
+        own_resources=find_own_resources(
+            of_rm,
+            _list_primary_addresses(interfaces or ()),
+            search_path(environ),
+            environ.get(PREFIX_VARIABLE, ""),
+        ),
         parameters={
             kind: frozenset(parameter.name for parameter in agent.parameters)
             for kind, agent in known_agents.items()
@@ -181,6 +193,11 @@ def search_path(environ: Mapping[str, str]) -> str:
 
 def own_networks(path: str) -> tuple[str, ...] | None:
     """Return this machine's addresses with their prefixes, without loopback; None where `ip` cannot tell."""
+    return _list_networks(_list_interfaces(path))
+
+
+def _list_interfaces(path: str) -> list[_Interface] | None:
+    """Return this machine's interfaces; None where `ip` cannot tell."""
     try:
         done = subprocess.run(
             ("ip", "-json", "address", "show"),
@@ -190,11 +207,26 @@ def own_networks(path: str) -> tuple[str, ...] | None:
             stdin=subprocess.DEVNULL,
             timeout=IP_S_MAX,
         )
-        interfaces = from_json(done.stdout or b"[]", list[_Interface], bytes_max=IP_BYTES_MAX)
+        return from_json(done.stdout or b"[]", list[_Interface], bytes_max=IP_BYTES_MAX)
     except (OSError, subprocess.SubprocessError, UnreadableError):
         return None
+
+
+def _list_primary_addresses(interfaces: Sequence[_Interface]) -> set[str]:
+    assigned = ([one for one in interface.addr_info if one.local] for interface in interfaces)
+    return {
+        one.local
+        for each in assigned
+        for one in each
+        if one.scope != "host" and is_primary_address(one, each)
+    }
+
+
+def _list_networks(interfaces: Sequence[_Interface] | None) -> tuple[str, ...] | None:
+    if interfaces is None:
+        return None
     return tuple(
-        f"{address.local}/{address.prefixlen}"
+        f"{address.local}/{address.prefix}"
         for interface in interfaces
         for address in interface.addr_info
         if address.scope != "host" and address.local

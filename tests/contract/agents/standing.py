@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.network import eventually
 
-from standfast.wire.agent_calls import ADDRESSES_VARIABLE, DEADLINE_VARIABLE, RunAgent
+from standfast.wire.agent_calls import ADDRESSES_VARIABLE, DEADLINE_VARIABLE, PRECAUTION_VARIABLE, RunAgent
 
 STANDINS = Path(__file__).with_name("standins")
 
@@ -26,6 +26,7 @@ class Bench:
         self.programs.mkdir()
         self.given_s = 30.0  # how long the daemon lets an agent run
         self.addresses = ""  # of the service
+        self.is_precautionary = False  # whether stops are marked so
         for program in programs:
             shutil.copy(STANDINS / program, self.programs)
 
@@ -70,5 +71,6 @@ class Bench:
             "OCF_CHECK_LEVEL": str(level),
             "STANDFAST_PREFIX": str(self.folder),
             ADDRESSES_VARIABLE: self.addresses,
+            PRECAUTION_VARIABLE: "1" if self.is_precautionary else "",
             DEADLINE_VARIABLE: str(time.monotonic() + self.given_s),
         }

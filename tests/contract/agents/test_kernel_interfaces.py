@@ -38,6 +38,7 @@ def shown(namespace: Namespace) -> list[dict]:
                     "local": one["local"],
                     "prefix": one["prefixlen"],
                     "dadfailed": one.get("dadfailed", False),
+                    "nodad": one.get("nodad", False),
                 }
                 for one in link["addr_info"]
             ],

@@ -22,6 +22,7 @@ class InterfaceAddress(Struct, frozen=True):
     local: str = ""
     prefix: int = 0
     dadfailed: bool = False  # another machine on the link has this IPv6 address
+    nodad: bool = False  # added without duplicate address detection
 
     def has(self, address: Address) -> bool:
         """Tell whether this is `address`, however it is spelled."""

@@ -14,8 +14,11 @@ from standfast.agents.contract import (
     accept_parameters,
     check_level,
     is_off,
+    is_precautionary,
     parameter,
     perform,
+    refuse_removal,
+    report_removal,
     run,
     say,
     time_left_s,
@@ -35,6 +38,9 @@ from standfast.agents.network.iproute import add_address, remove_address
 from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.network.loopback_claims import claim, is_claimed, is_loopback, is_usable, release
 from standfast.agents.network.neighbours import link_of
+from standfast.this_machine.own_configuration import (
+    is_primary_address,
+)
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 RETURN_S = 10.0  # how long a network that is restarted may take to have a static address again
@@ -99,11 +105,14 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     places = holders(interfaces(), address)
     if not places:
         return
+    for interface, found in places if is_precautionary(env) else ():
+        if is_primary_address(found, interface.addresses):
+            refuse_removal(f'{address} is a primary address of "{interface.name}"')
     failure: OperationError | None = None
     for interface, found in places:
         try:
             remove_address(interface, address, found.prefix)
-            say(out, f'{address}/{found.prefix} removed from "{interface.name}"')
+            report_removal(env, out, f'{address}/{found.prefix} removed from "{interface.name}"')
         except OperationError as error:
             failure = error
     if left := holders(interfaces(), address):

@@ -31,7 +31,7 @@ _RTM_GETLINK, _RTM_GETADDR = 18, 22
 _REQUEST_ALL = 0x301
 _NLMSG_DONE = 3
 _IFLA_ADDRESS = 1
-_IFA_F_DADFAILED = 0x08
+_IFA_F_NODAD, _IFA_F_DADFAILED = 0x02, 0x08
 _ARPHRD_ETHER = 1
 _FLAGS = {"UP": 0x1, "NOARP": 0x80, "SLAVE": 0x800, "LOWER_UP": 0x10000}
 _FAMILIES: dict[int, str] = {socket.AF_INET: "inet", socket.AF_INET6: "inet6"}
@@ -56,7 +56,9 @@ def interfaces() -> tuple[Interface, ...]:
     for body in listed:
         family, prefix, flags, _, index = ADDRESS.unpack_from(body)
         if family in _FAMILIES and (local := address_in(body)):
-            found = InterfaceAddress(_FAMILIES[family], local, prefix, bool(flags & _IFA_F_DADFAILED))
+            found = InterfaceAddress(
+                _FAMILIES[family], local, prefix, bool(flags & _IFA_F_DADFAILED), bool(flags & _IFA_F_NODAD)
+            )
             addresses.setdefault(index, {})[found] = None
     latest = {LINK.unpack_from(body)[2]: body for body in links}
     return tuple(_interface(body, tuple(addresses.get(index, ()))) for index, body in latest.items())

@@ -5,22 +5,30 @@ Source: ip-route(8).
 
 import time
 from collections.abc import Mapping
-from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from contextlib import suppress
+from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import (
     Exit,
     OperationError,
     accept_parameters,
-    parameter,
+    is_precautionary,
+    parameters,
     perform,
-    required,
+    refuse_removal,
+    report_removal,
     run,
     say,
     time_left_s,
-    whole_number,
 )
 from standfast.agents.programs import must
+from standfast.this_machine.own_configuration import (
+    build_route_words,
+    locate_route_marker,
+    set_marker,
+)
+from standfast.wire.paths import PREFIX_VARIABLE
 
 PACKAGE = "iproute2"
 RETURN_S = 10.0  # how long a network that is restarted may take to reach the gateway again
@@ -39,40 +47,23 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
     return perform("route", _OPERATIONS, operation, env, out)
 
 
-def _destination(env: Mapping[str, str]) -> IPv4Network | IPv6Network:
-    text = required(env, "destination", "192.168.7.0/24")
-    if text == "default":
-        gateway = parameter(env, "gateway") or parameter(env, "source")
-        return ip_network("::/0" if ":" in gateway else "0.0.0.0/0")
-    return ip_network(text)
+def _describe(env: Mapping[str, str]) -> str:
+    return f"route to {' '.join(build_route_words(parameters(env))[1])}".replace(" table main ", " ")
 
 
-def _way(env: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the words of ip-route(8) that say where the route leads."""
-    words: list[str] = []
-    for name, word in (("gateway", "via"), ("source", "src")):
-        if text := parameter(env, name):
-            words += [word, str(ip_address(text))]
-    if device := parameter(env, "device"):
-        words += ["dev", device]
-    return tuple(words)
+def _locate_marker(env: Mapping[str, str]) -> Path:
+    return locate_route_marker(build_route_words(parameters(env))[1], env.get(PREFIX_VARIABLE, ""))
 
 
-def _key(env: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the words by which the kernel tells this route from others."""
-    table = parameter(env, "table") or "main"
-    metric = whole_number(env, "metric")
-    return (str(_destination(env)), "table", table, *(("metric", str(metric)) if metric else ()))
-
-
-def _ip(env: Mapping[str, str], *words: str) -> str:
-    return must(("ip", f"-{_destination(env).version}", "route", *words), package=PACKAGE)
+def _ip(env: Mapping[str, str], *command: str) -> str:
+    family, words = build_route_words(parameters(env))
+    return must(("ip", family, "route", *command, *words), package=PACKAGE)
 
 
 def _is_there(env: Mapping[str, str]) -> bool:
     """Tell whether the route exists and leads where it should."""
     try:
-        return bool(_ip(env, "show", "exact", *_key(env), *_way(env)).strip())
+        return bool(_ip(env, "show", "exact").strip())
     except OperationError as failure:
         if any(words in str(failure) for words in _IMPOSSIBLE):
             return False
@@ -82,9 +73,10 @@ def _is_there(env: Mapping[str, str]) -> bool:
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     if not _is_there(env):
         # IPv4 keeps the node's own route behind this one; IPv6 would use both in turn.
-        how = "prepend" if _destination(env).version == 4 else "replace"
-        _ip(env, how, *_key(env), *_way(env))
-        say(out, f"{_destination(env)} is reached {' '.join(_way(env))}")
+        how = "prepend" if build_route_words(parameters(env))[0] == "-4" else "replace"
+        _ip(env, how)
+        set_marker(_locate_marker(env))
+        say(out, f"{_describe(env)} added")
 
 
 def _recover(env: Mapping[str, str], out: TextIO) -> None:
@@ -103,16 +95,20 @@ def _recover(env: Mapping[str, str], out: TextIO) -> None:
             time.sleep(_PAUSE_S)
 
 
-def _stop(env: Mapping[str, str], _out: TextIO) -> None:
+def _stop(env: Mapping[str, str], out: TextIO) -> None:
+    marker = _locate_marker(env)
     if _is_there(env):
-        _ip(env, "del", *_key(env), *_way(env))
+        if is_precautionary(env) and not marker.exists():
+            refuse_removal(f"the {_describe(env)} was not added by the cluster")
+        _ip(env, "del")
+        report_removal(env, out, f"{_describe(env)} removed")
+    with suppress(OSError):
+        marker.unlink()
 
 
 def _status(env: Mapping[str, str], _out: TextIO) -> None:
     if not _is_there(env):
-        raise OperationError(
-            Exit.NOT_RUNNING, f"there is no route to {_destination(env)} {' '.join(_way(env))}"
-        )
+        raise OperationError(Exit.NOT_RUNNING, f"there is no {_describe(env)}")
 
 
 _OPERATIONS = {

@@ -9,13 +9,20 @@ from standfast.agents.contract import (
     OperationError,
     absolute_path,
     accept_parameters,
+    instance,
     is_on,
+    is_precautionary,
     perform,
     run,
     say,
 )
-from standfast.agents.storage.mounts import make_point, mount, mounted_at
+from standfast.agents.storage.mounts import Mount, make_point, mount, mounted_at
+from standfast.agents.storage.own_mounts import protect_own_mount, take_over_mountpoint
 from standfast.agents.storage.unmounting import unmount
+from standfast.this_machine.own_configuration import (
+    set_marker,
+)
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
 
 def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
@@ -45,6 +52,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
     if there is not None:
         if _is_same(source, point):
             return
+        set_marker(_locate_foreign_marker(env, there))
         raise OperationError(
             Exit.GENERIC, f"{there.source} is mounted on {point}; unmount it with: umount {point}"
         )
@@ -53,9 +61,22 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
-    _, point = _places(env)
-    if mounted_at(point) is not None:
+    source, point = _places(env)
+    if (there := mounted_at(point)) is not None:
+        # The resource's own mount also differs from its source once that directory has been replaced.
+        may_be_foreign = is_precautionary(env) or _locate_foreign_marker(env, there).exists()
+        if may_be_foreign and not _is_same(source, point):
+            say(out, f"{there.source} on {point} is left alone: it is not a mount of {source}")
+            return
+        protect_own_mount(env, there)
         unmount(env, point, out, force=is_on(env, "force_unmount"))
+    take_over_mountpoint(env, point)
+
+
+def _locate_foreign_marker(env: Mapping[str, str], there: Mount) -> Path:
+    """Return the file that exists if this mount has made a start fail; the stop that follows must not unmount it."""
+    name = quoted(f"{instance(env)} {there.id} {there.device} {there.root!a}")
+    return Path(paths_under(env.get(PREFIX_VARIABLE, "")).run_dir, "foreign-mounts", name)
 
 
 def _status(env: Mapping[str, str], _out: TextIO) -> None:

@@ -17,6 +17,7 @@ from standfast.agents.contract import (
 from standfast.agents.nfs_common import release
 from standfast.agents.storage.disks import find_disk, known_disk, shows
 from standfast.agents.storage.mounts import check_mount, make_point, mount, mounted_at, stays_for_others
+from standfast.agents.storage.own_mounts import keeps_shared_mount
 from standfast.agents.storage.selffence import or_fence
 from standfast.agents.storage.unmounting import unmount
 
@@ -53,7 +54,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     if disk is not None and not shows(there, disk):
         say(out, f"{there.source} on {point} is left alone: it is another's")
         return
-    if stays_for_others(env, point, out):
+    if stays_for_others(env, point, out) or keeps_shared_mount(env, there, out):
         return
     if not is_on(env, "force_unmount"):
         say(out, f'{point} stays mounted, as it may on every node; force_unmount="1" unmounts it')

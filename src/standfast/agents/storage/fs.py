@@ -12,8 +12,10 @@ from standfast.agents.contract import (
     absolute_path,
     instance,
     is_on,
+    is_precautionary,
     parameter,
     perform,
+    refuse_removal,
     required,
     run,
     say,
@@ -34,6 +36,7 @@ from standfast.agents.storage.disks import (
     shows,
 )
 from standfast.agents.storage.mounts import check_mount, make_point, mount, mounted_at
+from standfast.agents.storage.own_mounts import protect_own_mount, take_over_mountpoint
 from standfast.agents.storage.selffence import or_fence
 from standfast.agents.storage.unmounting import unmount
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
@@ -124,15 +127,22 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     there = mounted_at(point)
     if parameter(env, "fstype") == "tmpfs":
         if there is not None and there.kind == "tmpfs":
+            protect_own_mount(env, there)
             _let_go(env, point, out)
         return
     noted = kept(_note(env))
-    disk = noted or known_disk(parameter(env, "device")) or (None if there is None else disk_of(there))
+    disk = noted or known_disk(parameter(env, "device"))
+    if disk is None and there is not None:
+        disk = disk_of(there)
+        if disk is not None and is_precautionary(env):
+            refuse_removal(f"{there.source}, which may not be the configured device, is mounted at {point}")
     if disk is None:
         return
     is_there = there is not None and shows(there, disk)
     if there is not None and not is_there:
         say(out, f"{there.source} on {point} is left alone: it is another's")
+    elif there is not None and noted is None:
+        protect_own_mount(env, there)
     try:
         if is_there:
             _let_go(env, point, out)
@@ -145,6 +155,8 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
             raise or_fence(env, out, stays) from None
         raise stays from None  # it was never started here, and after a reset it would be the same
     forget(_note(env))
+    if there is None or is_there:
+        take_over_mountpoint(env, point)
 
 
 def _let_go(env: Mapping[str, str], point: str, out: TextIO) -> None:

@@ -19,8 +19,11 @@ from standfast.agents.contract import (
     Exit,
     OperationError,
     accept_parameters,
+    is_precautionary,
     parameter,
     perform,
+    refuse_removal,
+    report_removal,
     run,
     say,
     warn,
@@ -28,6 +31,10 @@ from standfast.agents.contract import (
 from standfast.agents.programs import REPORT_BYTES_MAX, call, must, said
 from standfast.agents.storage.selffence import or_fence
 from standfast.decoding import UnreadableError, from_json
+from standfast.this_machine.own_configuration import (
+    list_own_volumes,
+)
+from standfast.wire.paths import PREFIX_VARIABLE
 
 PACKAGE = "lvm2"
 TAG = "standfast-owner-"  # what the tag of an owner begins with; its name in cluster.conf follows
@@ -164,6 +171,15 @@ def _activate(group: str, volume: str, how: str) -> None:
     must(words, package=PACKAGE)
 
 
+def _deactivate(env: Mapping[str, str], group: str, volume: str, out: TextIO) -> None:
+    before = set(_active(group, volume)) if is_precautionary(env) else set()
+    try:
+        _activate(group, volume, "-an")
+    finally:  # vgchange may fail after it has deactivated some volumes
+        if before and (removed := before.difference(_active(group, volume))):
+            report_removal(env, out, f"{', '.join(sorted(removed))} of volume group {group} deactivated")
+
+
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     group, volume = _names(env)
     try:
@@ -173,8 +189,15 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
             raise or_fence(env, out, OperationError(Exit.STILL_HERE, str(failure))) from None
         raise
     own = [owner for owner in owners if owner in _own_names(env)]
+    # A tagged group is the cluster's, whatever this machine has done with it at boot.
+    if (
+        is_precautionary(env)
+        and not owners
+        and (devices := list_own_volumes(group, volume, env.get(PREFIX_VARIABLE, "")))
+    ):
+        refuse_removal(f"{devices[0]} is a boot-time mount or swap device")
     try:
-        _activate(group, volume, "-an")
+        _deactivate(env, group, volume, out)
     except OperationError as failure:
         if not _active(group, volume):
             raise

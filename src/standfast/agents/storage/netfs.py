@@ -16,6 +16,7 @@ from standfast.agents.contract import (
     say,
 )
 from standfast.agents.storage.mounts import check_mount, make_point, mount, mounted_at, stays_for_others
+from standfast.agents.storage.own_mounts import keeps_shared_mount
 from standfast.agents.storage.selffence import or_fence
 from standfast.agents.storage.unmounting import unmount
 
@@ -74,7 +75,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
     if is_on(env, "no_unmount"):
         say(out, f"{point} stays mounted, as no_unmount says")
         return
-    if stays_for_others(env, point, out):
+    if stays_for_others(env, point, out) or keeps_shared_mount(env, there, out):
         return
     force = is_on(env, "force_unmount")
     try:

@@ -7,7 +7,13 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, is_on, say, time_left_s
+from standfast.agents.contract import (
+    Exit,
+    OperationError,
+    is_on,
+    report_removal,
+    time_left_s,
+)
 from standfast.agents.process_table import Process, names_of
 from standfast.agents.program_stop import Ending
 from standfast.agents.programs import call, said
@@ -36,7 +42,7 @@ def unmount(
             leave_behind=is_on(env, "self_fence"),  # this node resets itself then
         )
         if not _is_there(mount):
-            say(out, f"{mount.point} unmounted")
+            report_removal(env, out, f"{mount.point} unmounted")
             continue
         users = users_of_mount(mount)
         if force and users:

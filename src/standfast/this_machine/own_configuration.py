@@ -1,0 +1,133 @@
+"""Which addresses, routes, mounts and volumes belong to this machine's own configuration, and not to the cluster.
+
+A precautionary stop leaves them alone, and the configuration check warns of a resource that names one.
+Source: fstab(5), systemd.mount(5), proc_swaps(5), ip-address(8).
+"""
+
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from ipaddress import ip_address, ip_interface, ip_network
+from pathlib import Path
+from typing import Protocol
+
+from standfast.wire.paths import paths_under, quoted
+
+_SYSTEM_MOUNTS = ("/", "/boot", "/dev", "/dev/shm", "/proc", "/run", "/sys", "/usr", "/var")
+
+
+class AssignedAddress(Protocol):
+    """An address of a network interface."""
+
+    @property
+    def local(self) -> str:
+        """The address."""
+
+    @property
+    def prefix(self) -> int:
+        """The length of its prefix."""
+
+    @property
+    def nodad(self) -> bool:
+        """Whether it was added without IPv6 duplicate address detection, as the ip agent does."""
+
+
+def is_primary_address(assigned: AssignedAddress, of_interface: Sequence[AssignedAddress]) -> bool:
+    """Tell whether the ip agent cannot have added this address; `of_interface` is in the kernel's order.
+
+    The agent only adds an address to the subnet of an existing one. IPv4 lists the primary address of a subnet first.
+    IPv6 has no primary address, so the agent's nodad flag decides.
+    """
+    address = ip_address(assigned.local)
+    if address.version == 6 and not assigned.nodad:
+        return True
+    is_earlier = True
+    for other in of_interface:
+        if other == assigned:
+            is_earlier = False
+        elif (is_earlier or address.version == 6 or other.prefix < assigned.prefix) and (
+            address in ip_interface(f"{other.local}/{other.prefix}").network
+        ):
+            return False
+    return True
+
+
+def build_route_words(values: Mapping[str, str]) -> tuple[str, tuple[str, ...]]:
+    """Return the family option and the arguments of ip-route(8) for the valid parameters of a route resource."""
+    text = values["destination"]
+    if text == "default":
+        text = "::/0" if ":" in (values.get("gateway") or values.get("source", "")) else "0.0.0.0/0"
+    destination = ip_network(text)
+    words = [str(destination), "table", values.get("table") or "main"]
+    if metric := int(values.get("metric") or 0):
+        words += ["metric", str(metric)]
+    for name, word in (("gateway", "via"), ("source", "src")):
+        if values.get(name):
+            words += [word, str(ip_address(values[name]))]
+    if values.get("device"):
+        words += ["dev", values["device"]]
+    return f"-{destination.version}", tuple(words)
+
+
+def locate_route_marker(words: Sequence[str], prefix: str) -> Path:
+    """Return the file that exists while the cluster has this route; the kernel does not record who added one."""
+    return Path(paths_under(prefix).run_dir, "routes", quoted(" ".join(words)))
+
+
+def locate_mount_marker(point: str, prefix: str) -> Path:
+    """Return the file that exists once the cluster has taken over a mount point that is also mounted at boot."""
+    return Path(paths_under(prefix).state_dir, "mountpoints", quoted(point))
+
+
+def set_marker(marker: Path) -> None:
+    """Create a marker file. If that fails, a later precautionary stop leaves the resource alone."""
+    with suppress(OSError):
+        marker.parent.mkdir(parents=True, exist_ok=True)
+        marker.touch()
+
+
+def list_boot_mounts(prefix: str) -> dict[str, str]:
+    """Return the mount points that this machine mounts itself, each with what configures it."""
+    found = {os.path.normpath(row[1]): "/etc/fstab" for row in _read_fstab()}
+    for unit in Path("/etc/systemd/system").glob("*.*s/*.mount"):  # .wants and .requires
+        if where := re.search(r"^Where\s*=\s*(/.*)", _read_text(unit), re.MULTILINE):
+            found[os.path.normpath(where[1].strip())] = unit.name
+    # Path.exists would raise for a user who may not enter the state directory.
+    own = {
+        point: by for point, by in found.items() if not os.access(locate_mount_marker(point, prefix), os.F_OK)
+    }
+    return dict.fromkeys(_SYSTEM_MOUNTS, "the operating system") | own
+
+
+def list_own_volumes(group: str, volume: str, prefix: str) -> list[str]:
+    """Return the devices of an LVM group, or of one volume of it, that this machine itself mounts or swaps to."""
+    points = list_boot_mounts(prefix)
+    rows = (*_read_fstab(), *_read_table("/proc/self/mounts"))
+    devices = {row[0] for row in rows if os.path.normpath(row[1]) in points}
+    devices.update(row[0] for row in _read_table("/proc/swaps"))
+    plain = f"{re.escape(group)}/{re.escape(volume) or '.+'}"
+    mapped = "-".join(re.escape(name.replace("-", "--")) or "[^-].*" for name in (group, volume))
+    return sorted(device for device in devices if re.fullmatch(f"/dev/({plain}|mapper/{mapped})", device))
+
+
+def parse_table(text: str) -> Iterator[list[str]]:
+    """Yield the rows of a table in the format of fstab(5) that have at least two fields."""
+    for fields in map(str.split, text.splitlines()):
+        if len(fields) > 1 and not fields[0].startswith("#"):
+            yield [re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), field) for field in fields]
+
+
+def _read_fstab() -> Iterator[list[str]]:
+    return (row for row in _read_table("/etc/fstab") if "noauto" not in "".join(row[3:4]).split(","))
+
+
+def _read_table(path: str) -> Iterator[list[str]]:
+    return parse_table(_read_text(Path(path)))
+
+
+def _read_text(path: Path) -> str:
+    try:
+        return path.read_text(errors="replace")
+    except (FileNotFoundError, PermissionError):
+        return ""

@@ -1,0 +1,67 @@
+"""Which resources of a cluster.conf name this machine's own configuration, for the warnings of the check."""
+
+import os
+import subprocess
+from collections.abc import Collection, Mapping, Sequence
+
+from standfast.conf.document import Element
+from standfast.conf.model import Arguments
+from standfast.conf.resource_manager import plain_address
+from standfast.this_machine.own_configuration import (
+    build_route_words,
+    list_boot_mounts,
+    list_own_volumes,
+    locate_route_marker,
+)
+from standfast.this_machine.parameter_rules import find_invalid_values
+
+IP_S_MAX = 5.0  # longest run of `ip`
+
+
+def find_own_resources(
+    of_rm: Sequence[Element], primary_addresses: Collection[str], path: str, prefix: str
+) -> Mapping[tuple[str, Arguments], str]:
+    """Return, by type and attributes of a resource, what it would take from this machine. `path` locates programs."""
+    found = {}
+    mounts: dict[str, str] = {}
+    for element in of_rm:
+        kind, text = element.name.lower(), ""
+        if kind not in {"ip", "fs", "bind-mount", "lvm", "route"}:
+            continue
+        values = {name: value.strip() for name, value in element.attributes}
+        if kind == "ip":
+            if (address := plain_address(values.get("address", ""))) in primary_addresses:
+                text = f"{address} is a primary address of this node"
+        elif find_invalid_values(kind, values):
+            continue
+        elif kind == "lvm":
+            if devices := list_own_volumes(values["vg_name"], values.get("lv_name", ""), prefix):
+                text = f"this node itself uses {devices[0]}"
+        elif kind == "route":
+            if _has_own_route(values, path, prefix):
+                text = f"this node has the route to {values['destination']}, and no record that the cluster added it"
+        else:
+            mounts = mounts or list_boot_mounts(prefix)
+            if (point := os.path.normpath(values["mountpoint"])) in mounts:
+                text = f"{mounts[point]} mounts {point} on this node"
+        if text:
+            found[element.name, element.attributes] = text
+    return found
+
+
+def _has_own_route(values: Mapping[str, str], path: str, prefix: str) -> bool:
+    family, words = build_route_words(values)
+    if os.access(locate_route_marker(words, prefix), os.F_OK):
+        return False
+    try:
+        shown = subprocess.run(
+            ("ip", family, "route", "show", "exact", *words),
+            capture_output=True,
+            check=True,
+            env={"PATH": path},
+            stdin=subprocess.DEVNULL,
+            timeout=IP_S_MAX,
+        )
+    except (OSError, subprocess.SubprocessError):
+        return False
+    return bool(shown.stdout.strip())
