@@ -135,6 +135,7 @@ class Trial:
         self.log(
             f"   {command.text} -> exit {result.returncode}: {output[-300 if result.returncode else -80 :]}"
         )
+        assert result.returncode != 127, output  # a missing program must not pass for a refusal
         if result.returncode == 0 and "may not hold" not in output:
             self._counts["acknowledged"] += 1
             command.on_success()
