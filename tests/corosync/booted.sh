@@ -12,8 +12,8 @@ if [ -z "${STANDFAST_INSIDE:-}" ]; then
   group=$home/standfast-$name-$$
   mkdir -p "$home"
   mount -t cgroup2 none "$home"
-  for old in "$home"/standfast-*-[0-9]*; do # of runs that were killed
-    [ ! -d "$old" ] || [ -e "/proc/${old##*-}/exe" ] || find "$old" -depth -type d -exec rmdir {} +
+  for old in "$home"/standfast-*-[0-9]*; do # of runs that were killed; their processes may still be exiting
+    [ ! -d "$old" ] || [ -e "/proc/${old##*-}/exe" ] || find "$old" -depth -type d -exec rmdir {} + 2>/dev/null || true
   done
   mkdir "$group"
   echo $$ >"$group/cgroup.procs"
