@@ -82,11 +82,12 @@ def _run_operation(operation: Operation, argv: Sequence[str], ask: Ask, out: Tex
         err.write(f"{program}: name exactly one service\n{usage}")
         return 1
     is_json = "--json" in given
+    service = ServiceName(names[0] if ":" in names[0] else f"service:{names[0]}")
     try:
         status = status_in(ask(GetStatus(local=True), timeout_s=STATUS_S_MAX))
-        call = _build_call(operation, names[0], given.get("-m", given.get("--node")), status)
+        call = _build_call(operation, service, given.get("-m", given.get("--node")), status)
         if given.keys() & {"-n", "--dry-run"}:
-            plan = PlanOperation(operation=operation, service=call.service, target=call.target)
+            plan = PlanOperation(operation=operation, service=service, target=call.target)
             return show_plan(f"{program}: nothing would be done", plan, ask, (out, err), is_json=is_json)
         answer = ask(call, progress=lambda text: print(f"{program}: {printable(text)}", file=err, flush=True))
     except StandfastError as error:
@@ -105,17 +106,19 @@ def _run_operation(operation: Operation, argv: Sequence[str], ask: Ask, out: Tex
         return 1
     if not is_json:
         where = f" and runs on {answer.owner}" if answer.owner and operation is Operation.ENABLE else ""
-        out.write(printable(f"{call.service} is {SUBCOMMANDS[operation].result}{where}") + "\n")
+        out.write(printable(f"{service} is {SUBCOMMANDS[operation].result}{where}") + "\n")
     if answer.text and answer.code is Code.SUCCESS:
         err.write(f"{program}: {printable(answer.text)}\n")
     return 0
 
 
-def _build_call(operation: Operation, name: str, node: str | None, status: Status) -> OperatePermanently:
+def _build_call(
+    operation: Operation, service: ServiceName, node: str | None, status: Status
+) -> OperatePermanently:
     """Check the names and the cluster's release, and return the request. Raises StandfastError."""
-    service = ServiceName(name if ":" in name else f"service:{name}")
     if status.services is not None:  # otherwise the daemon explains why it cannot act
         if all(one.name != service for one in status.services):
+            name = service.removeprefix("service:")
             hint = did_you_mean(name, [one.name.removeprefix("service:") for one in status.services])
             raise StandfastError(
                 f'there is no service "{name}"{hint or "; list them with: standfast status"}',
