@@ -13,12 +13,9 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
-from ipaddress import ip_address
 from pathlib import Path
 
 from standfast.agents.contract import OperationError
-from standfast.agents.network.interfaces import holders
-from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.nfs_common import PACKAGE
 from standfast.agents.programs import must
 
@@ -96,7 +93,9 @@ def _build_command(queue: Path) -> tuple[str, ...]:
 
 def _is_reachable(queue: Path) -> bool:
     with suppress(OperationError):
-        if queue.name == _ANY_ADDRESS or holders(interfaces(), ip_address(queue.name)):
+        if queue.name == _ANY_ADDRESS or must(
+            ("ip", "-o", "address", "show", "to", queue.name), package="iproute2"
+        ):
             return bool(must(("exportfs", "-v"), package=PACKAGE).strip())
     return False
 
