@@ -15,6 +15,8 @@ from standfast.wire.paths import PREFIX_VARIABLE
 
 class _Membership(Struct, frozen=True):
     incarnation: int = 0
+    addresses: tuple[str, ...] = ()
+    fenced_s: int = 0
 
 
 class Peer(Struct, frozen=True, kw_only=True):
@@ -33,15 +35,28 @@ class Peer(Struct, frozen=True, kw_only=True):
         return self.membership.incarnation
 
 
-class _Status(Struct, frozen=True):
+class Members(Struct, frozen=True):
+    """All nodes, and whether this one has quorum."""
+
     nodes: tuple[Peer, ...] = ()
+    quorate: bool = False
+
+    @property
+    def addresses(self) -> dict[str, tuple[str, ...]]:
+        """The addresses of each node, by name."""
+        return {node.name: node.membership.addresses for node in self.nodes}
 
 
 def peers(env: Mapping[str, str]) -> tuple[Peer, ...]:
     """Return all nodes of the cluster; none where no daemon answers, as when an agent is run by hand."""
+    return read_members(env).nodes
+
+
+def read_members(env: Mapping[str, str]) -> Members:
+    """Ask the local daemon for the membership. It is empty and inquorate if no daemon answers."""
     place = {PREFIX_VARIABLE: env.get(PREFIX_VARIABLE, "")}
     try:
         told = call(("clustat", "-f", "--json"), package="standfast", environment=place).stdout
-        return from_json(told, _Status, bytes_max=REPORT_BYTES_MAX).nodes
+        return from_json(told, Members, bytes_max=REPORT_BYTES_MAX)
     except (OperationError, UnreadableError):
-        return ()
+        return Members()

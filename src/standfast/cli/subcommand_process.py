@@ -17,6 +17,7 @@ PROGRAMS = {
     "claim-guests": "standfast.agents.guests.claim_guests",
     "console": "standfast.console",
     "down": "standfast.node.startstop.down",
+    "drbd-fence-peer": "standfast.agents.storage.drbd_fence_peer",
     "keygen": "standfast.node.corosync.keygen",
     "lab": "standfast.lab",
     "metrics": "standfast.monitoring.metrics_program",

@@ -161,7 +161,7 @@ DRBD = AgentMetadata(
             shortdesc="Its name in DRBD's configuration, such as r0",
         ),
     ),
-    actions=actions(20, 20, (10, 60, 20)),
+    actions=actions(20, 20, (10, 60, 20), **{"can-spare": 20}),
     maxinstances=1,
 )
 

@@ -1,6 +1,7 @@
 """drbd on a node of a real cluster, which knows whether the other machine is up; no kernel here has DRBD itself."""
 
 import os
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -35,7 +36,7 @@ def _release(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
-def drbd(release: str, role: str = "Secondary", peer: str = "Secondary", **more: bool) -> dict[str, object]:
+def drbd(release: str, role: str = "Secondary", peer: str = "Secondary", **more: object) -> dict[str, object]:
     """What DRBD knows of r0."""
     return {"role": role, "peer": peer, "alone": False, "held": False, "release": release, **more}
 
@@ -135,9 +136,86 @@ def test_resource_that_is_not_up_is_nowhere(bench: Bench, release: str) -> None:
     assert bench.agent("drbd", "start", resource="r1")[0] == 6
 
 
+@pytest.mark.parametrize("host", ['name="storage2" 192.0.2.2', 'floating="1" 192.0.2.2'])
+def test_peer_that_matches_no_node_counts_as_possibly_up(bench: Bench, host: str) -> None:
+    bench.set_state(drbd("8.4", peer="", host=host))
+    status, text = in_a_hurry(bench, "start")
+    assert (status, "not connected to vapp2" in text, bench.state["role"]) == (1, True, "Secondary")
+
+
+@pytest.mark.parametrize(
+    ("disks", "check", "said", "spare"),
+    [
+        ("UpToDate/UpToDate", 0, "", 0),
+        ("UpToDate/Inconsistent", 0, "warning: drbd:one: no connected peer has an up-to-date copy", 1),
+        ("Inconsistent/UpToDate", 0, "warning: drbd:one: r0 is Inconsistent/UpToDate and depends", 0),
+        ("Inconsistent/DUnknown", 1, "drbd:one: r0 has no access to up-to-date data", 0),
+    ],
+)
+def test_disk_state_of_each_volume_is_read(
+    bench: Bench, release: str, *, disks: str, check: int, said: str, spare: int
+) -> None:
+    bench.set_state(drbd(release, "Primary", disks=f"UpToDate/UpToDate {disks}"))
+    status, text = bench.agent("drbd", "status", **R0)
+    assert (status, text.startswith(said), bool(text)) == (check, True, bool(said))
+    bench.set_state({**bench.state, "role": "Secondary"})
+    assert bench.agent("drbd", "can-spare", **R0)[0] == spare
+
+
+def test_node_without_the_resource_can_be_spared(bench: Bench) -> None:
+    assert bench.agent("drbd", "can-spare", resource="r1") == (0, "")
+
+
+def run_handler(bench: Bench, host: str, *arguments: str) -> tuple[int, str]:
+    """Run the fence-peer handler with the environment that the stand-in's DRBD release gives it."""
+    is_old = bench.state["release"] == "8.4"
+    peer = {"DRBD_PEERS": host} if is_old else {"DRBD_PEER_NODE_ID": "1", "DRBD_NODE_ID_1": host}
+    done = subprocess.run(
+        (sys.executable, "-m", "standfast.agents.storage.drbd_fence_peer", *arguments),
+        env={**bench.environment("drbd"), "DRBD_RESOURCE": "r0", **peer},
+        capture_output=True,
+        check=False,
+        text=True,
+        timeout=60,
+    )
+    return done.returncode, done.stderr
+
+
+@pytest.mark.parametrize(
+    ("state", "host", "why"),
+    [
+        (drbd("8.4", peer=""), "vapp2", "vapp2 is online and may be primary"),
+        (drbd("9", peer="", disks="Consistent/DUnknown"), "vapp2", "may have newer data"),
+        (drbd("8.4", "Primary", peer="", disks="Inconsistent/DUnknown"), "vapp2", "may have newer data"),
+        (drbd("9", "Primary"), "vapp2", "is connected again"),
+        (drbd("9", "Primary", peer=""), "storage2", "Add storage2=NODE"),
+        (drbd("8.4", "Primary", peer=""), "", "names no DRBD resource and peer"),
+    ],
+)
+def test_handler_refuses_to_fence(
+    cluster: Town, bench: Bench, state: dict[str, object], host: str, why: str
+) -> None:
+    bench.set_state(state)
+    status, text = run_handler(bench, host)
+    assert (status, why in text) == (1, True), text
+    assert cluster.nodes[1].daemon is not None
+
+
+def test_handler_fences_the_peer_of_a_primary_once(cluster: Town, bench: Bench) -> None:
+    here, other = cluster.nodes
+    bench.set_state(drbd("9", "Primary", peer=""))
+    assert run_handler(bench, "storage2", "storage2")[0] == 2
+    assert run_handler(bench, "storage2", "storage2=vapp2")[0] == 7
+    assert other.daemon is None
+    eventually(lambda: (seen := here.sees(other.name)) and not (seen.online or seen.victim))
+    bench.set_state(drbd("8.4", peer=""))
+    assert run_handler(bench, "vapp2.example")[0] == 7
+    assert [line.event for line in here.history()].count("fence.by-hand") == 1
+
+
 def test_node_goes_on_alone_when_the_other_is_fenced(cluster: Town, bench: Bench, release: str) -> None:
     other = cluster.nodes[1]
     other.power_off()
     eventually(lambda: (seen := cluster.nodes[0].sees(other.name)) and not (seen.online or seen.victim))
-    bench.set_state(drbd(release, peer=""))
+    bench.set_state(drbd(release, peer="", host='name="storage2" 192.0.2.2'))
     assert bench.agent("drbd", "start", **R0)[0] == 0

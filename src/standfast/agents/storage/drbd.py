@@ -1,64 +1,49 @@
-"""The drbd resource: a device that DRBD copies to another machine, and that is writable (primary) where its service runs.
+"""The drbd resource: a replicated device that is primary on the node where its service runs.
 
-DRBD lets one machine be primary only as long as it hears the other. Without that, the cluster knows that the other has
-stopped or is off, and DRBD knows whose data is newer; where neither does, the resource does not start.
+DRBD prevents a second primary only while it is connected. Without a connection the resource starts only if the peer is
+offline, or if this node was the last primary. A node cannot tell the latter from DRBD's metadata, since each node may have
+written while the other was off. So a stop records the cluster membership and the data generation, and a start compares them.
 
-Who has written without the other knows that of itself alone: both have, when each was primary while the other was off. So a
-stop notes in which membership of the cluster this machine was primary, and with which data; only so does it go on alone.
-
-Read: drbdadm(8) and drbdsetup(8) of DRBD 8.4 and 9.0, and drbdadm of drbd-utils 9.22. Of `role`, 8.4 says LOCAL/PEER, and 9
-what this machine is; there drbdsetup tells the others' roles. `cstate` and `get-gi` have a line for each
-other machine, or each volume.
-Source: the words of its agent are those of drbd.sh.
+Sources: drbdadm(8) and drbdsetup(8) of DRBD 8.4 and 9. The parameters are those of drbd.sh.
 """
 
+import os
 import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
-from xml.etree import ElementTree
 
-from msgspec import Struct
-
-from standfast.agents.cluster_members import peers
-from standfast.agents.contract import Exit, OperationError, perform, required, run, say, time_left_s
-from standfast.agents.programs import REPORT_BYTES_MAX, call, must, said
-from standfast.decoding import UnreadableError, from_json
+from standfast.agents.cluster_members import Members, peers, read_members
+from standfast.agents.contract import (
+    Exit,
+    OperationError,
+    instance,
+    perform,
+    required,
+    run,
+    say,
+    time_left_s,
+    warn,
+)
+from standfast.agents.programs import call, must, said
+from standfast.agents.storage.drbd_state import (
+    PACKAGE,
+    PRIMARY,
+    UP_TO_DATE,
+    DrbdState,
+    read_config,
+    read_role,
+    read_state,
+    validate_name,
+)
+from standfast.resources.drbd_config import DrbdConfig, match_node
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quoted
 
-PACKAGE = "drbd-utils"
-PRIMARY = "Primary"
-CONNECT_S_MAX = 30.0  # how long the other machine, which may just have booted, has to connect
-HOLD_S_MAX = (
-    5.0  # how long the device may still be open after its file system was unmounted: udev looks at it
-)
-
-_AWAY = frozenset(
-    (
-        *(
-            "StandAlone",
-            "Disconnecting",
-            "Unconnected",
-            "Timeout",
-            "BrokenPipe",
-            "NetworkFailure",
-            "ProtocolError",
-        ),
-        *("TearDown", "WFConnection", "WFReportParams", "Connecting"),
-    )
-)
-"""States of a connection in which the other machine is not heard."""
+CONNECT_S_MAX = 30.0  # how long a peer that has just booted may take to connect
+HOLD_S_MAX = 5.0  # how long udev may hold the device open after an unmount
 
 _LOOK_S = 0.5
-
-
-class _Connection(Struct, frozen=True, rename={"role": "peer-role"}):
-    role: str
-
-
-class _Resource(Struct, frozen=True):
-    connections: tuple[_Connection, ...] = ()
 
 
 def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
@@ -67,19 +52,7 @@ def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
 
 
 def _resource(env: Mapping[str, str]) -> str:
-    name = required(env, "resource", "r0")
-    if name.startswith("-") or name == "all" or any(character.isspace() for character in name):
-        raise OperationError(Exit.ARGUMENT, f'"{name}" is no resource of DRBD; see: drbdadm dump')
-    return name
-
-
-def _configured(name: str) -> ElementTree.Element:
-    ended = call(("drbdadm", "dump-xml", name), package=PACKAGE)
-    try:
-        return ElementTree.fromstring(ended.stdout)
-    except ElementTree.ParseError:
-        text = f'DRBD has no resource "{name}" on this node: {said(ended)}; see /etc/drbd.d'
-        raise OperationError(Exit.NOT_CONFIGURED, text) from None
+    return validate_name(required(env, "resource", "r0"))
 
 
 def _ask(word: str, name: str) -> tuple[str, ...]:
@@ -87,68 +60,64 @@ def _ask(word: str, name: str) -> tuple[str, ...]:
     return tuple(call(("drbdadm", word, name), package=PACKAGE).stdout.split())
 
 
-def _roles(name: str) -> tuple[str, ...]:
-    """Return what this machine is for each volume: Primary or Secondary; () where the resource is not up."""
-    ended = call(("drbdadm", "role", name), package=PACKAGE)
-    roles = tuple(role.partition("/")[0] for role in ended.stdout.split())
-    if ended.returncode == 0 and roles and "Unconfigured" not in roles:
-        return roles
-    minors = [device.get("minor") for device in _configured(name).iterfind(".//device")]
-    if any(Path(f"/sys/block/drbd{minor}").exists() for minor in minors):
-        raise OperationError(Exit.GENERIC, f"nobody can tell whether {name} is primary: {said(ended)}")
-    return ()
-
-
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     name = _resource(env)
-    roles = set(_roles(name))
-    if roles == {PRIMARY}:
-        return
-    if not roles:
-        text = f"{name} is not up, so this node has no data for it; run: drbdadm up {name}, and see: dmesg"
-        raise OperationError(Exit.GENERIC, f"{text}. At boot: systemctl enable drbd")
     give_up = time.monotonic() + min(CONNECT_S_MAX, time_left_s(env) / 2)
-    while why := _objection(env, name):
+    while True:
+        state = read_state(name)
+        if state is None:
+            text = (
+                f"{name} is not up, so this node has no data for it; run: drbdadm up {name}, and see: dmesg"
+            )
+            raise OperationError(Exit.GENERIC, f"{text}. At boot: systemctl enable drbd")
+        if state.is_primary:
+            _require_data(name, state)
+            return
+        if not (why := _find_obstacle(env, name, state)):
+            break
         if time.monotonic() > give_up:
             raise OperationError(Exit.GENERIC, why)
         time.sleep(_LOOK_S)
-    must(("drbdadm", "primary", name), package=PACKAGE)
+    must(("drbdadm", "primary", name), package=PACKAGE, limit_s=time_left_s(env))  # it may wait for fencing
     say(out, f"{name} is primary here")
 
 
-def _objection(env: Mapping[str, str], name: str) -> str:
-    """Return why this machine must not write yet, "" where it may."""
-    if PRIMARY in _roles_elsewhere(name):  # DRBD itself allows that with allow-two-primaries
+def _find_obstacle(env: Mapping[str, str], name: str, state: DrbdState) -> str:
+    """Return why this node must not be promoted yet, or "" if it may be."""
+    if any(peer.role == PRIMARY for peer in state.peers):  # DRBD itself allows that with allow-two-primaries
         return f"{name} is primary on another node, and would be written to from two; there, run: drbdadm secondary {name}"
-    heard = [state for state in _ask("cstate", name) if state not in _AWAY]
-    hosts = {_short(host.get("name") or "") for host in _configured(name).iterfind("host")}
-    nodes = peers(env)
-    if not nodes and len(heard) < len(hosts) - 1:
+    config = read_config(name)
+    if sum(peer.is_connected for peer in state.peers) >= len(config.hosts) - 1:
+        return ""
+    members = read_members(env)
+    if not members.nodes:
         return (
             f"{name} is not connected, and no daemon here can tell whether another node writes to its data; run: "
             f"standfast up; or, where the other node is off: drbdadm primary {name}, and start the service again"
         )
-    online = [peer.name for peer in nodes if peer.online and not peer.local and _short(peer.name) in hosts]
-    if len(heard) >= len(online) or (_has_written_alone(name) and _was_primary(env, name)):
+    online = find_disconnected_nodes(config, state, members, os.uname().nodename)
+    if not online or (_has_written_alone(name) and _was_primary(env, name)):
         return ""
     return (
-        f"{name} is not connected to {' and '.join(online)}, which is up and may have newer data; mend the connection, see: "
+        f"{name} is not connected to {' and '.join(online)}, which is up and may have newer data; fix the connection, see: "
         f"drbdadm status {name}; or, where this node has the right data: drbdadm outdate {name} there, here drbdadm primary "
         f"{name}, and start the service again"
     )
 
 
-def _roles_elsewhere(name: str) -> tuple[str, ...]:
-    """Return what the other machines are: Primary, Secondary, or Unknown where they are not heard."""
-    roles = _ask("role", name)
-    if any("/" in role for role in roles):
-        return tuple(role.partition("/")[2] for role in roles)
-    told = must(("drbdsetup", "status", name, "--json"), package=PACKAGE)
-    try:
-        resources = from_json(told, tuple[_Resource, ...], bytes_max=REPORT_BYTES_MAX)
-    except UnreadableError as error:
-        raise OperationError(Exit.GENERIC, f"cannot read what drbdsetup says of {name}: {error}") from None
-    return tuple(connection.role for resource in resources for connection in resource.connections)
+def find_disconnected_nodes(
+    config: DrbdConfig, state: DrbdState, members: Members, hostname: str
+) -> list[str]:
+    """Return the other online nodes that may hold a copy to which DRBD is not connected.
+
+    A host that matches no node may be any node that no other host matches.
+    """
+    matches = {host: match_node(host, members.addresses, config.aliases) for host in config.hosts}
+    reached = (hostname, *(peer.name for peer in state.peers if peer.is_connected))
+    suspects = {node for host, node in matches.items() if not any(map(host.has_name, reached))}
+    if None in suspects:
+        suspects |= members.addresses.keys() - matches.values()
+    return [node.name for node in members.nodes if node.online and not node.local and node.name in suspects]
 
 
 def _has_written_alone(name: str) -> bool:
@@ -176,16 +145,12 @@ def _was_primary(env: Mapping[str, str], name: str) -> bool:
         return False
 
 
-def _short(host: str) -> str:
-    return host.partition(".")[0].lower()
-
-
 def _stop(env: Mapping[str, str], _out: TextIO) -> None:
     name = _resource(env)
     give_up = time.monotonic() + min(HOLD_S_MAX, time_left_s(env) / 2)
-    if PRIMARY not in _roles(name):
+    if not read_role(name).startswith(PRIMARY):
         return
-    while PRIMARY in _roles(name):
+    while read_role(name).startswith(PRIMARY):
         ended = call(("drbdadm", "secondary", name), package=PACKAGE)
         if ended.returncode != 0 and time.monotonic() > give_up:
             raise OperationError(
@@ -198,14 +163,50 @@ def _stop(env: Mapping[str, str], _out: TextIO) -> None:
         _note(env, name).write_text(_standing(env, name))
 
 
-def _status(env: Mapping[str, str], _out: TextIO) -> None:
+def _status(env: Mapping[str, str], out: TextIO) -> None:
     name = _resource(env)
-    if set(_roles(name)) != {PRIMARY}:
+    state = read_state(name)
+    if state is None or not state.is_primary:
         raise OperationError(Exit.NOT_RUNNING, f"{name} is not primary here")
+    _require_data(name, state)
+    if stale := [one for one in state.volumes if one.disk != UP_TO_DATE and not one.is_client]:
+        warn(out, f"{instance(env)}: {name} is {stale[0].describe()} and depends on its peer for data")
+    elif text := _describe_sole_copy(name, state):
+        warn(out, f"{instance(env)}: {text}")
+
+
+def _require_data(name: str, state: DrbdState) -> None:
+    """Raise OperationError if a volume has no complete copy within reach: reads from it fail."""
+    for volume in state.volumes:
+        if UP_TO_DATE not in (volume.disk, *volume.peer_disks):
+            text = (
+                f"{name} has no access to up-to-date data ({volume.describe()}); see: drbdadm status {name}"
+            )
+            raise OperationError(Exit.GENERIC, text)
+
+
+def _can_spare(env: Mapping[str, str], _out: TextIO) -> None:
+    name = _resource(env)
+    try:
+        state = read_state(name)
+    except OperationError as error:
+        if error.status is Exit.NOT_CONFIGURED:
+            return
+        raise
+    if state is not None and (text := _describe_sole_copy(name, state)):
+        raise OperationError(Exit.GENERIC, text)
+
+
+def _describe_sole_copy(name: str, state: DrbdState) -> str:
+    """Return a sentence if this node may hold the only current copy of a volume, otherwise ""."""
+    for volume in state.volumes:
+        if volume.disk in (UP_TO_DATE, "Consistent") and UP_TO_DATE not in volume.peer_disks:
+            return f"no connected peer has an up-to-date copy of {name} ({volume.describe()}); see: drbdadm status {name}"
+    return ""
 
 
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:
-    _configured(_resource(env))
+    read_config(_resource(env))
 
 
 _OPERATIONS = {
@@ -213,6 +214,7 @@ _OPERATIONS = {
     "stop": _stop,
     "status": _status,
     "monitor": _status,
+    "can-spare": _can_spare,
     "validate-all": _validate,
     "verify-all": _validate,
 }

@@ -64,6 +64,7 @@ class Surroundings(Struct, frozen=True, kw_only=True):
     starters: tuple[Starter, ...] = ()
     scripts: tuple[tuple[str, str], ...] = ()  # file of a script resource that cannot be run, and why
     samba: tuple[tuple[str, str], ...] = ()  # what keeps its users from moving with it, and the cure
+    drbd: tuple[Finding, ...] = ()
     mount_points: tuple[str, ...] = ()  # that are not there yet
     devices: tuple[Device, ...] = ()
     files: tuple[SecretFile, ...] = ()
@@ -81,6 +82,7 @@ def check_surroundings(seen: Surroundings) -> Iterator[Finding]:
         _check_starters,
         _check_scripts,
         _check_samba,
+        _check_drbd,
         _check_mounts,
         _check_devices,
         _check_files,
@@ -132,6 +134,10 @@ def _check_scripts(seen: Surroundings) -> Iterator[Finding]:
 def _check_samba(seen: Surroundings) -> Iterator[Finding]:
     for what, cure in seen.samba:
         yield Finding(Grade.WARNING, "samba", what, cure)
+
+
+def _check_drbd(seen: Surroundings) -> Iterator[Finding]:
+    yield from seen.drbd
 
 
 def _check_mounts(seen: Surroundings) -> Iterator[Finding]:

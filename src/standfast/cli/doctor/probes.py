@@ -16,6 +16,7 @@ from shlex import quote
 
 from msgspec import DecodeError, json
 
+from standfast.cli.doctor.drbd_checks import check_drbd
 from standfast.cli.doctor.fence_probe import look_at_devices
 from standfast.cli.doctor.machine_checks import Named, Narrow, SecretFile, Starter, Surroundings
 from standfast.cli.doctor.samba_users import samba_faults
@@ -64,6 +65,13 @@ def see_surroundings(
         addresses = tuple(pool.map(_address_of, names))
     devices, missing = look_at_devices(fence_devices(document.root), environ)
     resources = [element for rm in document.root.elements("rm") for element in walk(rm)]
+    resolved = dict(zip(names, addresses, strict=True))
+    nodes = {
+        node.name: [
+            found for name in (node.name, *(alt.name for alt in node.altnames)) if (found := resolved[name])
+        ]
+        for node in cluster.nodes
+    }
     return Surroundings(
         addresses=None if networks is None else tuple(one.partition("/")[0] for one in networks),
         names=tuple(
@@ -73,6 +81,7 @@ def see_surroundings(
         narrow=() if own is None else _narrow_ways(path, own.nodeid),
         scripts=tuple(script_faults(resources)),
         samba=tuple(samba_faults(resources)),
+        drbd=tuple(check_drbd(resources, nodes, search_path(environ))),
         mount_points=tuple(
             point
             for element in resources

@@ -1,0 +1,143 @@
+"""standfast drbd-fence-peer: the fence-peer handler for DRBD 8.4 and 9.
+
+With `fencing resource-and-stonith`, DRBD calls it before this host writes without a peer: when a primary loses the
+connection, and when a disconnected secondary is promoted. Exit status 7 lets it write. After its reboot, the fenced peer's
+disk is only Consistent, and this handler refuses such a caller. So a copy that has missed writes is never promoted.
+"""
+
+import argparse
+import os
+import sys
+import syslog
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TextIO
+
+from standfast.agents.cluster_members import Peer, read_members
+from standfast.agents.contract import BY_HAND_S_MAX, PROGRAM_PATH, Exit, OperationError, say
+from standfast.agents.programs import call, said
+from standfast.agents.storage.drbd_state import UP_TO_DATE, DrbdState, read_state, validate_name
+from standfast.command_wrapper import run_command
+from standfast.resources.drbd_config import HANDLER_WORD, DrbdHost, match_node, parse_aliases
+from standfast.wire.paths import PREFIX_VARIABLE
+
+PROGRAM = f"standfast {HANDLER_WORD}"
+FENCED = 7
+REFUSED = 1
+RECENT_S = 30  # a node fenced this recently cannot have rebooted, resynchronized and disconnected again
+RETRY_S = 2.0
+
+
+def main(argv: Sequence[str], environ: Mapping[str, str], err: TextIO) -> int:
+    """Run the handler and return its exit status. DRBD calls it only once, so on a primary it retries."""
+    aliases = _read_arguments(argv)
+    since_s, logged = time.time() - RECENT_S, ""
+    try:
+        name, host = _read_request(environ)
+        while True:
+            state = _read_fit_state(name, environ.get("DRBD_PEER_NODE_ID", ""))
+            obstacle = _fence_host(host, aliases, environ, since_s, is_primary=state.is_primary)
+            if not obstacle:
+                _log(err, f"{name}: {host.label} is fenced")
+                return FENCED
+            if not state.is_primary:
+                raise OperationError(Exit.GENERIC, f"{name} is not promoted: {obstacle}")
+            if obstacle != logged:
+                _log(err, f"{name} stays suspended: {obstacle}; retrying")
+                logged = obstacle
+            time.sleep(RETRY_S)
+    except OperationError as error:
+        _log(err, str(error))
+        return REFUSED
+
+
+def _read_arguments(argv: Sequence[str]) -> dict[str, str]:
+    parser = argparse.ArgumentParser(
+        prog=PROGRAM,
+        description="Fence the peer that DRBD has lost. DRBD runs this as its fence-peer handler.",
+        epilog="Exit status: 7 the peer is fenced, 1 it is not, 2 invalid arguments.",
+    )
+    parser.add_argument(
+        "aliases",
+        nargs="*",
+        metavar="HOST=NODE",
+        help="the node in cluster.conf for a DRBD host name or address",
+    )
+    words = parser.parse_args(argv).aliases
+    for word in words:
+        if not parse_aliases((word,)):
+            parser.error(f"{word!r} is not of the form HOST=NODE")
+    return parse_aliases(words)
+
+
+def _read_request(environ: Mapping[str, str]) -> tuple[str, DrbdHost]:
+    """Return the resource and the lost peer. DRBD 8.4 passes the peer's names, and 9 its node id."""
+    node_id = environ.get("DRBD_PEER_NODE_ID")
+    names = environ.get(f"DRBD_NODE_ID_{node_id}" if node_id else "DRBD_PEERS", "")
+    host = DrbdHost(tuple(names.split()), tuple(environ.get("DRBD_PEER_ADDRESS", "").split()))
+    if not environ.get("DRBD_RESOURCE") or not (host.names or host.addresses):
+        text = "the environment names no DRBD resource and peer; configure this command as DRBD's fence-peer handler"
+        raise OperationError(Exit.ARGUMENT, text)
+    return validate_name(environ["DRBD_RESOURCE"]), host
+
+
+def _read_fit_state(name: str, peer_id: str) -> DrbdState:
+    """Return the resource's state. Raises OperationError if this host has no reason or no right to fence."""
+    state = read_state(name)
+    if state is None:
+        raise OperationError(Exit.GENERIC, f"{name} is not up; no node is fenced")
+    if any(peer.is_connected and peer.node_id == peer_id for peer in state.peers):
+        raise OperationError(Exit.GENERIC, f"{name} is connected again; no node is fenced")
+    for volume in state.volumes:
+        if UP_TO_DATE not in (volume.disk, *volume.peer_disks):
+            text = f"{name} is {volume.describe()}, so its peer may have newer data; no node is fenced"
+            raise OperationError(Exit.GENERIC, text)
+    return state
+
+
+def _fence_host(
+    host: DrbdHost,
+    aliases: Mapping[str, str],
+    environ: Mapping[str, str],
+    since_s: float,
+    *,
+    is_primary: bool,
+) -> str:
+    """Make sure that the host was fenced after `since_s`. Returns why it was not, or "" on success."""
+    members = read_members(environ)
+    if not members.quorate:
+        return "this node is not in a quorate cluster; see: standfast status"
+    name = match_node(host, members.addresses, aliases)
+    peer = next((node for node in members.nodes if node.name == name and not node.local), None)
+    if peer is None:
+        text = f"DRBD's host {host.label} matches no other node in cluster.conf; no node is fenced"
+        raise OperationError(Exit.NOT_CONFIGURED, f"{text}. Add {host.label}=NODE to the handler's arguments")
+    if peer.victim:
+        return f"the cluster has not fenced {peer.name} yet"
+    if not peer.online and peer.membership.fenced_s >= since_s:
+        return ""
+    if peer.online and not is_primary:
+        return f"{peer.name} is online and may be primary; restore DRBD's connection"
+    return _fence_node(peer, environ)
+
+
+def _fence_node(peer: Peer, environ: Mapping[str, str]) -> str:
+    prefix = {PREFIX_VARIABLE: environ.get(PREFIX_VARIABLE, "")}
+    ended = call(
+        ("fence_node", "--", peer.name), package="standfast", environment=prefix, limit_s=BY_HAND_S_MAX
+    )
+    return said(ended) if ended.returncode else ""
+
+
+def _log(err: TextIO, text: str) -> None:
+    """The kernel discards a handler's output, so the text also goes to syslog."""
+    say(err, f"{PROGRAM}: {text}")
+    syslog.syslog(syslog.LOG_DAEMON | syslog.LOG_WARNING, text.encode(errors="replace").decode())
+
+
+if __name__ == "__main__":
+    # The kernel's PATH has only the system directories.
+    os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ.get('PATH') or PROGRAM_PATH}"
+    syslog.openlog(HANDLER_WORD)
+    sys.exit(run_command(PROGRAM, lambda _out, err: main(sys.argv[1:], os.environ, err)))

@@ -1,0 +1,58 @@
+"""Checks that DRBD's hosts can be matched to cluster nodes, and that DRBD fences a peer before it writes alone."""
+
+import os
+import shutil
+import subprocess
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from standfast.cli.doctor.findings import Finding, Grade
+from standfast.conf.document import Element
+from standfast.decoding import UnreadableError
+from standfast.resources.agent_call import AGENT_PATH
+from standfast.resources.drbd_config import HANDLER_WORD, DrbdConfig, match_node, parse_config
+
+ANSWER_S_MAX = 10.0
+_SETUP = f'set fencing resource-and-stonith and fence-peer "/usr/bin/standfast {HANDLER_WORD}" (docs/drbd.md)'
+
+
+def check_drbd(
+    resources: Sequence[Element], nodes: Mapping[str, Collection[str]], path: str
+) -> Iterator[Finding]:
+    """Yield findings for the DRBD resources in cluster.conf. `nodes` has each node's addresses; `path` is a search path."""
+    names = {name for one in resources if one.name.lower() == "drbd" and (name := one.get("resource"))}
+    if not names:
+        return
+    try:
+        ended = subprocess.run(
+            ("drbdadm", "dump-xml", "all"),
+            capture_output=True,
+            check=False,
+            env={**os.environ, "PATH": path},
+            stdin=subprocess.DEVNULL,
+            timeout=ANSWER_S_MAX,
+        )
+        configs = parse_config(ended.stdout.decode(errors="replace"))
+    except FileNotFoundError:
+        return  # the check of cluster.conf reports a missing drbdadm
+    except (OSError, subprocess.TimeoutExpired, UnreadableError):
+        yield Finding(Grade.WARNING, "drbd", "its configuration cannot be read", "see: drbdadm dump")
+        return
+    for name in sorted(names & configs.keys()):
+        yield from _check_resource(name, configs[name], nodes)
+
+
+def _check_resource(name: str, config: DrbdConfig, nodes: Mapping[str, Collection[str]]) -> Iterator[Finding]:
+    for host in config.hosts:
+        if match_node(host, nodes, config.aliases) is None:
+            yield Finding(
+                Grade.ERROR if HANDLER_WORD in config.handler else Grade.WARNING,
+                "drbd",
+                f"{name}: host {host.label} matches no node by name or address, so it cannot be fenced for DRBD",
+                f"add {host.label}=NODE to the arguments of the handler standfast {HANDLER_WORD}",
+            )
+    if config.fencing != "resource-and-stonith" or not config.handler:
+        what = f"{name}: a failover while DRBD is disconnected can promote stale data"
+        yield Finding(Grade.WARNING, "drbd", what, _SETUP)
+    elif not shutil.which(config.handler[0], path=AGENT_PATH):
+        what = f"{name}: the fence-peer handler {config.handler[0]} is not installed"
+        yield Finding(Grade.ERROR, "drbd", what, _SETUP)

@@ -1,0 +1,34 @@
+"""What `standfast doctor` reports about DRBD's configuration."""
+
+from pathlib import Path
+
+import pytest
+
+from standfast.cli.doctor.drbd_checks import check_drbd
+from standfast.conf.parse import parse
+
+DRBDADM = """#!/bin/sh
+echo '<config><common><section name="net"><option name="fencing" value="{}"/></section>
+<section name="handlers"><option name="fence-peer" value="{}"/></section></common>
+<resource name="r0"><host name="a"><address>10.0.0.1</address></host><host name="b"/></resource>
+<resource name="unmanaged"><host name="c"/></resource></config>'
+"""
+
+
+@pytest.mark.parametrize(
+    ("fencing", "handler", "expected"),
+    [
+        ("resource-and-stonith", "/bin/true drbd-fence-peer b=b-priv", []),
+        ("resource-and-stonith", "/bin/true drbd-fence-peer", [("error", "host b matches no node")]),
+        ("resource-and-stonith", "/no/rhcs_fence", [("warning", "host b"), ("error", "is not installed")]),
+        ("resource-only", "/bin/true drbd-fence-peer b=b-priv", [("warning", "stale data")]),
+        ("<", "", [("warning", "cannot be read")]),
+    ],
+)
+def test_findings(tmp_path: Path, fencing: str, handler: str, expected: list[tuple[str, str]]) -> None:
+    (tmp_path / "drbdadm").write_text(DRBDADM.format(fencing, handler))
+    (tmp_path / "drbdadm").chmod(0o755)
+    resources = list(parse("c", b'<cluster><drbd resource="r0"/></cluster>').root.elements("drbd"))
+    findings = check_drbd(resources, {"a-priv": ["10.0.0.1"], "b-priv": []}, str(tmp_path))
+    for finding, (grade, text) in zip(findings, expected, strict=True):
+        assert (finding.grade, text in finding.what) == (grade, True)

@@ -1,0 +1,119 @@
+"""A DRBD resource as `drbdadm dump-xml` prints it, and which cluster node each of its hosts is.
+
+DRBD names a host by `uname -n`, or only by its address if it is `floating`. Neither has to be the name in cluster.conf.
+Pure.
+"""
+
+import shlex
+from collections.abc import Collection, Iterable, Mapping
+from ipaddress import ip_address
+from xml.etree import ElementTree
+
+from msgspec import Struct
+
+from standfast.decoding import UnreadableError
+
+HANDLER_WORD = "drbd-fence-peer"
+CONFIG_BYTES_MAX = 4 * 1024 * 1024
+
+
+class DrbdHost(Struct, frozen=True):
+    """One `on` or `floating` section."""
+
+    names: tuple[str, ...]
+    addresses: tuple[str, ...]
+
+    @property
+    def label(self) -> str:
+        """Its name for messages and for a HOST=NODE argument."""
+        return next(iter((*self.names, *self.addresses)), "unnamed")
+
+    def has_name(self, name: str) -> bool:
+        """Whether `name` is one of its host names, ignoring case and domain."""
+        return _normalize(name) in map(_normalize, self.names)
+
+
+class DrbdConfig(Struct, frozen=True, kw_only=True):
+    """One resource. `fencing` is its fencing policy, and `handler` the command line of its fence-peer handler."""
+
+    hosts: tuple[DrbdHost, ...]
+    minors: tuple[str, ...]
+    fencing: str
+    handler: tuple[str, ...]
+
+    @property
+    def aliases(self) -> dict[str, str]:
+        """The HOST=NODE arguments of our fence-peer handler."""
+        return parse_aliases(self.handler) if HANDLER_WORD in self.handler else {}
+
+
+def parse_config(text: str) -> dict[str, DrbdConfig]:
+    """Return the resources in the output of `drbdadm dump-xml`, by name. Raises UnreadableError."""
+    if len(text) > CONFIG_BYTES_MAX:
+        raise UnreadableError(f"it is longer than {CONFIG_BYTES_MAX} bytes")
+    try:
+        root = ElementTree.fromstring(text)
+    except (ElementTree.ParseError, ValueError) as error:
+        raise UnreadableError(str(error)) from None
+    return {
+        resource.get("name", ""): DrbdConfig(
+            hosts=tuple(_read_host(host, resource) for host in resource.iterfind("host")),
+            minors=tuple(device.get("minor", "") for device in resource.iter("device")),
+            fencing=_read_option(root, resource, "fencing"),
+            handler=_split_command(_read_option(root, resource, "fence-peer")),
+        )
+        for resource in root.iter("resource")
+    }
+
+
+def parse_aliases(words: Iterable[str]) -> dict[str, str]:
+    """Return the node for each host among the words of the form HOST=NODE."""
+    pairs = (word.partition("=") for word in words)
+    return {_normalize(host): node for host, _, node in pairs if host and node}
+
+
+def match_node(
+    host: DrbdHost, nodes: Mapping[str, Collection[str]], aliases: Mapping[str, str]
+) -> str | None:
+    """Return the node that a DRBD host is, or None if no node or several match.
+
+    `nodes` has the addresses of each node by name. An alias takes precedence over the name, and the name over an address.
+    """
+    keys = [_normalize(key) for key in (*host.names, *host.addresses)]
+    named = [aliases[key] for key in keys if key in aliases]
+    names = [name.lower() for name in named or host.names]
+    found = [node for node in nodes if node.lower() in names] or [
+        node for node in nodes if _normalize(node) in map(_normalize, names)
+    ]
+    if not found and not named:
+        found = [node for node in nodes if any(_normalize(one) in keys for one in (node, *nodes[node]))]
+    return found[0] if len(found) == 1 else None
+
+
+def _normalize(name: str) -> str:
+    """Return an address in its canonical form, or a host name in lower case without its domain."""
+    try:
+        return str(ip_address(name))
+    except ValueError:
+        return name.partition(".")[0].lower()
+
+
+def _read_host(host: ElementTree.Element, resource: ElementTree.Element) -> DrbdHost:
+    """DRBD 9 may have a host's addresses only in the `connection` sections."""
+    names = tuple(host.get("name", "").split())
+    ends = (end for end in resource.iterfind("connection//host") if end.get("name") in names)
+    addresses = (end.findtext("address", "").strip() for end in (host, *ends))
+    return DrbdHost(names, tuple(dict.fromkeys(one for one in addresses if one not in ("", "(null)"))))
+
+
+def _read_option(root: ElementTree.Element, resource: ElementTree.Element, name: str) -> str:
+    path = f"//option[@name='{name}']"
+    options = (*resource.iterfind(f".{path}"), *root.iterfind(f"common{path}"))
+    return options[0].get("value", "") if options else ""
+
+
+def _split_command(line: str) -> tuple[str, ...]:
+    try:
+        return tuple(shlex.split(line))
+    except ValueError:
+        return tuple(line.split())
