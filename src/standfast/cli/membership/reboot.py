@@ -1,15 +1,21 @@
 """standfast reboot: restarts this machine in order, so that its services go elsewhere first. It is for consoles."""
 
 import subprocess
+import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
+from standfast.cli.client import daemon_of
 from standfast.cli.options import read_arguments
+from standfast.cli.services.objections import ask_objections, render_warnings
+from standfast.errors import UnreachableError
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast reboot"
 BOOTED = Path("/run/systemd/system")  # there where systemd is the machine's first process
+CANCEL_S = 10  # how long an operator at a terminal has to react to a warning
 
 USAGE = """\
 usage: standfast reboot
@@ -34,6 +40,7 @@ def main(
             f"{PROGRAM}: systemd does not rule this machine; run standfast down, then restart it by hand\n"
         )
         return 1
+    warn_if_needed(environ, err)
     # It asks logind, whose lock the daemon holds until the node has left: docs/running.md.
     try:
         status = subprocess.run(["systemctl", "reboot"], check=False, env=dict(environ)).returncode
@@ -43,3 +50,14 @@ def main(
     if status == 0:
         out.write("This machine restarts as soon as its services have gone.\n")
     return status
+
+
+def warn_if_needed(environ: Mapping[str, str], err: TextIO) -> None:
+    """Warn if a resource cannot spare this node. A node without a daemon reboots without asking."""
+    with suppress(UnreachableError):
+        objections = ask_objections(daemon_of(environ))
+        err.write(render_warnings(objections, "this node"))
+        if objections and err.isatty():
+            err.write(f"Rebooting in {CANCEL_S} s; press Ctrl-C to cancel.\n")
+            err.flush()
+            time.sleep(CANCEL_S)

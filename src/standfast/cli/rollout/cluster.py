@@ -2,8 +2,10 @@
 
 from standfast.cli.client import Ask, status_in
 from standfast.cli.rollout import machine, obstacles
+from standfast.cli.services.objections import ask_objections
 from standfast.errors import StandfastError, UnreachableError
 from standfast.wire.control import Answer, DrainNode, Failure, GetStatus, Moves, Status
+from standfast.wire.objections import Objection
 from standfast.wire.rollout import GetRollout, RolloutCall, RolloutOrder, RolloutStanding
 
 ANSWER_S_MAX = 60.0  # the plan of a cluster with thousands of services takes a while
@@ -44,6 +46,10 @@ class Cluster:
         return obstacles.others_out(self.status(), order, name) or obstacles.quorum_lost(
             standing, name, device_votes=votes
         )
+
+    def ask_resources(self, name: str, order: RolloutOrder) -> tuple[Objection, ...]:
+        """Return why resources cannot spare this node, except those of services that the order allows to be down."""
+        return tuple(one for one in ask_objections(self._ask, name) if one.service not in order.may_stop)
 
     def obstacle(self, name: str, order: RolloutOrder) -> str:
         """Return why this node cannot be taken out now."""

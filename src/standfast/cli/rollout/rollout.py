@@ -16,6 +16,7 @@ from standfast.cli.rollout.cluster import Cluster
 from standfast.cli.rollout.follow import follow, render_end, render_order
 from standfast.cli.services.clustat_text import printable
 from standfast.cli.services.drain import render_plan
+from standfast.cli.services.objections import render_warnings
 from standfast.command_wrapper import INTERRUPTED
 from standfast.errors import StandfastError, UnreachableError
 from standfast.wire.control import Status
@@ -184,6 +185,7 @@ def _begin(cluster: Cluster, order: RolloutOrder, given: Mapping[str, str], out:
         for name in order.nodes:
             plan = cluster.drain(name, drained=True, plan=True)
             out.write(render_plan("drain", name, plan) if plan.moves else f"{name}: no services\n")
+            out.write(render_warnings(cluster.ask_resources(name, order), name))
         return 0
     rollout = cluster.rollout(BeginRollout(order)).rollout
     if rollout is None or rollout.order.id != order.id:

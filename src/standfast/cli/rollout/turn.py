@@ -31,6 +31,7 @@ from standfast.wire.rollout import (
 )
 
 PAUSE_S = 0.3  # between two looks
+OBJECTION_PAUSE_S = 2.0  # before resources that need this node are asked again
 SHOW_S = 3.0  # between two pieces of the command's output
 ALONE_S_MAX = 120.0  # without a daemon that answers; the next daemon starts the program again
 MOVES_NAMED = 5
@@ -104,6 +105,8 @@ class Turn:
         if found := obstacles.unrest(status) or self._cluster.obstacle(self._name, rollout.order):
             self._await(rollout, found)
             return
+        if not self._check_spared(rollout):
+            return
         failed = machine.failed_units() if self._has_systemd else ()
         unfinished = machine.unfinished_packages() if self._has_systemd else ()
         note = replace(note, failed_units=failed, unfinished_packages=unfinished)
@@ -113,7 +116,13 @@ class Turn:
 
     def _empty(self, rollout: Rollout, note: TurnNote) -> None:
         if self._moves is None:
+            if not self._is_drained() and (found := self._cluster.obstacle(self._name, rollout.order)):
+                self._await(rollout, found)  # the rollout was continued after its drain had been lifted
+                return
             self._moves = self._cluster.drain(self._name, drained=True).moves
+        if not self._is_drained():
+            self._stop(rollout, "its drain was lifted; so it takes services again", RolloutPhase.WAITING)
+            return
         status = self._cluster.status()
         here = (f"{name} is still here" for name in obstacles.running(status, on=self._name))
         if found := obstacles.unrest(status) or next(here, ""):
@@ -125,6 +134,8 @@ class Turn:
         ):
             self._cluster.drain(self._name, drained=False)
             self._stop(rollout, f"{found}; so it takes services again", RolloutPhase.WAITING)
+        elif not self._check_spared(rollout):
+            return
         elif rollout.order.unit:
             self._advance(rollout, RolloutPhase.RUNNING, f"{rollout.order.unit} may run")
         elif rollout.order.command and note.status != 0:
@@ -191,7 +202,7 @@ class Turn:
             pass
         elif found := self._cluster.needs(self._name, rollout.order):
             self._await(rollout, found)
-        else:
+        elif self._check_spared(rollout):
             said = io.StringIO()
             self._is_rebooting = reboot.main((), self._environ, said, said) == 0
             if not self._is_rebooting:
@@ -238,6 +249,17 @@ class Turn:
             self._stop(rollout, f"{astray[0]} does not run on it any more; see: standfast why {astray[0]}")
         else:
             self._advance(rollout, RolloutPhase.DONE, "done")
+
+    def _is_drained(self) -> bool:
+        return any(node.local and node.drained for node in self._cluster.status().nodes)
+
+    def _check_spared(self, rollout: Rollout) -> bool:
+        """Return whether the resources can spare this node. If not, report what the rollout waits for."""
+        objections = self._cluster.ask_resources(self._name, rollout.order)
+        if objections:
+            self._await(rollout, objections[0].describe(self._name))
+            time.sleep(OBJECTION_PAUSE_S)
+        return not objections
 
     def _await(self, rollout: Rollout, text: str) -> None:
         if rollout.awaits != text[:LINE_CHARS_MAX]:

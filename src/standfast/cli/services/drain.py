@@ -8,10 +8,12 @@ from collections.abc import Sequence
 from typing import TextIO
 
 from msgspec import json
+from msgspec.structs import replace
 
 from standfast.cli.client import Ask
 from standfast.cli.options import read_arguments
 from standfast.cli.services.clustat_text import printable
+from standfast.cli.services.objections import ask_objections, render_warnings
 from standfast.command_wrapper import INTERRUPTED
 from standfast.errors import UnreachableError
 from standfast.wire.control import Answer, DrainNode, Failure, GetStatus, Move, Moves, ServiceStatus, Status
@@ -44,13 +46,19 @@ def main(word: str, argv: Sequence[str], ask: Ask, out: TextIO, err: TextIO) -> 
         plan = ask(call, timeout_s=ANSWER_S_MAX)
         if not isinstance(plan, Moves):
             return _failed(program, plan, err)
+        if call.drained:
+            plan = replace(plan, objections=ask_objections(ask, call.nodename))
         out.write(
             json.encode(plan).decode() + "\n" if "--json" in names else render_plan(word, rest[0], plan)
         )
         out.flush()
+        err.write(render_warnings(plan.objections, call.nodename))
         if names.keys() & {"-n", "--plan"}:
             return 0
-        done = ask(DrainNode(nodename=call.nodename, drained=call.drained))
+        done = ask(
+            DrainNode(nodename=call.nodename, drained=call.drained),
+            progress=lambda text: print(printable(text), file=err),
+        )
         if not isinstance(done, Moves):
             return _failed(program, done, err)
         return _follow(done.moves, ask, err if "--json" in names else out)

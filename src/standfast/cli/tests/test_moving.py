@@ -20,6 +20,7 @@ from standfast.wire.control import (
     OperateService,
     PlanOperation,
 )
+from standfast.wire.objections import GetObjections, Objections
 from standfast.wire.operations import Code, Operation
 
 HTTP = ServiceName("service:VirtualHTTP")
@@ -41,6 +42,7 @@ def drained(daemon: Answers, *argv: str, word: str = "drain") -> tuple[int, str,
 def test_node_is_drained_with_a_plan_first_and_each_service_told() -> None:
     daemon = Answers(
         AWAY,
+        Failure(code="call-unreadable", text="a daemon of an earlier release"),
         AWAY,
         seen(service(HTTP, "stopping", "vapp1"), service(MAIL, "stopped", None, "nobody")),
         seen(service(HTTP, "started", "vapp2"), service(MAIL, "stopped", None, "nobody")),
@@ -56,29 +58,30 @@ def test_node_is_drained_with_a_plan_first_and_each_service_told() -> None:
         ),
         "",
     )
-    assert daemon.asked[:2] == [
+    assert daemon.asked[:3] == [
         DrainNode(nodename="vapp1", drained=True, plan=True),
+        GetObjections("vapp1"),
         DrainNode(nodename="vapp1", drained=True),
     ]
 
 
 def test_plan_says_what_moves_without_an_interruption() -> None:
     plan = Moves((Move(service=GUEST, source="vapp1", target="vapp2", because="while it runs"),))
-    _, out, _ = drained(Answers(plan), "-n", "vapp1")
+    _, out, _ = drained(Answers(plan, Objections()), "-n", "vapp1")
     assert out.splitlines()[-1] == "  vm:guest1  vapp1 -> vapp2, while it runs"
 
 
 def test_plan_tells_whom_it_interrupts_elsewhere_and_does_not_count_them() -> None:
     text = "it is stopped until service:db runs again"
     plan = Moves((AWAY.moves[0], Move(service=MAIL, source="vapp2", target="vapp2", because=text)))
-    _, out, _ = drained(Answers(plan), "-n", "VAPP1")
+    _, out, _ = drained(Answers(plan, Objections()), "-n", "VAPP1")
     assert out == f"VAPP1: 1 service\n  service:VirtualHTTP  vapp1 -> vapp2\n  service:mail         {text}\n"
 
 
 def test_service_that_is_stopped_on_its_way_has_not_come_to_rest() -> None:
     plan = Moves(AWAY.moves[:1])
     on_its_way = replace(service(HTTP, "stopped", None), under_way=True)
-    daemon = Answers(plan, plan, seen(on_its_way), seen(service(HTTP, "started", "vapp2")))
+    daemon = Answers(plan, Objections(), plan, seen(on_its_way), seen(service(HTTP, "started", "vapp2")))
     status, out, _ = drained(daemon, "vapp1")
     assert (status, out.splitlines()[-1]) == (0, "service:VirtualHTTP runs on vapp2")
 
@@ -86,14 +89,14 @@ def test_service_that_is_stopped_on_its_way_has_not_come_to_rest() -> None:
 def test_service_that_could_not_start_elsewhere_is_a_failure() -> None:
     failed = seen(service(HTTP, "failed", None, "stop failed"))
     plan = Moves(AWAY.moves[:1])
-    status, out, _ = drained(Answers(plan, plan, failed), "vapp1")
+    status, out, _ = drained(Answers(plan, Objections(), plan, failed), "vapp1")
     assert (status, out.splitlines()[-1]) == (1, "service:VirtualHTTP is failed: stop failed")
 
 
 def test_service_that_is_configured_no_more_is_not_waited_for() -> None:
     plan = Moves(AWAY.moves[:1])
     gone = seen(service(MAIL, "started", "vapp2"))
-    status, out, _ = drained(Answers(plan, plan, gone), "vapp1")
+    status, out, _ = drained(Answers(plan, Objections(), plan, gone), "vapp1")
     assert (status, out.splitlines()[-1]) == (0, "  service:VirtualHTTP  vapp1 -> vapp2")
 
 

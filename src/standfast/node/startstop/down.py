@@ -6,6 +6,7 @@ import shutil
 import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import TextIO
 from urllib.parse import unquote
 
@@ -35,9 +36,11 @@ from standfast.node.startstop.daemon_call import (
     find_running,
     is_leaving,
 )
+from standfast.node.startstop.expiring_decisions import list_expiring_decisions
 from standfast.node.startstop.service_manager import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, service_manager
 from standfast.node.startstop.steps import Step, Steps
 from standfast.wire.control import Acknowledged, Failure, LeaveCluster
+from standfast.wire.objections import CALL_S_MAX, GetObjections, Objections
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast down"
@@ -174,8 +177,12 @@ class _Stop:
     def _leave(self, daemon: DaemonProcess, step: Step) -> None:
         """Ask the daemon to leave, and wait until it has ended. Raises StandfastError."""
         path = self._place.control_socket
-        if ask_status(path) is None:
+        status = ask_status(path)
+        if status is None:
             return  # it is ending already
+        for line in list_expiring_decisions(status):
+            step.note(line)
+        self._warn_if_needed(step)
         try:
             answer = converse(
                 path,
@@ -203,6 +210,14 @@ class _Stop:
                 f"standfast down --force",
                 code="daemon-stays",
             )
+
+    def _warn_if_needed(self, step: Step) -> None:
+        """Warn if a resource cannot spare this node. The node stops whatever the answer is, or without one."""
+        limit_s = STATUS_S_MAX if self._options.force else CALL_S_MAX
+        with suppress(UnreachableError, OSError):
+            answer = converse(self._place.control_socket, GetObjections(), limit_s=limit_s)
+            for objection in answer.objections if isinstance(answer, Objections) else ():
+                step.note(f"warning: {objection.describe('this node')}")
 
     def _await_end(self, daemon: DaemonProcess, meanwhile: Callable[[], None] = lambda: None) -> bool:
         """Wait until the daemon that leaves has ended; False where it does not leave, or not any more."""
