@@ -28,11 +28,10 @@ def open_trial(
     counts: Counter[str],
     interrupt: Event,
     echo: Callable[[str], None],
-    parent: Path = Path("/tmp"),
 ) -> Iterator[Trial]:
     """Boot the seed's cluster and wait for its servers.
 
-    A Violation leaves the block with the sequence as a note, and with the logs kept in a directory below `parent`.
+    A Violation leaves the block with the sequence as a note, and with the logs kept in a directory below /tmp.
     """
     transcript = Transcript(echo)
     with tempfile.TemporaryDirectory(prefix="sf-torture-", dir="/tmp") as directory:
@@ -57,7 +56,7 @@ def open_trial(
                 yield trial
             except Violation as violation:
                 transcript.add_line(f"VIOLATION: {violation}")
-                kept = Path(tempfile.mkdtemp(prefix=f"torture-seed-{seed}-", dir=parent))
+                kept = Path(tempfile.mkdtemp(prefix=f"torture-seed-{seed}-", dir="/tmp"))
                 _keep_evidence(trial, transcript, kept)
                 violation.add_note("\n".join((*transcript.lines, f"Logs and configurations: {kept}")))
                 raise
