@@ -14,6 +14,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 from msgspec import Struct
 
 from standfast.resources.real_servers import parse_servers
+from standfast.wire.agent_calls import PACKET_BYTES_MAX
 
 WAIT_S_MAX = 3600
 PORT_MAX = 65535
@@ -51,7 +52,10 @@ def find_invalid_values(kind: str, values: Mapping[str, str]) -> list[InvalidVal
     found = []
     for name, rule in RULES.get(kind, {}).items():
         if text := values.get(name):
-            if reason := rule.check(name, text, values):
+            if len(text) >= PACKET_BYTES_MAX:  # it cannot reach the agent, and shlex takes quadratic time
+                reason = f"{name} is too long; all parameters together must fit in {PACKET_BYTES_MAX} bytes"
+                found.append(InvalidValue(name, rule.role, reason))
+            elif reason := rule.check(name, text, values):
                 found.append(InvalidValue(name, rule.role, reason))
         elif rule.is_required:
             found.append(InvalidValue(name, rule.role, f'{kind} has no {name}; add {name}="..."'))
