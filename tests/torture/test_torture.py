@@ -1,0 +1,29 @@
+"""A short torture run on each kind of machine."""
+
+from collections import Counter
+from threading import Event
+
+import pytest
+from tests.corosync.storm_lab import need_corosync
+from tests.corosync.waiting import WAIT_S_MAX
+from tests.torture.judge import Violation
+from tests.torture.seeds import open_trial, run_rounds
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+
+
+# Both seeds edit services and crash servers. Seed 8 adds a failed start, and seed 63 a power loss.
+@pytest.mark.parametrize("seed", [8, 63])
+def test_round_passes_and_a_second_copy_of_a_server_is_detected(seed: int) -> None:
+    need_corosync()
+    counts = Counter[str]()
+    with open_trial(seed, counts, Event(), lambda _line: None) as trial:
+        launches = counts["launch"]
+        run_rounds(trial, seed, 1, counts)
+        assert counts["launch"] > launches
+
+        server = f"version-{trial.expected.acknowledged}"
+        for node in trial.names:
+            trial.start_command(node, node, f"{trial.workload.directory}/server {server}")
+        with pytest.raises(Violation, match=f"ran twice: {server}"):
+            trial.watch(WAIT_S_MAX)
