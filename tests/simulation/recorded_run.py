@@ -10,8 +10,7 @@ from msgspec.structs import replace
 from standfast.cluster.recording import Fingerprint, encode
 from standfast.simulation import daemon_recordings as tapes
 from standfast.simulation.chronicle import Acknowledged, Activated, Folded, Staged, Step, Taken
-from standfast.simulation.run import run_world
-from standfast.simulation.scenario import draw_scenario
+from standfast.simulation.run import Kind, run_world, scenario_of
 from standfast.simulation.world import World
 
 
@@ -42,7 +41,7 @@ def main() -> None:
 def played(seed: int) -> tuple[World, tuple[tapes.Reel, ...]]:
     """Run a seed while a tape runs along."""
     tape = tapes.Tape()
-    world = World(draw_scenario(seed), keep_log=True, tape=tape)
+    world = World(scenario_of(seed, Kind.ANY if seed % 3 else Kind.STRUCTURE), keep_log=True, tape=tape)
     run_world(world)
     return world, tape.reels()
 

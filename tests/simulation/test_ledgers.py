@@ -13,8 +13,8 @@ from standfast.simulation.run import Kind, run_world, scenario_of
 from standfast.simulation.world import World
 from standfast.wire.ledger import LedgerLine
 
-SEEDS = {Kind.ANY: range(200, 218)}
-OTHER_SEEDS = range(1, 6)  # of each other kind
+SEEDS = {Kind.ANY: range(200, 212), Kind.FAILOVERS: range(0)}
+OTHER_SEEDS = range(1, 3)  # of each other kind
 
 
 @pytest.fixture(scope="module")

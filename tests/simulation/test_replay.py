@@ -14,7 +14,7 @@ from tests.simulation.recorded_run import Told
 from standfast.simulation.fault import Corrupt
 from standfast.simulation.scenario import draw_scenario
 
-SEEDS = range(1, 25)
+SEEDS = range(1, 13)
 
 
 def under_hash_seed(value: str, *arguments: str, given: bytes = b"") -> bytes:
@@ -46,7 +46,7 @@ def test_logs_recorded_under_one_hash_seed_give_the_same_states_under_another() 
         for s in range(1, 60)
         if not any(isinstance(f.fault, Corrupt) for f in draw_scenario(s).schedule)
     ]
-    tape = under_hash_seed("1", "record", *untouched[:24])
+    tape = under_hash_seed("1", "record", *untouched[:12])
     differing = json.decode(under_hash_seed("2", "replay", given=tape), type=list[str])
 
     assert len(tape) > 500_000

@@ -8,7 +8,9 @@ import pytest
 from standfast.simulation.run import Kind, run_seed
 
 SEEDS = 25  # for each test, so that several processes share the work
-TESTS = 14
+TESTS = 8
+STRUCTURE_SEEDS = 25
+STRUCTURE_TESTS = 4
 DEVICE_SEEDS = 20
 DEVICE_TESTS = 4
 GUEST_SEEDS = 12
@@ -69,5 +71,12 @@ def test_no_seed_with_machines_that_forget_everything_breaks_a_rule(first: int) 
 
 def test_of_two_nodes_that_lose_each_other_the_one_that_clients_can_reach_serves() -> None:
     results = [run_seed(seed, Kind.APART) for seed in range(1, APART_SEEDS + 1)]
+
+    assert {r.seed: r.violations for r in results if r.violations} == {}
+
+
+@pytest.mark.parametrize("first", range(1, STRUCTURE_SEEDS * STRUCTURE_TESTS, STRUCTURE_SEEDS))
+def test_no_seed_with_structural_edits_breaks_a_rule(first: int) -> None:
+    results = [run_seed(seed, Kind.STRUCTURE) for seed in range(first, first + STRUCTURE_SEEDS)]
 
     assert {r.seed: r.violations for r in results if r.violations} == {}

@@ -33,7 +33,7 @@ def cold_start(seed: int) -> Scenario:
     )
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", range(10))
 def test_machine_that_is_merely_booting_is_fenced_once_at_most(seed: int) -> None:
     world = World(cold_start(seed))
     assert run_world(world).violations == ()

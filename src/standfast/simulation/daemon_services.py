@@ -12,6 +12,7 @@ from standfast.cluster.participant_events import CheckFailed, Event, WorkEnded
 from standfast.conf.model import Cluster, ClusterNode, Recovery
 from standfast.ids import ServiceName
 from standfast.node.agents import installed_agents
+from standfast.node.control.status_line import is_leaving
 from standfast.node.daemon.service_care import ServiceCare
 from standfast.node.fencing.devices import Done
 from standfast.node.services.gate import Gate
@@ -72,7 +73,7 @@ class DaemonServices:
                 world.chronicle.append(Began(world.time.now_ms, machine.nodeid, task.service, start=False))
             case ChangeService():
                 world.chronicle.append(Changed(world.time.now_ms, machine.nodeid, task.service))
-            case InitializeService():
+            case InitializeService() if not is_leaving(self._daemon.participant):
                 world.agents.start_by_hand(machine, self._daemon.participant.session.config, task.service)
             case _:
                 pass

@@ -115,12 +115,20 @@ def no_unfenced_recovery(history: Sequence[Step]) -> Verdict:
     """S5: what was on a machine that lost power starts elsewhere only after its fencing, an override, or its return."""
     there: dict[NodeId, set[ServiceName]] = {}
     left: dict[NodeId, set[ServiceName]] = {}
+    cut_off: set[NodeId] = set()
     for step in history:
         match step:
             case Became(truth=None):
                 there.get(step.nodeid, set()).discard(step.service)
             case Became():
                 there.setdefault(step.nodeid, set()).add(step.service)
+            case AccessCut():
+                cut_off.add(step.nodeid)
+            case AccessBack():
+                cut_off.discard(step.nodeid)
+            case PowerOff() if step.nodeid in cut_off:  # it was fenced already
+                cut_off.discard(step.nodeid)
+                there.pop(step.nodeid, None)
             case PowerOff():
                 left.setdefault(step.nodeid, set()).update(there.pop(step.nodeid, set()))
             case FenceEnded(ok=True) | Overridden():
