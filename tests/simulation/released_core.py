@@ -15,7 +15,7 @@ from standfast.cluster.entry import decode, encode
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_effects import Effect, Send
-from standfast.cluster.participant_events import Delivered, Event
+from standfast.cluster.participant_events import Delivered, Event, StockTaken, WorkDelayed, WorkEnded
 from standfast.cluster.replica import Identity, Session
 from standfast.cluster.state import ClusterState, digest
 from standfast.conf.model import Cluster
@@ -38,6 +38,8 @@ class ReleasedParticipant(Participant, frozen=True, kw_only=True):
     """A participant of an earlier release (`real`), mirrored in the checkout's records."""
 
     real: Any
+    slow_probes: frozenset[str] = frozenset()
+    stock: StockTaken | None = None  # withheld from the core while there are slow probes
 
 
 class ReleasedCore:
@@ -69,7 +71,8 @@ class ReleasedCore:
         self, node: Participant, event: Event, local_ms: int, wall_s: int
     ) -> tuple[Participant, tuple[Effect, ...]]:
         assert isinstance(node, ReleasedParticipant)
-        theirs = self._convert_event(event)
+        node, due = _await_slow_probes(node, event)
+        theirs = None if due is None else self._convert_event(due)
         if theirs is None:
             return node, ()
         real, effects = self._core.step(node.real, theirs, local_ms, wall_s)
@@ -116,6 +119,25 @@ class ReleasedCore:
         return replace(
             node, session=replace(node.session, **changes), own_work=replace(node.own_work, **work), real=real
         )
+
+
+def _await_slow_probes(node: ReleasedParticipant, event: Event) -> tuple[ReleasedParticipant, Event | None]:
+    """Report the startup inventory only after all probes have ended, as the daemons of protocols 1 and 2 do."""
+    match event:
+        case WorkDelayed() if node.stock is None:
+            return replace(node, slow_probes=node.slow_probes | {event.service}), None
+        case StockTaken():
+            node = replace(node, stock=event)
+        case WorkEnded(service=service) if service in node.slow_probes:
+            stock = node.stock
+            if event.runs:
+                stock = replace(stock, running=(*stock.running, service))
+            elif not event.ok:
+                stock = replace(stock, broken=(*stock.broken, service))
+            node = replace(node, stock=stock, slow_probes=node.slow_probes - {service})
+        case _:
+            return node, event
+    return node, None if node.slow_probes else node.stock
 
 
 def _convert(value: object, kind: Any) -> Any:
