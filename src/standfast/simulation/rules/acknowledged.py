@@ -30,7 +30,7 @@ from standfast.wire.operations import Code, Operation
 def one_config(history: Sequence[Step]) -> Verdict:
     """S3: an acknowledged update is on the disk of every member that was there, stays there, and is never lost.
 
-    In two-node mode each half may go on without the other, so an update may be lost with the half that had it. A person
+    In two-node mode each half may go on without the other, and the higher version replaces the other. A person
     who puts a file on a disk past the daemon may lose one, too, or give one number to two files. So may machines without
     a disk that lose their power, when half of the others never had it.
     """
@@ -87,7 +87,7 @@ def one_config(history: Sequence[Step]) -> Verdict:
                     return broken("S3", step.at_ms, text)
             case Settled():
                 behind = next((n for n, version in sorted(active.items()) if version < newest), None)
-                if behind is not None and not (two_node or restored):
+                if behind is not None and not restored:
                     text = f"node {behind} uses version {active[behind]}, but {newest} was acknowledged"
                     return broken("S3", step.at_ms, text)
             case _:

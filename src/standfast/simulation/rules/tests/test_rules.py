@@ -222,7 +222,7 @@ DONE = Acknowledged(9, 2, 77, (A, B, C))
     ("forgotten since by one that has no disk", (THREE, wrote(A, 2), wrote(B, 2), Forgot(8, C), DONE), HELD),
     ("forgotten by most", (THREE, *EVERYWHERE, DONE, Forgot(9, A), Forgot(9, B), Fetched(10, A, 1), wrote(C, 1)), HELD),
     ("forgotten by one", (THREE, *EVERYWHERE, DONE, Forgot(9, A), Fetched(10, A, 1), wrote(C, 1)), BROKEN),
-    ("lost with one half of two", (PAIR, *EVERYWHERE, DONE, Activated(10, A, 1, 5), Settled(LATER)), HELD),
+    ("lost with one half of two", (PAIR, *EVERYWHERE, DONE, Activated(10, A, 1, 5), Settled(LATER)), BROKEN),
 ])  # fmt: skip
 def test_one_config(history: tuple[Step, ...], judgement: Judgement) -> None:
     assert one_config(history).judgement is judgement
