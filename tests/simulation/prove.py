@@ -16,11 +16,13 @@ from pathlib import Path
 from msgspec.structs import replace
 from tests.simulation.breakages import Breakage, breakages, broken_tree, run_broken, without
 from tests.simulation.broken_run import Found, Order
-from tests.simulation.schedules import keep
+from tests.simulation.schedules import keep, path_of, regression_of
 
 from standfast.simulation.run import Kind
 from standfast.simulation.scenario import Scenario, Scheduled
 from standfast.simulation.shortening import shortest
+
+VARIANTS = 200
 
 
 def main(argv: Sequence[str]) -> int:
@@ -71,6 +73,11 @@ def _try(
         tree = stack.enter_context(broken_tree(breakage))
         others = [stack.enter_context(broken_tree(without(breakage, part, parts))) for part in parts]
         others.append(stack.enter_context(broken_tree(Breakage(name="the core as it is"))))
+        variants = _vary_stored_schedule(breakage)
+        while (found := run_broken(tree, Order(tree=str(tree), scenarios=variants))).scenario is not None:
+            if not any(_run(other, found.scenario).violations for other in others):
+                return found
+            variants = variants[variants.index(found.scenario) + 1 :]
         while seeds:
             order = Order(
                 tree=str(tree),
@@ -88,6 +95,14 @@ def _try(
                 return _shortened(found.scenario, tree, others, shorten_s) if parts else found
             seeds = seeds[found.scenario.seed - seeds.start + 1 :]
     return Found()
+
+
+def _vary_stored_schedule(breakage: Breakage) -> tuple[Scenario, ...]:
+    """Return the stored schedule with its own seed and with others, which is much cheaper to try than a new search."""
+    if not path_of(breakage).exists():
+        return ()
+    stored = regression_of(breakage).scenario
+    return stored, *(replace(stored, seed=seed) for seed in range(1, VARIANTS))
 
 
 def _run(tree: Path, scenario: Scenario) -> Found:

@@ -13,7 +13,7 @@ from standfast.simulation.run import Kind, run_world, scenario_of
 from standfast.simulation.world import World
 from standfast.wire.ledger import LedgerLine
 
-SEEDS = {Kind.ANY: range(200, 212), Kind.FAILOVERS: range(0)}
+SEEDS = {Kind.ANY: range(200, 212), Kind.STRUCTURE: range(0), Kind.FAILOVERS: range(0)}
 OTHER_SEEDS = range(1, 3)  # of each other kind
 
 

@@ -4,6 +4,7 @@ Pure.
 """
 
 from collections.abc import Sequence
+from math import inf
 
 from msgspec import Struct
 
@@ -13,6 +14,7 @@ from standfast.simulation.chronicle import (
     Answered,
     Asked,
     Began,
+    DaemonUp,
     DecisionsSeen,
     FenceBegan,
     Forgot,
@@ -45,6 +47,7 @@ def decisions_hold(history: Sequence[Step]) -> Verdict:
     unanswered: dict[str, Asked] = {}
     contested: set[str] = set()
     promises: dict[str, _Promise] = {}
+    up_since: dict[NodeId, float] = {}  # a member may have lost power just before the answer
     two_node = False
     for step in history:
         match step:
@@ -56,10 +59,15 @@ def decisions_hold(history: Sequence[Step]) -> Verdict:
                 unanswered[step.request] = step
                 promises.pop(step.service, None)
             case Promised() if step.request not in contested and (asked := unanswered.get(step.request)):
-                promises[asked.service] = _Promise(asked, step.is_permanent, set(step.members))
+                promises[asked.service] = _Promise(
+                    asked, step.is_permanent, {n for n in step.members if up_since.get(n, 0) <= asked.at_ms}
+                )
             case Answered():
                 unanswered.pop(step.request, None)
+            case DaemonUp():
+                up_since[step.nodeid] = min(up_since.get(step.nodeid, 0), step.at_ms)
             case PowerOff() | Left() | Forgot():
+                up_since[step.nodeid] = inf
                 for kept in promises.values():
                     if isinstance(step, Forgot) or not kept.is_permanent:
                         kept.keepers.discard(step.nodeid)

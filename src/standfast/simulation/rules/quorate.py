@@ -21,6 +21,7 @@ from standfast.simulation.chronicle import (
     Setting,
     Step,
     Thawed,
+    Truth,
 )
 from standfast.simulation.rules.verdict import Verdict, broken, held, unknown
 
@@ -84,6 +85,8 @@ class _Lonely:
 
     def see(self, step: Step) -> None:
         match step:
+            case Became(truth=Truth.DEAD):
+                return
             case Became():
                 running = self._running.setdefault(step.nodeid, set())
                 running.discard(step.service) if step.truth is None else running.add(step.service)
