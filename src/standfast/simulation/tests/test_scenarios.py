@@ -23,7 +23,11 @@ def test_seed_stands_for_one_scenario() -> None:
 def test_every_kind_of_fault_is_drawn() -> None:
     scenarios = (
         *drawn(),
-        *(scenario_of(seed, kind) for kind in (Kind.NOTES, Kind.PARTS, Kind.APART) for seed in range(20)),
+        *(
+            scenario_of(seed, kind)
+            for kind in (Kind.NOTES, Kind.PARTS, Kind.APART, Kind.STRUCTURE)
+            for seed in range(20)
+        ),
     )
     assert {type(s.fault) for scenario in scenarios for s in scenario.schedule} == set(get_args(Fault))
 
