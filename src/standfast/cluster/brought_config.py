@@ -27,6 +27,11 @@ def weighed(state: ClusterState | None, me: NodeId, own_work: NodeWork) -> NodeW
     """Forget the file that this node started with as soon as the cluster has no use for it."""
     if own_work.brought is None or state is None or _is_wanted(state, me, own_work.brought):
         return own_work
+    is_draft = (
+        own_work.disk_version == state.config.config_version and own_work.brought.document != state.document
+    )
+    if is_draft and state.distribution is not None:
+        own_work = replace(own_work, disk_version=0)  # the update is not on this disk, although its number is
     return replace(own_work, brought=None, offering=False, offer_again_ms=None)
 
 

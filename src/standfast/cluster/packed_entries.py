@@ -9,7 +9,7 @@ Pure.
 import zlib
 
 from standfast.cluster.entry import ENTRY_BYTES_MAX, Barrier, Entry, decode, encode
-from standfast.cluster.releases import PACKED_SINCE as PACKED_SINCE  # noqa: PLC0414
+from standfast.cluster.releases import PACKED_SINCE
 from standfast.decoding import UnreadableError
 from standfast.ids import Incarnation
 

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from standfast.cluster.durable_store import Store
 from standfast.cluster.epoch import Epoch
-from standfast.cluster.releases import NEWS_SINCE as NEWS_SINCE  # noqa: PLC0414
 from standfast.cluster.releases import encoded
 from standfast.cluster.remarks import Remark
 from standfast.conf.model import Cluster, ClusterNode

@@ -5,6 +5,7 @@ Pure.
 
 from standfast.cluster.cman_status import Addresses, cluster_id, election, membership_of
 from standfast.cluster.durable_store import DRAIN, FREEZE
+from standfast.cluster.feature_level import Requirement, find_requirement
 from standfast.cluster.participant import Participant
 from standfast.cluster.replica import coordinator, has_begun
 from standfast.cluster.rollout_state import rollout_note
@@ -58,6 +59,7 @@ def status(node: Participant, time_s: int, *, addresses: Addresses, clients: int
             )
             for record in state.services
         )
+    required = Requirement(0) if state is None else find_requirement(state)
     return Status(
         cluster=config.name,
         cluster_id=cluster_id(config),
@@ -76,6 +78,8 @@ def status(node: Participant, time_s: int, *, addresses: Addresses, clients: int
         election=election(node, config, clients),
         locked=state is not None and state.locked,
         protocol=0 if state is None else state.protocol,
+        protocol_min=required.level,
+        protocol_reason=required.reason,
     )
 
 

@@ -18,7 +18,7 @@ from standfast.cluster.store_replication import StoreKept, is_store_durable
 from standfast.cluster.stored_decisions import is_stored_decision
 from standfast.decoding import one_line
 from standfast.services.proposal import ServiceRequest
-from standfast.wire.operations import Code
+from standfast.wire.operations import NOT_DURABLE, Code
 
 ANSWER_WAIT_MS = 10_000  # the longest that an answer waits for the disks
 
@@ -161,6 +161,6 @@ def _settle_answer(state: ClusterState | None, held: HeldAnswer, local_ms: int) 
         *(f"{state.name_of(m.nodeid)} has not confirmed it" for m in silent if not m.store_error),
         *(f"{state.name_of(v.nodeid)} is neither reachable nor fenced" for v in state.fence.victims),
     ]
-    warning = f"the decision is not stored on enough nodes yet and may not hold ({'; '.join(reasons)})"
+    warning = f"{NOT_DURABLE} ({'; '.join(reasons)})"
     text = f"{outcome.text}; {warning}" if outcome.text else warning
     return replace(outcome, code=Code.FAIL if held.is_permanent else outcome.code, text=text)

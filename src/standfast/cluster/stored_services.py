@@ -166,7 +166,7 @@ def _enforce(state: ClusterState, service: ServiceRecord) -> ClusterState:
 def _set_state(service: ServiceRecord, new: ServiceState, record: StoredRecord) -> ServiceRecord:
     """A new generation cancels a start that is already proposed; there is none while nodes still probe the service."""
     word = DISABLED if new is ServiceState.DISABLED else ENABLED
-    because = f"an operator {word} it permanently" if record.permanent == word else f"it was {word} earlier"
+    because = f"an operator {word} it" if record.permanent == word else f"it was {word} earlier"
     generation = 0 if service.is_new and service.may_run_on else service.generation + 1
     return replace(service, state=new, generation=generation, because=because)
 

@@ -64,7 +64,17 @@ def _before(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -> int | Non
         )
     if own is None or (meant is not None and meant > own):
         return meant
+    if _overrides_operator(line, lines[own]):
+        return None
     return _unseen_end(line, lines, own, at) if lines[own].event == "service.started" else own
+
+
+def _overrides_operator(line: LedgerLine, before: LedgerLine) -> bool:
+    """Whether a service starts unasked after a disable or a stop: that request has expired, and is not the cause."""
+    was_stopped = before.event == "service.stopped" and before.text.startswith("an operator asked to stop")
+    if line.cause is not None or line.event == before.event:
+        return False
+    return (was_stopped and line.event == "service.starting") or before.event == "service.disabled"
 
 
 def _own_end(loss: LedgerLine, lines: Sequence[LedgerLine], at: int) -> int | None:

@@ -4,7 +4,7 @@ Pure.
 """
 
 from collections.abc import Sequence
-from itertools import takewhile
+from itertools import pairwise, takewhile
 
 from msgspec import Struct
 
@@ -40,6 +40,7 @@ class Whereabouts(Struct, frozen=True, kw_only=True):
     passed: tuple[Passed, ...] = ()
     chosen_ms: int = 0
     in_place: tuple[LedgerLine, ...] = ()
+    follows_disable: bool = False  # it was disabled before the first step
 
     @property
     def since_ms(self) -> int:
@@ -56,11 +57,13 @@ def whereabouts(lines: Sequence[LedgerLine], service: str) -> Whereabouts | None
     is_there = last.event in UP or last.event in _STILL_THERE
     node = last.node if is_there else ""
     choice = next((line for line in reversed(own) if line.event in _CHOSEN), None) if is_there else None
+    steps = chain(last, lines)
     return Whereabouts(
         service=service,
         state=last.event.removeprefix("service."),
         node=node,
-        steps=chain(last, lines),
+        steps=steps,
+        follows_disable=any(a.event == "service.disabled" and b is steps[0] for a, b in pairwise(own)),
         lost=_lost_since(lines, last, node) if node else None,
         passed=() if choice is None else choice.passed,
         chosen_ms=0 if choice is None else choice.at_ms,
@@ -77,6 +80,8 @@ def because(found: Whereabouts) -> str:
         failed = next((line.node for line in found.steps if line.event == "service.recoverable"), "")
         return f"{asked}, and it failed on {failed}" if failed and found.node else asked
     own = service_reason(last)
+    if own == _BEST and first.event == "service.starting" and found.follows_disable:
+        return "it was disabled only until the whole cluster had been off, and the cluster has been restarted since"
     if own == _BEST and (first.event == "service.starting" or service_reason(first) == _NEW):
         return f"it was to run, and {last.node} was the best node for it"
     if first.event.startswith("service.") or own in ("", _BEST):

@@ -245,6 +245,8 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     locked: bool = False  # no service starts (clusvcadm -l)
     election: Election | None = None
     protocol: int = 0  # the cluster protocol version in use; 0 if unknown, or from an earlier release
+    protocol_min: int = 0  # the required feature level: nodes that speak only older versions are refused
+    protocol_reason: str = ""  # the feature in use that requires it
 
 
 class StatusNews(Struct, frozen=True, tag="status-news"):

@@ -18,12 +18,14 @@ from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.builtin_yielding import YIELDING_TYPES
 from standfast.resources.first_release import unknown_to_it
+from standfast.wire.control import GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.rollout import GetRollout, RolloutStanding
 
 PROGRAM = "standfast version"
 FIRST = "0.1.0"
 FIRST_CONFIG_BYTES_MAX = 255 * 1024  # of the file and what is read from it, in one entry of its log
+LAST_WITH_PROTOCOL_2 = (0, 1, 20261227, 63734)
 REFUSED = 3  # the exit status; 1 is that of a program which does not run at all
 ANSWER_S_MAX = 10.0
 
@@ -45,12 +47,14 @@ def main(argv: Sequence[str], environ: Mapping[str, str], ask: Ask, out: TextIO,
     release = read[0].get("--back-to")
     if release is None:
         return tell(ask, out)
-    if not re.fullmatch(r"[0-9]+(\.[0-9]+){2,}", release):
+    if not re.fullmatch(r"[0-9]{1,20}(\.[0-9]{1,20}){2,}", release):
         err.write(f'{PROGRAM}: "{release}" is no release; write one such as {FIRST}\n')
         return 1
     path = Path(paths_under(environ.get(PREFIX_VARIABLE, "")).cluster_conf)
     try:
         found = [*_in_file(path), *_in_cluster(ask)] if release == FIRST else []
+        if tuple(map(int, release.split(".")[:4])) <= LAST_WITH_PROTOCOL_2:
+            found += _check_feature_level(ask)
     except OSError as failure:
         err.write(f"{PROGRAM}: {path}: {failure.strerror}; ask as root\n")
         return 1
@@ -81,3 +85,10 @@ def _in_cluster(ask: Ask) -> Iterator[str]:
         answer = ask(GetRollout(), timeout_s=ANSWER_S_MAX)
         if isinstance(answer, RolloutStanding) and answer.rollout is not None and not answer.rollout.is_over:
             yield "the cluster would forget the rollout that is under way; wait for it, or: standfast rollout --cancel"
+
+
+def _check_feature_level(ask: Ask) -> Iterator[str]:
+    with suppress(UnreachableError):
+        answer = ask(GetStatus(), timeout_s=ANSWER_S_MAX)
+        if isinstance(answer, Status) and answer.protocol_min > 2:
+            yield f"the cluster would refuse it because {answer.protocol_reason}; change that first"

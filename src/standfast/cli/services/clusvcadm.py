@@ -26,7 +26,7 @@ from standfast.wire.control import (
     PlanOperation,
     Status,
 )
-from standfast.wire.operations import Code, Operation
+from standfast.wire.operations import NOT_DURABLE, Code, Operation
 
 PROGRAM = "clusvcadm"
 STATUS_S_MAX = 5.0  # longest wait for the member list; the operation itself may take as long as it takes
@@ -187,6 +187,8 @@ def _lock(option: str, ask: Ask, out: TextIO, err: TextIO) -> int:
         return 0
     if isinstance(answer, Acknowledged):
         out.write(LOCKED[option == "-l"])
+        if answer.text:
+            err.write(f"{PROGRAM}: {answer.text}\n")
         return 0
     text = answer.unavailable if isinstance(answer, Status) else getattr(answer, "text", "")
     err.write(f"{verb} operation failed\n{PROGRAM}: {text or 'the daemon is of another release'}\n")
@@ -269,7 +271,7 @@ def _carry_out(order: Order, ask: Ask, out: TextIO, err: TextIO) -> tuple[int, O
     out.write(f"{RESULTS[answer.code]}\n")
     out.write(_whereabouts(order, target, answer))
     out.flush()
-    if answer.code is not Code.SUCCESS and answer.text:
+    if answer.text and (answer.code is not Code.SUCCESS or NOT_DURABLE in answer.text):
         err.write(f"{PROGRAM}: {answer.text}\n")
     return _exit_status(answer.code), answer
 

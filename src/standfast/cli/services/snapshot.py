@@ -59,6 +59,7 @@ class Service:
     __slots__ = (
         "age_s",
         "because",
+        "freeze_lifetime",
         "frozen",
         "last_owner",
         "name",
@@ -67,6 +68,7 @@ class Service:
         "remark",
         "restarts",
         "state",
+        "state_lifetime",
         "transition_s",
         "under_way",
     )
@@ -83,6 +85,8 @@ class Service:
         self.partial = flag_of(fields, "partial", default=False)
         self.because = text_of(fields, "because", "")
         self.remark = text_of(fields, "remark", "")
+        self.state_lifetime = text_of(fields, "state_lifetime", "")
+        self.freeze_lifetime = text_of(fields, "freeze_lifetime", "")
         self.under_way = flag_of(fields, "under_way", default=False)
         self.age_s = 0
 

@@ -11,6 +11,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import TextIO
 
+_LIFETIMES = {  # by wire.control.PERMANENT and UNTIL_FULL_STOP
+    "permanent": "permanently",
+    "until-full-stop": "until the whole cluster has been off",
+}
 _TIMED = frozenset({"starting", "stopping", "recoverable", "recovering"})
 """States that should not last; a person wants to know how long they do."""
 
@@ -38,7 +42,9 @@ def render_notes(snapshot: Snapshot) -> str:
     """Return a line for each victim, bad fence device, member with a note, and service that does not run whole."""
     notes = [*snapshot.fencing, *snapshot.alarms, *snapshot.worries]
     if snapshot.locked:
-        notes.append("the services are locked, and none starts; unlock them with: clusvcadm -u")
+        notes.append(
+            "the services are locked until the whole cluster has been off, and none starts; unlock them with: clusvcadm -u"
+        )
     notes += [
         f"{member.name}: {member.note}"
         for member in snapshot.members
@@ -55,14 +61,19 @@ def render_notes(snapshot: Snapshot) -> str:
 
 
 def _service_notes(service: Service, time_s: int) -> list[str]:
+    name = service.name.removeprefix("service:")
     notes = ["frozen: the cluster leaves it alone until clusvcadm -U"] if service.frozen else []
+    if service.frozen and (lifetime := _LIFETIMES.get(service.freeze_lifetime)):
+        notes = [f"frozen {lifetime}: the cluster leaves it alone; unfreeze it with: clusvcadm -U {name}"]
     if service.state == "started":
         return [*notes, service.because] if service.partial else notes
     if service.state in _TIMED:
         because = f": {service.because}" if service.because else ""
         return [*notes, f"{service.state} for {max(0, time_s - service.transition_s)} s{because}"]
     because = service.because
-    if service.state == "disabled" and "clusvcadm" not in because:
-        start = f"it is not started until: clusvcadm -e {service.name.removeprefix('service:')}"
-        because = f"{because}; {start}" if because else start
+    if service.state == "disabled":
+        lifetime = _LIFETIMES.get(service.state_lifetime)
+        start = f"{'enable it with' if lifetime else 'it is not started until'}: clusvcadm -e {name}"
+        parts = (because, lifetime and f"it is disabled {lifetime}", "" if "clusvcadm" in because else start)
+        because = "; ".join(part for part in parts if part)
     return [*notes, because] if because else notes

@@ -130,7 +130,7 @@ def test_status_tells_a_lock_and_services_that_are_frozen_partial_or_slow() -> N
     assert run_status(odd) == (
         0,
         plain_clustat(odd)
-        + "\nthe services are locked, and none starts; unlock them with: clusvcadm -u\n"
+        + "\nthe services are locked until the whole cluster has been off, and none starts; unlock them with: clusvcadm -u\n"
         + "service:a: a part of it is stopped\n"
         + "service:b: frozen: the cluster leaves it alone until clusvcadm -U\n"
         + "service:c: starting for 62 s: why\n",

@@ -50,7 +50,7 @@ from standfast.node.fencing.attempts import Attempts
 from standfast.node.files.addressbook import AddressBook
 from standfast.node.files.boot_and_epoch import write_epoch
 from standfast.node.files.cluster_conf import drop_staged, stage_config, write_config
-from standfast.node.files.conf_versions import has_drifted, keep_version
+from standfast.node.files.conf_versions import keep_version
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.log_rate_limit import Streak
 from standfast.node.files.place import Place
@@ -214,18 +214,12 @@ class Actions:
         self._tell(ConfigStored(version=version, ok=not text, text=text))
 
     async def _keep_version(self, version: int, document: str) -> None:
-        """Keep what is in force from now on, and say so where this node's file only claims to be it."""
+        """Archive the configuration that has become active."""
         try:
             await asyncio.to_thread(keep_version, self._place.versions, version, document)
         except OSError as failure:
             text = f"version {version} is not kept for standfast config: {failure.strerror or failure}"
             self._history.add("config.not-kept", self._nodename, text)
-        if await asyncio.to_thread(has_drifted, self._place.cluster_conf, version, document):
-            text = (
-                f"{self._place.cluster_conf} says version {version} and differs from the version {version} in force; it is "
-                f"left as it is, and not used; see: standfast config diff"
-            )
-            self._history.add("config.drifted", self._nodename, text)
 
     async def _write_store(self, write: WriteStore, error: str) -> None:
         async with self._store_lock:

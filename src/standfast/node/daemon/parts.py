@@ -28,6 +28,7 @@ from standfast.node.control.status_line import is_leaving, may_run, standing, ta
 from standfast.node.daemon.actions import Actions
 from standfast.node.daemon.corosync_care import CorosyncCare
 from standfast.node.daemon.doctor_report import report
+from standfast.node.daemon.drift_watch import DriftWatch
 from standfast.node.daemon.earshot_by_view import complaints
 from standfast.node.daemon.end_reason import Ending, EngineLost, Left, Restarting, Told, reason
 from standfast.node.daemon.farewell import Farewell
@@ -148,6 +149,9 @@ class Daemon:
         )
         self._owner.folded.append(objections.handle_event)
         self._boot_copy = BootServerCopy(place.prefix, tasks)
+        self._drift = DriftWatch(
+            place.cluster_conf, lambda text: history.add("config.drifted", me.name, text)
+        )
         self._desk = Desk(
             nodeid=me.nodeid,
             incarnation=me.incarnation,
@@ -237,8 +241,8 @@ class Daemon:
         await self._control.start()
         self._links.start()
         warnings = self._workshop.walker.resource_warnings
-        remarks = RemarkWatch(setup.place.prefix, warnings, self._owner.take, self._boot_copy)
-        watches = remarks, Surveyor(self._owner)
+        remarks = RemarkWatch(setup.place.prefix, warnings, self._owner.take, self._boot_copy, self._drift)
+        watches = remarks, self._drift, Surveyor(self._owner)
         runs = [part.run() for part in (self._last_word, self._scripts, *watches, self._fencing)]
         for work in (*runs, self._talk(self._hearing), self._talk(self._sender)):
             self._tasks.create_task(work)
@@ -351,6 +355,7 @@ class Daemon:
         state = self._owner.participant.session.state
         self._fencing.look(state)
         self._boot_copy.follow(state)
+        self._drift.follow(state)
         self._override.look(state, self._setup.config)
         self._scripts.look()
         self._rgmanager_log.look()

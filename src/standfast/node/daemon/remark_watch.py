@@ -9,6 +9,7 @@ from standfast.cluster.remarks import Remark
 from standfast.decoding import one_line
 from standfast.disk_room import Disk, see_disks
 from standfast.ids import ServiceName
+from standfast.node.daemon.drift_watch import DriftWatch
 from standfast.node.daemon.shared_root_watch import SharedRootWatch, own_mounts
 from standfast.node.files.boot_server_copy import BootServerCopy
 from standfast.node.services.resource_warnings import ResourceWarnings
@@ -29,18 +30,18 @@ class RemarkWatch:
         prefix: str,
         warnings: ResourceWarnings,
         tell: Callable[[Event], None],
-        boot_copy: BootServerCopy | None = None,
+        *sources: BootServerCopy | DriftWatch,
     ) -> None:
-        """`prefix` is where this node's files are."""
+        """`prefix` is where this node's files are. Each of `sources` may have a warning of its own."""
         self._paths = paths_under(prefix)
         self._warnings = warnings
         self._tell = tell
         self._root = SharedRootWatch(own_mounts())
         self._told: tuple[frozenset[tuple[str, str]], int] | None = None
         self._disks: list[Disk] = []
-        self._boot_copy = boot_copy
-        if boot_copy is not None:
-            boot_copy.on_change = lambda: self.look(self._disks)
+        self._sources = sources
+        for source in sources:
+            source.on_change = lambda: self.look(self._disks)
 
     async def run(self) -> None:
         """Tell what is news, until cancelled."""
@@ -55,8 +56,7 @@ class RemarkWatch:
         services = self._warnings.remarks()
         now_ms = clock_ms()
         alarms = [alarm] if (alarm := self._root.alarm(now_ms)) else []
-        if self._boot_copy is not None and self._boot_copy.warning:
-            alarms.append(self._boot_copy.warning)
+        alarms += [source.warning for source in self._sources if source.warning]
         subjects = frozenset(
             {
                 *((disk.mount_point, str(disk.is_full)) for disk in disks),

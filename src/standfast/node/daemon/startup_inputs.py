@@ -12,7 +12,7 @@ from standfast.cluster.replica import Identity
 from standfast.cluster.state import PROTOCOL_VERSION, ConfigRequest
 from standfast.conf.findings import NOWHERE, fatal, render_finding
 from standfast.conf.load import load
-from standfast.conf.model import Cluster
+from standfast.conf.model import Cluster, ClusterNode
 from standfast.conf.own_node import find_node
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.redact import secrets_of
@@ -26,7 +26,7 @@ from standfast.node.daemon.notify import Notices, wanted_notices
 from standfast.node.daemon.start_signals import StartSignals
 from standfast.node.files.boot_and_epoch import make_room_for_epochs, read_boot_id, read_epoch
 from standfast.node.files.cluster_conf import MODE_MAX
-from standfast.node.files.conf_versions import close_copies, close_file, with_way_back
+from standfast.node.files.conf_versions import close_copies, close_file, read_version, with_way_back
 from standfast.node.files.place import Place, make_folders, place_under, with_own_programs
 from standfast.node.files.store_files import read_store
 from standfast.node.services.dbus import BUS_DEFAULT, BUS_VARIABLE
@@ -91,6 +91,14 @@ def prepare(
     node = find_node(
         config, name or environ.get(NAME_VARIABLE, ""), os.uname().nodename, str(place.cluster_conf)
     )
+    archived = read_version(place.versions, config.config_version)
+    if archived is not None and archived != data:
+        agents = with_ocf_agents(agents, archived.decode(errors="replace"), inquiry)
+        active = load(str(place.cluster_conf), archived, tuple(agents.metadata)).cluster
+        if active is not None and _is_draft(config, active, node):
+            advice = "it was edited without raising config_version; the archived copy of that version is used instead"
+            logger.warning("config.draft", extra={"file": str(place.cluster_conf), "text": advice})
+            config, document = active, archived.decode()
     text = too_long(
         ConfigRequest(id="", asked_by=node.nodeid, document=document, cluster=config), PROTOCOL_VERSION
     )
@@ -140,6 +148,12 @@ def restore_identity(place: Place, me: Identity) -> Identity:
     )
     _make_room(place.epoch)
     return me
+
+
+def _is_draft(edited: Cluster, active: Cluster, me: ClusterNode) -> bool:
+    """Whether a file is an unactivated edit of a configuration that this node shares with others."""
+    is_listed = any((node.nodeid, node.name) == (me.nodeid, me.name) for node in active.nodes)
+    return edited.name == active.name and is_listed and len(active.nodes) > 1
 
 
 def _make_room(epoch: Path) -> None:

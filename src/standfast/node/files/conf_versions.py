@@ -6,6 +6,7 @@ They hold the passwords that the files hold, so only the daemon's user may read 
 import logging
 import stat
 from collections.abc import Iterable
+from hashlib import blake2b
 from pathlib import Path
 
 from standfast.conf.last_usable_version import way_back
@@ -20,15 +21,35 @@ logger = logging.getLogger(__name__)
 
 
 def keep_version(folder: Path, version: int, document: str) -> None:
-    """Keep a version that is in force now, and let the oldest go. Waits for the disk. Raises OSError."""
+    """Archive the active version and remove the oldest ones. Waits for the disk. Raises OSError.
+
+    Readers take N.conf for the active content, so different content that had this number is first saved under another name.
+    """
     folder.mkdir(mode=0o700, exist_ok=True)
     path = folder / f"{version}{VERSION_SUFFIX}"
     data = document.encode()
-    if not path.exists() or read_file(path) != data:
+    before = read_file(path) if path.exists() else None
+    if before != data:
+        if before:
+            superseded = (
+                folder / f"{version}.superseded-{blake2b(before, digest_size=4).hexdigest()}{VERSION_SUFFIX}"
+            )
+            replace_file_durably(superseded, before)
+            text = f"different content is now active as version {version}; the earlier content is kept in this file"
+            logger.warning("config.superseded", extra={"file": str(superseded), "text": text})
         replace_file_durably(path, data)
     for old in versions_in(file.name for file in folder.iterdir())[:-VERSIONS_MAX]:
         if old != version:
-            remove_file(folder / f"{old}{VERSION_SUFFIX}")
+            for file in (folder / f"{old}{VERSION_SUFFIX}", *folder.glob(f"{old}.superseded-*")):
+                remove_file(file)
+
+
+def read_version(folder: Path, version: int) -> bytes | None:
+    """Return the content that was last active under this number on this node; None if it is not archived."""
+    try:
+        return read_file(folder / f"{version}{VERSION_SUFFIX}", BYTES_MAX)
+    except OSError:
+        return None
 
 
 def has_drifted(cluster_conf: Path, version: int, document: str) -> bool:

@@ -20,7 +20,8 @@ def test_version_is_kept_for_the_daemons_user_alone(tmp_path: Path) -> None:
     folder = tmp_path / "versions"
     keep_version(folder, 3, conf(3))
     keep_version(folder, 3, conf(3, "d"))
-    (kept,) = folder.iterdir()
+    kept, superseded = sorted(folder.iterdir())
+    assert (superseded.read_text(), superseded.stat().st_mode & 0o777) == (conf(3), 0o600)
     assert (kept.name, kept.read_text(), kept.stat().st_mode & 0o777) == ("3.conf", conf(3, "d"), 0o600)
     assert folder.stat().st_mode & 0o777 == 0o700
 

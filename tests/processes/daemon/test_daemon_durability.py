@@ -1,0 +1,60 @@
+"""What real daemons keep through a power loss of all nodes, and what the commands say about it."""
+
+import pytest
+from tests.processes.daemon.test_daemon_plan import run
+from tests.processes.daemon.town import Node, Town, eventually, town
+
+from standfast.ids import ServiceName
+from standfast.wire.control import Operated, OperatePermanently, OperateService
+from standfast.wire.operations import Code, Operation
+
+pytestmark = pytest.mark.lab
+
+
+def cold_start(cluster: Town, *nodes: Node) -> None:
+    """Cut the power of all nodes, then start these one after the other."""
+    for node in cluster.nodes:
+        node.freeze()
+    for node in cluster.nodes:
+        node.power_off()
+        node.boot_id += "+"
+    for node in nodes:
+        node.power_on()
+        node.start()
+        eventually(node.takes_part)
+
+
+def test_only_a_permanent_disable_survives_a_power_loss_and_the_commands_say_so() -> None:
+    with town("vapp1") as cluster:
+        cluster.start(cluster.conf(cluster.service("web") + cluster.service("old")))
+        node = cluster.owner("web")
+        for call, name in ((OperateService, "service:web"), (OperatePermanently, "service:old")):
+            answer = node.ask(call(operation=Operation.DISABLE, service=ServiceName(name)))
+            assert answer == Operated(code=Code.SUCCESS)
+        shown = run(node, "status").stdout
+        assert "disabled until the whole cluster has been off; enable it with: clusvcadm -e web" in shown
+        assert "disabled permanently; enable it with: clusvcadm -e old" in shown
+
+        cold_start(cluster, node)
+        cluster.owner("web")
+        assert node.service("old").state == "disabled"
+        assert "because it was disabled only until the whole cluster" in run(node, "why", "web").stdout
+        back = run(node, "version", "--back-to", "0.1.20261227.63734.1")
+        assert (back.returncode, "service:old is permanently disabled" in back.stderr) == (3, True)
+
+
+def test_drifted_file_does_not_found_the_cluster_and_every_node_warns() -> None:
+    with town() as cluster:
+        active = cluster.conf(cluster.service("web"), join_s=60)
+        cluster.start(active)
+        first, second = cluster.nodes
+        archived = first.state_dir / "versions/1.conf"
+        eventually(archived.exists)
+        first.conf.write_text(cluster.conf(cluster.service("draft"), join_s=60))
+
+        cold_start(cluster, first, second)
+        assert (second.service("draft"), archived.read_text()) == (None, active)
+        cluster.owner("web")
+        eventually(
+            lambda: any("differs from the active version 1" in text for text in second.status().worries)
+        )
