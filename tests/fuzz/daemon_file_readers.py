@@ -98,7 +98,9 @@ DAEMON_FILE_READERS = (
         writer="an earlier daemon",
         bytes_max=files.FILE_BYTES_MAX,
         sound=made(Drained),
-        read=lambda data: decode_value(StoredRecord(DRAIN, permanent=data.decode(errors="replace")), Drained),
+        read=lambda data, _: decode_value(
+            StoredRecord(DRAIN, permanent=data.decode(errors="replace")), Drained
+        ),
         covers=("cluster/durable_store.py:decode_value",),
     ),
     Reader(

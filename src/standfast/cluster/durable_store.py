@@ -28,6 +28,7 @@ BASELINE = "baseline"  # its version is the time at which the store was last reb
 ENABLED = "enabled"
 DISABLED = "disabled"
 YES = "yes"
+VALUE_BYTES_MAX = 16 * 1024 * 1024  # as much as a log entry or a store file can hold
 
 
 class RecordVersion(Struct, frozen=True, order=True):
@@ -111,6 +112,6 @@ def decode_value(record: StoredRecord, kind: type[T]) -> T | None:
     """Return a value that is stored as JSON; None if there is none, or if it is not of this type."""
     data = record.value.encode()
     try:
-        return from_json(data, kind, bytes_max=len(data)) if data else None
+        return from_json(data, kind, bytes_max=VALUE_BYTES_MAX) if data else None
     except UnreadableError:
         return None
