@@ -48,6 +48,7 @@ from standfast.ricci.old import reading as old_ricci
 from standfast.ricci.old.batch import Batch
 from standfast.ricci.old.client_connection import SILENCE_S
 from standfast.ricci.old.document import Tag, write
+from standfast.this_machine.parameter_rules import RULES, find_invalid_values
 from standfast.wire import agent_calls, client_reachability, control, support
 from standfast.wire.ledger import LedgerLine
 
@@ -228,6 +229,20 @@ READERS = (
         read=plain(metadata.parse_metadata),
         refuses=(AgentError,),
         covers=("resources/metadata.py:_parse_xml",),
+    ),
+    Reader(
+        name="a parameter of a built-in agent",
+        writer="an administrator",
+        bytes_max=agent_calls.PACKET_BYTES_MAX,
+        depth="1",
+        sound=st.sampled_from((b"10.1.4.150/24", b"[fd00::1]:80*2", b"/bin/a 'b c'", b"0 2 * * *", b"30")),
+        read=plain(
+            lambda data: [
+                find_invalid_values(kind, dict.fromkeys(RULES[kind], data.decode(errors="replace").strip()))
+                for kind in ("cron", "ip", "lvs", "nfsclient", "route")
+            ]
+        ),
+        is_cut_before=True,
     ),
     Reader(
         name="the text of an OCF agent",

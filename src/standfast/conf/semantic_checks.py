@@ -175,6 +175,7 @@ def check_machine(root: Element, of_rm: Sequence[Element], machine: Machine) -> 
     hosts = {(node.get("name") or "").partition(".")[0].lower() for node in nodes_of(root)}
     if machine.networks and machine.hostname.partition(".")[0].lower() in hosts:
         yield from _check_networks(of_rm, machine.networks)
+        yield from _check_own_resources(of_rm, machine)
     for element in of_rm:
         known = machine.parameters.get(element.name.lower())
         if known is None or element.name == "service":
@@ -184,6 +185,17 @@ def check_machine(root: Element, of_rm: Sequence[Element], machine: Machine) -> 
         for name, _ in element.attributes:
             if name not in known and name != "ref" and not name.startswith(_PLACE_PREFIX):
                 yield unknown_attribute(element, name, known)
+
+
+def _check_own_resources(of_rm: Sequence[Element], machine: Machine) -> Iterator[Finding]:
+    for element in of_rm if machine.own_resources else ():
+        if reason := machine.own_resources.get((element.name, element.attributes)):
+            yield warning(
+                element.spot,
+                "I140",
+                f"{element.name}: {reason}; the cluster does not remove a node's own configuration, so a new service "
+                "with this resource does not start",
+            )
 
 
 def _groups(root: Element) -> Iterator[Element]:

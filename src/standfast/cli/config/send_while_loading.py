@@ -5,8 +5,8 @@ The daemon, which has all checks loaded, is asked what they find on this machine
 take no processor from the update; of a longer one meanwhile, since afterwards its services start. Where it cannot tell, or
 anything is amiss, the command does all that it would do without: it checks the file, says what it finds, and takes the
 answer that is there by then.
-What the command refuses the cluster does not take either. The exceptions are two names of one disk, and the times of jobs:
-only a look at this machine tells, and a file that may have such a fault waits for that.
+What the command refuses the cluster does not take either. The exceptions concern resources (two names of one disk, values
+that an agent refuses): only the checks on this machine find them, so a file with resources waits for these checks.
 Loads little, as clustat does.
 """
 
@@ -123,23 +123,8 @@ def propose_early(path: str, environ: Mapping[str, str]) -> EarlyProposal | None
 
 def may_be_refused_here(document: str) -> bool:
     """Whether a look at this machine may find an error in a file that the cluster would take; in doubt, it may."""
-    services = document.partition("<rm")[2]
-    if "<cron" in services.lower():
-        return True
-    devices = set()
-    for after in services.split("device")[1:]:
-        between, equals, rest = after.partition("=")
-        if equals and not between.strip():
-            quoted = rest.lstrip()
-            device, quote, _ = quoted[1:].partition(quoted[:1] or '"')
-            if not quote or "&" in device or not device.isprintable():
-                return True  # XML reads it otherwise than it stands there
-            devices.add(device.strip(" "))
-    if len(devices) < 2:
-        return False
-    from standfast.this_machine.disks import disk_number
-
-    return len({disk_number(device) or device for device in devices}) < len(devices)
+    lowered = document.lower()
+    return any(tag in lowered for tag in ("<service", "<vm", "<resource"))
 
 
 def update_line(document: str) -> bytes:

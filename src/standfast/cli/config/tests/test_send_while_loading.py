@@ -164,15 +164,15 @@ def test_what_the_daemon_refuses_is_told_as_ever(prefix: Path) -> None:
 
 
 def test_file_that_the_command_refuses_and_an_older_daemon_took_is_said_to_be_in_force(prefix: Path) -> None:
-    path = written(prefix, services='<service name="a"/><service name="a"/>')
+    path = written(prefix, text=CONF.replace('nodeid="2"', 'nodeid="1"'))
     done = update(prefix, path, Daemon(Updated(old=5, new=6)))
     assert done.returncode == 1
-    assert "service a defined twice" in done.stderr
+    assert ": error: " in done.stderr
     assert "the cluster runs with this file all the same" in done.stderr
 
 
 @pytest.mark.parametrize(
-    ("services", "calls"), [(DISK, [UpdateConfig, CheckConfig]), (JOB, [CheckConfig, UpdateConfig])]
+    ("services", "calls"), [("", [UpdateConfig, CheckConfig]), (DISK, [CheckConfig, UpdateConfig])]
 )
 def test_file_waits_for_the_checks_only_where_this_machine_may_refuse_it(
     prefix: Path, services: str, calls: list[type]
@@ -193,9 +193,12 @@ def test_longer_file_is_checked_while_the_cluster_takes_it(
         assert (early.versions(), early.find()) == ((5, 6), list(FINE.findings))
 
 
-def test_job_that_could_never_start_is_not_proposed(prefix: Path) -> None:
+@pytest.mark.parametrize(
+    "services", [JOB, '<service name="a"><ip address="10.1.4.150" sleeptime="2s"/></service>']
+)
+def test_value_that_an_agent_refuses_is_not_proposed(prefix: Path, services: str) -> None:
     daemon = Daemon(Updated(old=5, new=6))
-    done = update(prefix, written(prefix, services=JOB), daemon)
+    done = update(prefix, written(prefix, services=services), daemon)
     assert (done.returncode, "[I136]" in done.stderr) == (1, True)
     assert UpdateConfig not in map(type, daemon.calls)
 
@@ -227,7 +230,7 @@ def test_second_name_of_a_disk_is_seen_however_it_is_written(
         for name, device in (("a", 'device="{}/a"'), ("b", second))
     )
     text = CONF.format(version=6, services=services)
-    assert may_be_refused_here(text) is is_the_same
+    assert may_be_refused_here(text)
     assert (load_here("f", text.encode(), {}).cluster is None) is is_the_same
 
 
