@@ -73,14 +73,22 @@ def join_anew(nodes: StandIns, *names: str) -> None:
 
 
 def test_next_machine_restarts_when_the_last_one_is_a_member_again(admin: Browser, nodes: StandIns) -> None:
+    spared = ('{"type":"moves","moves":[]}', 0)
+    needed = ('{"type":"moves","moves":[],"objections":[{"service":"service:db","text":"resync"}]}', 0)
+    nodes.nodes["vapp2"].outputs["standfast drain vapp2 -n --json"] = spared
+    nodes.nodes["vapp3"].outputs["standfast drain vapp3 -n --json"] = needed
     task = begin(admin, "reboot", "vapp2", "vapp3")
     eventually(lambda: "standfast reboot" in asked(nodes, "vapp2"))
     assert "standfast reboot" not in asked(nodes, "vapp3")
     join_anew(nodes, "vapp2")
+    eventually(lambda: asked(nodes, "vapp3").count("standfast drain vapp3 -n --json") > 1)
+    assert "standfast reboot" not in asked(nodes, "vapp3")
+    nodes.nodes["vapp3"].outputs["standfast drain vapp3 -n --json"] = spared
     eventually(lambda: "standfast reboot" in asked(nodes, "vapp3"))
     join_anew(nodes, "vapp2", "vapp3")
     found = ended(admin, task)
     assert found["state"] == "done", found
+    assert "service:db needs vapp3: resync; waiting" in admin.get(f"/tasks/{task}").text
     assert [(step["node"], step["state"]) for step in found["steps"]] == [
         ("vapp2", "done"),
         ("vapp3", "done"),

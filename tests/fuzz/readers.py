@@ -12,6 +12,7 @@ from tests.fuzz.daemon_file_readers import DAEMON_FILE_READERS
 from tests.fuzz.monitoring_readers import MONITORING_READERS
 from tests.fuzz.reader import Reader, files_in, made
 from tests.fuzz.reading import from_file, from_server, plain
+from tests.fuzz.replication_readers import REPLICATION_READERS
 from tests.fuzz.ricci_readers import RICCI_READERS
 
 from standfast.agents.adopt import adoption
@@ -407,4 +408,5 @@ READERS = (
     *RICCI_READERS,
     *BOOT_READERS,
     *MONITORING_READERS,
+    *REPLICATION_READERS,
 )

@@ -2,6 +2,7 @@
 
 import os
 import select
+import shlex
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -16,6 +17,7 @@ from standfast.boot.stages import FAILED, JOINED, STAGES, Boot, Stage, read_boot
 from standfast.errors import StandfastError
 from standfast.node.folder_events import open_folder_events, read_folder_events, watch_folder
 from standfast.wire.control import Status
+from standfast.wire.objections import build_plan_command, read_plan_objection
 
 ASK_S = 20.0  # a node that tells nothing for so long is asked
 LOOK_S = 3.0  # between two looks at services that are on their way
@@ -40,6 +42,8 @@ def roll_out(
 ) -> None:
     """Boot these nodes anew, one by one. Raises StandfastError at the first that does not come back well, OSError."""
     for number, node in enumerate(nodes):
+        if objection := _await_spared(paths, site, node, say, limit_s):
+            raise StandfastError(_not_begun(objection, nodes[number:]), code="boot-rollout")
         before, running = ask_cluster(paths, site), ask_node(paths, node)
         if before is None or running is None:
             what = (
@@ -62,6 +66,29 @@ def roll_out(
         )
         if reason:
             raise StandfastError(_stopped(reason, nodes[number:]), code="boot-rollout")
+
+
+def _await_spared(
+    paths: BootPaths, site: Site, node: BootNode, say: Callable[[str], None], limit_s: float
+) -> str:
+    """Wait until the node's resources can spare it, and return their objection on a timeout.
+
+    A node that is not a member of a quorate cluster cannot be asked.
+    """
+    give_up, told = time.monotonic() + limit_s, ""
+    while True:
+        said = run_on(paths, node, [shlex.quote(word) for word in build_plan_command(node.name)])
+        if said.exit_code != 0:
+            running = ask_node(paths, node)
+            if running is None or not running.is_member or ask_cluster(paths, site) is None:
+                return told
+        objection = read_plan_objection(node.name, said.output, said.error)
+        if not objection or time.monotonic() > give_up:
+            return objection
+        if objection != told:
+            say(f"{objection}; waiting")
+            told = objection
+        time.sleep(LOOK_S)
 
 
 def is_needed(status: Status, name: str) -> bool:

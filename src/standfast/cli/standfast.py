@@ -54,6 +54,7 @@ usage: standfast <word> [<options>]
     rollout            Update or reboot one node after the other, while the services run on the others
     support [<file>]   Gather what somebody needs who helps from outside, without passwords
     claim-guests       Keep libvirt from starting the cluster's guests when this machine boots; systemd calls it
+    drbd-fence-peer    Fence the peer that DRBD has lost; DRBD calls it
     pair               Let a console manage this node; --list, --remove <console>
     metrics            Tell Prometheus how this node and its cluster are; systemd runs it
     alerts             Send mails and call web hooks when something goes wrong; systemd runs it; --test
@@ -230,6 +231,7 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
             | "replay"
             | "up"
             | "down"
+            | "drbd-fence-peer"
             | "keygen"
             | "alerts"
             | "metrics"

@@ -34,6 +34,7 @@ cd {home}
 for last; do :; done
 case "$*" in
   *"clustat --json") cat status ;;
+  *"standfast drain "?" -n --json") cat plan 2>/dev/null || echo '{{"type":"moves","moves":[]}}' ;;
   *boot_id*) cat running ;;
   *"ccs_tool update"*) cat >in-force ;;
   */versions*) cat in-force ;;
@@ -120,6 +121,15 @@ def test_no_node_is_booted_that_the_quorum_needs(paths, tmp_path) -> None:
     with pytest.raises(StandfastError, match="without a the cluster would have no quorum"):
         roll_out(paths, SITE, NODES[:2], print, 60)
     assert not (tmp_path / "rebooted").exists()
+
+
+def test_no_node_is_booted_while_a_resource_needs_it(paths, tmp_path) -> None:
+    (tmp_path / "plan").write_text('{"objections":[{"service":"service:db","text":"the only copy"}]}')
+    with pytest.raises(StandfastError, match="service:db needs a: the only copy"):
+        roll_out(paths, SITE, NODES[:1], print, 0)
+    assert not (tmp_path / "rebooted").exists()
+    roll_out(paths, SITE, NODES[:1], lambda _: (tmp_path / "plan").unlink(missing_ok=True), 60)
+    assert (tmp_path / "rebooted").exists()
 
 
 def test_a_service_that_has_failed_ends_the_rollout(paths, tmp_path) -> None:

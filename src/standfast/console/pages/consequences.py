@@ -61,8 +61,9 @@ def read_consequences(output: str, errors: str) -> Consequences:
 def consequences_of(answer: Moves | Forecasts | Plan) -> Consequences:
     """Return what a plan means for services."""
     match answer:
-        case Moves(moves=moves, refusal=refusal):
-            return Consequences(effects=tuple(map(_move, moves)), refusal=refusal)
+        case Moves(moves=moves, refusal=refusal, objections=objections):
+            notes = tuple(objection.describe("this node") for objection in objections)
+            return Consequences(effects=tuple(map(_move, moves)), notes=notes, refusal=refusal)
         case Forecasts(failures=failures, unrest=unrest):
             return Consequences(
                 effects=tuple(_fate(fate) for failure in failures for fate in failure.fates),

@@ -1,6 +1,7 @@
 """The same for several nodes or services, as one task: one command after the other, or all at once."""
 
 import asyncio
+import time
 from collections.abc import Sequence
 
 from msgspec import Struct
@@ -13,8 +14,10 @@ from standfast.console.refusals import NodeError
 from standfast.console.work.commands import Asker, Commands, call_for
 from standfast.console.work.task import Step, Task, TaskState
 from standfast.console.work.tasks import DONE, Outcome, Progress, Tasks
+from standfast.wire.objections import CALL_S_MAX, build_plan_command, read_plan_objection
 
 RETURN_S_MAX = 1800.0  # longest time until a machine that restarts is a member again; large ones take long
+SPARED_S_MAX = 3600.0  # longest wait until the resources can spare a node, as for a resync
 LOOK_S = 2.0
 
 
@@ -62,8 +65,10 @@ class Series:
 
     async def take(self, cluster: str, turn: Turn, asker: Asker, progress: Progress) -> Outcome:
         """Take one turn to its end."""
-        before = joined_s(self._clusters.picture(cluster), turn.about)
         try:
+            if turn.returns and (objection := await self._await_spared(cluster, turn, asker, progress)):
+                return Outcome(TaskState.FAILED, objection)
+            before = joined_s(self._clusters.picture(cluster), turn.about)
             outcome = await self._commands.follow(
                 cluster,
                 call_for(turn.arguments, asker),
@@ -76,6 +81,25 @@ class Series:
         if not turn.returns or outcome.state is TaskState.FAILED:
             return outcome
         return await self._await_return(cluster, turn.about, before)
+
+    async def _await_spared(self, cluster: str, turn: Turn, asker: Asker, progress: Progress) -> str:
+        """Wait until the node's resources can spare it, and return their objection on a timeout. Raises NodeError."""
+        give_up, told = time.monotonic() + SPARED_S_MAX, ""
+        while True:
+            status = self._clusters.picture(cluster).status
+            members = status.nodes if status and status.quorate else ()
+            if not any(node.name == turn.about and node.manager for node in members):
+                return told  # only a quorate member can be asked
+            output, errors, _ = await self._commands.run(
+                cluster, build_plan_command(turn.about), asker, within_s=2 * CALL_S_MAX, node=turn.node
+            )
+            objection = read_plan_objection(turn.about, output, errors)
+            if not objection or time.monotonic() > give_up:
+                return objection
+            if objection != told:
+                await progress.print(f"{objection}; waiting\n", is_error=False)
+                told = objection
+            await asyncio.sleep(LOOK_S)
 
     async def _await_return(self, cluster: str, name: str, before_s: int) -> Outcome:
         try:
