@@ -80,3 +80,8 @@ def test_no_seed_with_structural_edits_breaks_a_rule(first: int) -> None:
     results = [run_seed(seed, Kind.STRUCTURE) for seed in range(first, first + STRUCTURE_SEEDS)]
 
     assert {r.seed: r.violations for r in results if r.violations} == {}
+
+
+@pytest.mark.parametrize("seed", [157, 337, 576, 727])
+def test_start_interrupted_by_a_forced_stop_a_crash_or_an_update_is_repeated(seed: int) -> None:
+    assert run_seed(seed, Kind.STRUCTURE).violations == ()

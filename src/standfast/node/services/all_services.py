@@ -183,7 +183,10 @@ class Workshop:
         self._runners.update(left)
         if note is None:  # the node was shut down, so a tree is only left if that was forced
             for runner in left.values():
-                runner.tree.set_phase(TreePhase.CHANGING if unfence else TreePhase.UNKNOWN)
+                if unfence is not None:
+                    runner.tree.set_phase(TreePhase.CHANGING)
+                elif runner.tree.phase is TreePhase.STARTED:
+                    runner.tree.set_phase(TreePhase.UNKNOWN)
         probes = self._begin_probes(left, frozenset(() if note is None else note.services))
         await _wait_while_progressing(probes.values())
         if note is None and unfence is not None:

@@ -64,6 +64,7 @@ class Rounds:
         self._is_reduced = False  # as the cluster was told
         self._is_down = False  # as the ledger was told: a part is being restarted, or waits
         self._is_news = False  # the ledger may have heard since that the service has started
+        self._restart_failure = ""  # of a round that ended after the checks
         self._room_wait = room_wait
         self._service = service
         self._around = around
@@ -101,8 +102,13 @@ class Rounds:
             self._at_once = set()
             self._begin_round(structs.replace(at_once, tolerances=self._schedule.tolerances))
 
-    async def end(self) -> None:
-        """End the checks; a round that is under way may end by itself for a moment."""
+    async def end(self, give_up: asyncio.Future[None] | None = None) -> str:
+        """End the checks; a round that is under way may end by itself for a moment.
+
+        With `give_up`, the service is to keep running: a restart in place is awaited until then, so that nothing stays
+        half-started. Return why that restart failed, or "".
+        """
+        self._restart_failure = ""
         self._schedule = None
         self._ends.end()
         if self._part_timer is not None:
@@ -111,10 +117,13 @@ class Rounds:
         self._arm()
         if self._round is not None:
             await asyncio.wait([self._round], timeout=ROUND_GRACE_S)
+            if give_up is not None and self.is_under_way and self._checked.tree.phase is TreePhase.CHANGING:
+                await asyncio.wait([self._round, give_up], return_when=asyncio.FIRST_COMPLETED)
             if not self._end_round.done():
                 self._end_round.set_result(None)
             if self._round is not None:
                 await asyncio.wait([self._round])
+        return self._restart_failure
 
     def _arm(self) -> None:
         if self._timer is not None:
@@ -158,6 +167,7 @@ class Rounds:
         self._round = None
         self.is_under_way = False
         if self._schedule is None or walked.given_up:
+            self._restart_failure = text if self._checked.tree.phase is TreePhase.CHANGING else ""
             return
         after = walked.walk.schedule
         assert after is not None

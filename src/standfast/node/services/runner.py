@@ -80,7 +80,7 @@ class Runner:
     def change(self, stop_only: Collection[Identifier] = ()) -> None:
         """Begin to apply the definition that is active now to the running service, or only to stop these resources."""
         load = self._around.definitions.pin_definition(self.service)
-        self._begin(lambda: self._change(load, frozenset(stop_only)))
+        self._begin(lambda: self._change(load, frozenset(stop_only)), keeps_running=True)
 
     def stop(self) -> None:
         """Begin to stop the service."""
@@ -101,7 +101,7 @@ class Runner:
 
     def repair(self) -> None:
         """Begin to start the parts that a failure has stopped."""
-        self._begin(self._repair)
+        self._begin(self._repair, keeps_running=True)
 
     def migrate(self, target: str) -> None:
         """Begin to move the service to another node while it runs."""
@@ -237,14 +237,22 @@ class Runner:
                 {node.key for node in resources_below(self.tree.root) if is_meant(node)}
             )
 
-    def _begin(self, work: Callable[[], Awaitable[tuple[bool, str]]], *, is_start: bool = False) -> None:
+    def _begin(
+        self,
+        work: Callable[[], Awaitable[tuple[bool, str]]],
+        *,
+        is_start: bool = False,
+        keeps_running: bool = False,
+    ) -> None:
         assert self._work is None, f"{self.service} is being worked on"
         self._give_up = self._loop.create_future()
-        self._work = self._around.tasks.create_task(self._carry_out(work, is_start))
+        self._work = self._around.tasks.create_task(self._carry_out(work, is_start, keeps_running))
 
-    async def _carry_out(self, work: Callable[[], Awaitable[tuple[bool, str]]], is_start: bool) -> None:
+    async def _carry_out(
+        self, work: Callable[[], Awaitable[tuple[bool, str]]], is_start: bool, keeps_running: bool
+    ) -> None:
         await self._around.breath.taken()
-        await self._rounds.end()
+        failure = await self._rounds.end(self._give_up if keeps_running else None)
         if is_start:
             await self._rounds.pause.wait(self._give_up)
         began_ms = self._now_ms()
@@ -255,6 +263,9 @@ class Runner:
         self._around.tell(
             WorkEnded(service=self.service, ok=ok, text=text, took_ms=took_ms, runs=runs, unchanged=unchanged)
         )
+        if failure and keeps_running and ok:
+            self.tree.set_phase(TreePhase.FAILED)
+            self._around.tell(CheckFailed(self.service, failure))
 
     async def _start(self, load: LoadTree) -> tuple[bool, str]:
         root, why = await load()

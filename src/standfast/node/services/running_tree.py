@@ -73,6 +73,8 @@ class RunningTree:
     def record_progress(self, walk: Walk) -> None:
         """Take note of a walk before each agent call, and at its end."""
         self._call = call = walk.running
+        if call is not None and call.operation is AgentOperation.RECOVER and self.phase is TreePhase.STARTED:
+            self.set_phase(TreePhase.CHANGING)
         if self.root is None or walk.purpose is Purpose.STATUS:
             return
         self.set_started(walk.maybe_started)
