@@ -2,21 +2,21 @@
 
 from collections.abc import Sequence
 from functools import partial
+from itertools import takewhile
 from random import Random
 
 import pytest
 from tests.simulation.random_files import pair_of
 
 from standfast.cluster.participant_events import Asked
-from standfast.cluster.planned_actions import Action, Deed, changed
+from standfast.cluster.planned_actions import Action, Deed
 from standfast.cluster.replica import has_begun
 from standfast.cluster.request_forecast import forecast_request
 from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.resources.delta import compare_trees
-from standfast.resources.resource import ResourceNode, find_resource
+from standfast.resources.resource import ResourceNode, resources_below
 from standfast.resources.tree import build_trees
 from standfast.simulation.chronicle import AgentCalled, Began, Changed, Step
 from standfast.simulation.scenario import Scenario
@@ -47,9 +47,11 @@ def told(deeds: Sequence[Deed]) -> dict[str, list[tuple[object, ...]]]:
     """The deeds of each service, in order."""
     found: dict[str, list[tuple[object, ...]]] = {}
     for deed in deeds:
-        found.setdefault(deed.service, []).append(
-            (deed.nodeid, deed.action, deed.stops, deed.starts, deed.tells)
+        # No process runs for the service's own element.
+        stops, starts = (
+            [name for name in names if name != deed.service] for names in (deed.stops, deed.starts)
         )
+        found.setdefault(deed.service, []).append((deed.nodeid, deed.action, stops, starts))
     return found
 
 
@@ -57,33 +59,32 @@ def trees_of(cluster: Cluster) -> dict[ServiceName, ResourceNode]:
     return {t.service: t.root for t in build_trees(cluster.rm, BUILTIN_AGENTS).trees if t.root is not None}
 
 
-def assert_agents_follow(
-    later: Sequence[Step], change: Changed, old: ResourceNode, new: ResourceNode
-) -> None:
-    """The next agents of the service stop and start what the difference of its trees says, in that order."""
-    delta = compare_trees(old, new)
-    nodes = [("stop", find_resource(old, key)) for key in delta.stop]
-    nodes += [("start", find_resource(new, key)) for key in delta.start]
-    planned = [(word, name) for word, node in nodes if (name := identify_resource(node.type, node.get))]
-    calls = [
-        s
-        for s in later
-        if isinstance(s, AgentCalled) and (s.nodeid, s.service) == (change.nodeid, change.service)
-    ]
-    assert [(call.operation, call.resource) for call in calls[: len(planned)]] == planned
+def observe_change(later: Sequence[Step], change: Changed, names: dict[str, str]) -> Deed:
+    """Return what agents stopped and started until the next task of the service on that node."""
+    steps = (s for s in later if isinstance(s, AgentCalled | Began | Changed))
+    own = (s for s in steps if (s.nodeid, s.service) == (change.nodeid, change.service))
+    calls = list(takewhile(lambda step: isinstance(step, AgentCalled), own))
+    stops, starts = (
+        tuple(names[c.resource] for c in calls if c.operation == word) for word in ("stop", "start")
+    )
+    return Deed(
+        nodeid=change.nodeid, service=change.service, action=Action.CHANGE, stops=stops, starts=starts
+    )
 
 
 def done(history: Sequence[Step], old: ClusterState, new: ClusterState) -> list[Deed]:
     """What the machines' agents began to do."""
+    roots = (*trees_of(old.config).values(), *trees_of(new.config).values())
+    names = {
+        identify_resource(n.type, n.get): f"{n.type}:{n.name}"
+        for root in roots
+        for n in resources_below(root)
+    }
     deeds: list[Deed] = []
     for place, step in enumerate(history):
         match step:
             case Changed():
-                before, after = trees_of(old.config), trees_of(new.config)
-                deeds.append(
-                    changed(step.nodeid, step.service, before.get(step.service), after.get(step.service))
-                )
-                assert_agents_follow(history[place + 1 :], step, before[step.service], after[step.service])
+                deeds.append(observe_change(history[place + 1 :], step, names))
             case Began():
                 action = Action.START if step.start else Action.STOP
                 deeds.append(Deed(nodeid=step.nodeid, service=step.service, action=action))

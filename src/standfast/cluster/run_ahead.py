@@ -15,7 +15,7 @@ from standfast.cluster.decide import SeenView, decide
 from standfast.cluster.entry import Decision, Observation, Request
 from standfast.cluster.node_work import AttemptWork, NodeWork
 from standfast.cluster.participant_effects import KeepEpoch, StageConfig, Task, WriteConfig
-from standfast.cluster.planned_actions import Deed, Deedful, Trees, deed_of
+from standfast.cluster.planned_actions import Deed, Deedful, Trees, changed, deed_of
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.reconcile import Permission, reconcile
 from standfast.cluster.replica import Identity
@@ -24,6 +24,7 @@ from standfast.cluster.services_to_reconcile import Comparison, compare
 from standfast.cluster.state import ClusterState, Member, MemberStatus, OperatorRequest
 from standfast.fencing.domain import StartAttempt
 from standfast.ids import NodeId, ServiceName
+from standfast.resources.delta import remove_resources
 from standfast.services.coordinator_decisions import AT_ONCE
 from standfast.services.proposal import Evaluated, ServiceFact, Start
 from standfast.services.record import ServiceState, arrival
@@ -180,7 +181,11 @@ class ClusterAhead:
             is_skipped = (
                 isinstance(task, ChangeService) and not task.stop_only and task.service in self._unloadable
             )
-            if isinstance(task, Deedful) and not is_skipped:
+            if isinstance(task, ChangeService) and task.stop_only and (old := self._old.get(task.service)):
+                trimmed = remove_resources(old, frozenset(task.stop_only))
+                self.deeds.append(changed(nodeid, task.service, old, trimmed))
+                self._old = {**self._old, task.service: trimmed}
+            elif isinstance(task, Deedful) and not is_skipped:
                 self.deeds.append(deed_of(nodeid, task, record, self._old, self._new))
 
     def _decide(self) -> tuple[Proposal, ...]:
