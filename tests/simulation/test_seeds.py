@@ -82,6 +82,10 @@ def test_no_seed_with_structural_edits_breaks_a_rule(first: int) -> None:
     assert {r.seed: r.violations for r in results if r.violations} == {}
 
 
-@pytest.mark.parametrize("seed", [157, 337, 576, 727])
+@pytest.mark.parametrize("seed", [157, 337, 576, 727, 1233])
 def test_start_interrupted_by_a_forced_stop_a_crash_or_an_update_is_repeated(seed: int) -> None:
     assert run_seed(seed, Kind.STRUCTURE).violations == ()
+
+
+def test_daemon_that_dies_while_leaving_a_new_cluster_has_not_left_cleanly() -> None:
+    assert run_seed(957, Kind.STRUCTURE).violations == ()

@@ -70,9 +70,12 @@ def begin_epoch(state: ClusterState, begin: BeginEpoch, by: NodeId, view_id: int
 
 
 def _has_left(state: ClusterState, member: Member) -> bool:
-    """Whether it left in order; a service that was added at that moment is as one that was added later."""
+    """Whether it left cleanly, with no service that may still run on it.
+
+    Earlier protocols excuse undecided services, because their nodes may leave during an update that adds one.
+    """
     held_for = (r for r in state.services if member.nodeid in r.may_run_on)
-    return member.leaving and all(r.is_new for r in held_for)
+    return member.leaving and all(r.is_new and state.protocol < EXCLUSION_SINCE for r in held_for)
 
 
 def lose(state: ClusterState, member: Member, reason: str) -> ClusterState:

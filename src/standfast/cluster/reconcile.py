@@ -226,6 +226,7 @@ def _take_part(  # noqa: PLR0917
     leave = False
     # It cannot say that nothing runs here before it has looked for every new service.
     is_done = member.leaving and not tasks and not services.unseen and not _is_awaited(state, me)
+    is_done = is_done and (state.staging is None or state.protocol < EXCLUSION_SINCE)  # it may add a service
     if is_done and not any(needs_care(w) for w in own_work.services):
         if any(me.nodeid in record.may_run_on for record in state.services):
             facts.append(Vacant())

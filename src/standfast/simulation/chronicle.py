@@ -295,6 +295,13 @@ class MustDisable(Struct, frozen=True):
     service: ServiceName
 
 
+class Disabled(Struct, frozen=True):
+    """A daemon wrote into its history that a service is disabled."""
+
+    at_ms: int
+    service: str
+
+
 class Acknowledged(Struct, frozen=True):
     """An update was answered with success; `members` took part then, and `content` stands for all that it says."""
 
@@ -440,6 +447,7 @@ Step = (
     | Promised
     | DecisionsSeen
     | MustDisable
+    | Disabled
     | Acknowledged
     | Stored
     | Forgot

@@ -383,6 +383,8 @@ class World:
             case Note():
                 if effect.event in OWN_NOTES:
                     self.counts[f"notes: {effect.event}"] += 1
+                if effect.event == "service.disabled":
+                    self.chronicle.append(steps.Disabled(self.time.now_ms, effect.subject))
                 if effect.event == "state.diverged":
                     self.chronicle.append(steps.Diverged(self.time.now_ms, machine.nodeid))
                 if self.time.keep_log:

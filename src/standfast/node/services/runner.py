@@ -143,7 +143,8 @@ class Runner:
         root = self.tree.root
         if root is None or self._work is not None:
             return
-        has_failed = self.tree.phase is TreePhase.FAILED
+        # Only a frozen service is adopted half-started; its failure counts once it is unfrozen.
+        has_failed = self.tree.phase in (TreePhase.FAILED, TreePhase.CHANGING)
         self._rounds.begin(root)
         if has_failed:
             self.tree.set_phase(TreePhase.FAILED)

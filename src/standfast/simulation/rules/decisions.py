@@ -14,8 +14,11 @@ from standfast.simulation.chronicle import (
     Answered,
     Asked,
     Began,
+    DaemonDown,
     DaemonUp,
     DecisionsSeen,
+    Disabled,
+    Ended,
     FenceBegan,
     Forgot,
     Froze,
@@ -26,8 +29,11 @@ from standfast.simulation.chronicle import (
     Promised,
     Setting,
     Step,
+    Thawed,
 )
 from standfast.simulation.rules.verdict import Verdict, broken, held
+
+EVICTION_MS = 2_000  # until a node that was cut off or frozen knows that the cluster went on without it
 
 
 class _Promise(Struct, frozen=True):
@@ -93,10 +99,14 @@ def _is_lost(asked: Asked, seen: DecisionsSeen) -> bool:
 def recovery_policy_holds(history: Sequence[Step]) -> Verdict:
     """O2: a failed service with recovery="disable" starts again only on request, however daemons restart.
 
-    The failure may be forgotten if a node or the network fails as well.
+    The failure may be forgotten if a node or the network fails as well, or if no daemon is left
+    between the end of the service's stop and the decision to disable it.
     """
     unanswered: dict[str, str] = {}
     failed: dict[str, int] = {}
+    undecided: set[str] = set()
+    daemons: set[NodeId] = set()
+    calm_from_ms = 0
     for step in history:
         match step:
             case Asked():
@@ -104,10 +114,20 @@ def recovery_policy_holds(history: Sequence[Step]) -> Verdict:
                 failed.pop(step.service, None)
             case Answered():
                 unanswered.pop(step.request, None)
-            case MustDisable() if step.service not in unanswered.values():
+            case MustDisable() if step.at_ms >= calm_from_ms and step.service not in unanswered.values():
                 failed[step.service] = step.at_ms
-            case PowerOff() | Left() | FenceBegan() | LinksChanged() | Froze():
+            case PowerOff() | Left() | FenceBegan() | LinksChanged() | Froze() | Thawed():
                 failed.clear()
+                calm_from_ms = step.at_ms + EVICTION_MS
+            case Ended(start=False, ok=True) if step.service in failed:
+                undecided.add(step.service)
+            case Disabled():
+                undecided.discard(step.service)
+            case DaemonUp():
+                daemons.add(step.nodeid)
+            case DaemonDown():
+                daemons.discard(step.nodeid)
+                failed = {name: at_ms for name, at_ms in failed.items() if daemons or name not in undecided}
             case Began(start=True) if step.service in failed:
                 text = f'{step.service} failed at {failed[step.service]} ms, and starts again despite recovery="disable"'
                 return broken("O2", step.at_ms, text)
