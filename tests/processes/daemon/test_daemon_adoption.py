@@ -93,7 +93,7 @@ def test_start_that_was_under_way_is_ended_and_stopped_before_anything_else_is_d
         cluster.wait_online(hung)
         cluster.owner("web")
         assert not is_alive(int(marker.read_text()))
-        assert hung.calls("web")[len(before) :][:2] == ["status", "stop"]
+        assert hung.calls("web")[len(before)] == "stop"
         assert sum(n.runs("web") for n in cluster.nodes) == 1
 
 

@@ -17,7 +17,7 @@ from standfast.node.agents.agency import AgentProcesses
 from standfast.node.agents.installed_agents import Agents
 from standfast.node.agents.newcomers import Newcomers
 from standfast.node.control.status_line import is_frozen
-from standfast.node.fencing.unfencing import Unfence, unfence_node
+from standfast.node.fencing.unfencing import Unfence, unfence_node, was_fenced_this_boot
 from standfast.node.files.place import Place
 from standfast.node.services.all_services import Workshop
 from standfast.node.services.gate import Gate
@@ -129,7 +129,10 @@ class ServiceCare:
         if node is None or not node.unfence:
             self.workshop.take_stock()
         else:
-            self.workshop.take_stock(partial(unfence_node, node, self._unfence, self.workshop.note))
+            self.workshop.take_stock(
+                partial(unfence_node, node, self._unfence, self.workshop.note),
+                is_fenced=was_fenced_this_boot(session),
+            )
 
     def _unit_fell(self, unit: str) -> None:
         self.workshop.check_now(lambda node: unit_of(node) == unit)

@@ -3,14 +3,25 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from standfast.cluster.replica import Session
 from standfast.conf.model import ClusterNode
 from standfast.node.fencing.devices import Done
 from standfast.node.services.runner_context import Note
+from standfast.services.record import arrival
 
 TRIES = 3
 PAUSE_S = 3.0  # between them
 
 Unfence = Callable[[ClusterNode, asyncio.Future[None]], Awaitable[Done]]
+
+
+def was_fenced_this_boot(session: Session) -> bool:
+    """Return True if the cluster has fenced this node since it booted, and no service is assigned to it now."""
+    state, me = session.state, session.me
+    if state is None or any(me.nodeid in (record.owner, arrival(record)) for record in state.services):
+        return False
+    own = (one for one in state.fence.history if one.nodeid == me.nodeid and one.boot_id == me.boot_id)
+    return any(one.how in {"agent", "external"} for one in own)
 
 
 async def unfence_node(node: ClusterNode, unfence: Unfence, note: Note) -> None:

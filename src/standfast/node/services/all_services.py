@@ -140,12 +140,15 @@ class Workshop:
             self._stopped.add(service)
             self._write_note()
 
-    def take_stock(self, unfence: Callable[[], Awaitable[None]] | None = None) -> None:
+    def take_stock(
+        self, unfence: Callable[[], Awaitable[None]] | None = None, *, is_fenced: bool = False
+    ) -> None:
         """Begin to find out what runs here, to stop the rest, and to report it.
 
         `unfence` restores this node's access to its storage; None if the node has no unfence devices.
+        It runs for the first daemon of a boot, and if the cluster has fenced the node during this boot (`is_fenced`).
         """
-        self._stock = self.tasks.create_task(self._take_stock(unfence))
+        self._stock = self.tasks.create_task(self._take_stock(unfence, is_fenced))
 
     async def stop_all(self, *, for_goodbye: bool = False) -> tuple[ServiceName, ...]:
         """Stop every service that may run here, all at once, without a report; returns those that may still run.
@@ -176,12 +179,12 @@ class Workshop:
             logger.error("service.not-stopped", extra={"service": service})
         return left
 
-    async def _take_stock(self, unfence: Callable[[], Awaitable[None]] | None) -> None:
+    async def _take_stock(self, unfence: Callable[[], Awaitable[None]] | None, is_fenced: bool) -> None:
         await self.walker.end_leftovers()
-        note = read_note(self._booted, self._boot_id)
+        note = None if is_fenced else read_note(self._booted, self._boot_id)
         left = {stored.service: Runner(stored.service, self, stored) for stored in self._left()}
         self._runners.update(left)
-        if note is None:  # the node was shut down, so a tree is only left if that was forced
+        if note is None:  # a tree is left only by a forced shutdown or a fencing
             for runner in left.values():
                 if unfence is not None:
                     runner.tree.set_phase(TreePhase.CHANGING)

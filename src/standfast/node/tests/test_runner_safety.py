@@ -166,16 +166,19 @@ def test_stop_that_rejects_an_attribute_succeeds_once_that_is_corrected(tmp_path
 
 
 @pytest.mark.parametrize(("tuning", "expected"), [("good", [["disk.stop"]]), ("bad", [])])
-def test_node_is_unfenced_only_after_stale_resources_have_stopped(tmp_path, tuning, expected):
+@pytest.mark.parametrize("is_same_boot", [False, True])
+def test_node_is_unfenced_only_after_stale_resources_have_stopped(tmp_path, tuning, expected, is_same_boot):
     async def scenario(host):
         host.configure(f'<part name="disk" tuning="{tuning}"/>')
         host.leave_tree()
+        if is_same_boot:
+            write_note(host.place.booted, BOOT, [B])
         before_unfencing = []
 
         async def unfence():
             before_unfencing.append(host.read_calls())
 
-        host.services.take_stock(unfence)
+        host.services.take_stock(unfence, is_fenced=is_same_boot)
         await host.events.get()
         assert before_unfencing == expected
 
