@@ -113,7 +113,7 @@ THOROUGH = (
     "test_storm_of_starts",
     "test_storm_of_two_nodes",
     "test_two_nodes",
-    "test_two_releases",
+    "test_mixed_releases",
     "test_up_and_down",
     "test_up_outdated",
     "test_upgrade",
