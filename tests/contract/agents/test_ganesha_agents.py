@@ -225,7 +225,8 @@ def test_export_that_cannot_be_is_refused_and_the_others_stay(
     usual = {"name": "bad", "target": TWO, "path": site.points[0], "server": "ganesha"}
     refused = site.agent("nfsclient", "start", **(usual | given))
     assert (refused[0], reason in refused[1], refused[1].count("\n")) == (status, True, 1), refused
-    assert site.agent("nfsclient", "stop", **(usual | given)) == (0, "")
+    skipped = f"nfsclient:bad cannot have started, so there is nothing to stop: {reason}\n"
+    assert site.agent("nfsclient", "stop", **(usual | given)) == (0, skipped if "server" in given else "")
     assert (site.files(ONE), site.files(TWO)) == ([], None)
 
 
