@@ -10,6 +10,7 @@ from typing import Any
 from standfast.fencing.sbd import FATAL_MESSAGES, SbdTarget, parse_message, parse_msgwait_s
 from standfast.node.agents.agency import Agency, Order, Outcome
 from standfast.node.agents.installed_fence_agents import AgentBook
+from standfast.node.files.files import read_file
 
 READ_MS_MAX = 15_000
 POLL_S = 0.5  # between two reads of a slot; much shorter than a reboot
@@ -105,6 +106,6 @@ class SbdDisks:
 def _is_read_only(disk: str) -> bool:
     try:
         number = Path(disk).stat().st_rdev
-        return Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}/ro").read_bytes().strip() == b"1"
+        return read_file(Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}/ro")).strip() == b"1"
     except OSError:
         return False
