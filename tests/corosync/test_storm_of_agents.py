@@ -34,7 +34,13 @@ XML
   ;;
 esac
 """
-FULL = ("history.not-written", "ledger.not-written", "record.not-written", "race.not-kept")
+FULL = (
+    "decisions.not-written",
+    "history.not-written",
+    "ledger.not-written",
+    "record.not-written",
+    "race.not-kept",
+)
 SERVICE = (
     '<stubborn name="mule" __enforce_timeouts="1"/><ip address="10.1.4.150" monitor_link="1"/>'
     '<script name="http" file="/etc/init.d/httpd"/>'
