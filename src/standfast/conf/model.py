@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from standfast.conf.dlm_model import Dlm
 from standfast.conf.messaging import Messaging
+from standfast.conf.policy_model import Amounts, AttributeRule, Clone, Constraint, NodeCheck, OnFail
 from standfast.ids import NodeId, ServiceName
 
 Arguments = tuple[tuple[str, str], ...]
@@ -51,6 +52,8 @@ class ClusterNode(Struct, frozen=True, kw_only=True, gc=False):
     altnames: tuple[Altname, ...] = ()  # links 1, 2, ...
     methods: tuple[FenceMethod, ...] = ()
     unfence: tuple[FenceStep, ...] = ()
+    attributes: Arguments = ()  # its static node attributes
+    capacity: Amounts = ()
 
 
 class FenceDaemon(Struct, frozen=True, kw_only=True, gc=False):
@@ -128,6 +131,10 @@ class Service(Struct, frozen=True, kw_only=True, gc=False):
     depend: ServiceName | None = None
     depend_hard: bool = True
     priority: int = 0
+    clone: Clone | None = None
+    rules: tuple[Constraint | AttributeRule, ...] = ()  # in file order, which is the order of preferences
+    demand: Amounts = ()
+    on_fail: OnFail = OnFail.RECOVER
 
 
 class EventScript(Struct, frozen=True, kw_only=True, gc=False):
@@ -152,6 +159,7 @@ class ResourceManager(Struct, frozen=True, kw_only=True, gc=False):
     status_child_max: int | None = None
     log_level: int = 6
     events: tuple[EventScript, ...] = ()
+    checks: tuple[NodeCheck, ...] = ()
 
 
 class StorageFeature(StrEnum):

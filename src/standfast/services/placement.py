@@ -53,6 +53,7 @@ class PlacementContext(Struct, frozen=True):
     drained: tuple[NodeId, ...] = ()  # active members that accept no services
     places: PlacementCounts | None = None
     without_manager: tuple[NodeId, ...] = ()  # treated as drained because their rgmanager is stopped
+    attributes: Mapping[NodeId, Mapping[str, str]] = {}  # the same object until a value changes
 
 
 def cache_placement_counts(context: PlacementContext) -> PlacementContext:

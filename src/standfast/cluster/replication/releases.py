@@ -25,6 +25,7 @@ SERVES_SINCE = 2  # a Hello says whether the node runs services
 SUPPORT_SINCE = 2  # nodes answer `standfast support`
 TOKEN_SINCE = 2  # the current defaults for corosync's token (conf/corosync/release_defaults.py)
 PART_RECOVERY_SINCE = 2  # a node reports that a stopped part of a service runs again
+CLONES_SINCE = 3  # clones, roles, constraints and node attributes
 CONTENT_SINCE = 3  # configurations are compared by content
 EXCLUSION_SINCE = (
     3  # handovers by resource identity, inventories with pending probes, recovery of failed stops
@@ -57,6 +58,13 @@ FIELDS_SINCE: dict[str, int] = {
     "Cluster.iscsi_imports": 3,
     "Cluster.storage": 3,
     "Cluster.dlm": 3,
+    "ClusterNode.attributes": 3,
+    "ClusterNode.capacity": 3,
+    "ResourceManager.checks": 3,
+    "Service.clone": 3,
+    "Service.demand": 3,
+    "Service.on_fail": 3,
+    "Service.rules": 3,
     "ClusterState.store": 3,
     "Inventory.pending": 3,
     "Inventory.resources": 3,
@@ -103,6 +111,14 @@ KINDS_SINCE: dict[str, int] = {
     "SupportPage": 2,
     "Surrounded": 2,
     "Toured": 2,
+    "AttributeRule": 3,
+    "Clone": 3,
+    "Comparison": 3,
+    "Constraint": 3,
+    "NodeCheck": 3,
+    "OnFail": 3,
+    "Relation": 3,
+    "Role": 3,
     "Delayed": 3,
     "Dlm": 3,
     "DlmUseReported": 3,

@@ -1,0 +1,71 @@
+"""Expands clones into instances, the units that have a replicated record and at most one owner.
+
+An ordinary service is its own only instance. The clone `service:db` has one copy for each node, such as
+`copy:db@node1`, and one instance for each primary: `primary:db`, `primary2:db` and so on.
+"""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from standfast.conf.model import Cluster, Service
+from standfast.conf.policy_model import Constraint, Relation, Role
+from standfast.ids import ServiceName
+
+
+def make_copy_name(clone: ServiceName, node: str) -> ServiceName:
+    """Return the name of the clone's copy on a node."""
+    return ServiceName(f"copy:{clone.partition(':')[2]}@{node}")
+
+
+def make_primary_name(clone: ServiceName, number: int = 1) -> ServiceName:
+    """Return the name of one of the clone's primary roles, which are numbered from 1."""
+    return ServiceName(f"primary{'' if number == 1 else number}:{clone.partition(':')[2]}")
+
+
+def is_copy(name: str) -> bool:
+    """Return True if the instance is a copy of a clone."""
+    return name.startswith("copy:")
+
+
+def is_primary(name: str) -> bool:
+    """Return True if the instance is a primary role of a clone."""
+    return name.startswith("primary")
+
+
+def get_copy_node(name: str) -> str | None:
+    """Return the name of the only node that can run this copy, or None if the instance is not a copy."""
+    return name.rpartition("@")[2] if is_copy(name) else None
+
+
+def get_configured_name(name: ServiceName) -> ServiceName:
+    """Return the name of the service in cluster.conf that an instance belongs to."""
+    if is_copy(name):
+        return ServiceName(f"service:{name.partition(':')[2].rpartition('@')[0]}")
+    return ServiceName(f"service:{name.partition(':')[2]}") if is_primary(name) else name
+
+
+def list_instances(config: Cluster) -> tuple[Service, ...]:
+    """Return the instances of all services, in file order."""
+    services = config.rm.services
+    if not any(service.clone for service in services):
+        return services
+    return tuple(instance for service in services for instance in _expand_service(service, config))
+
+
+def _expand_service(service: Service, config: Cluster) -> Iterator[Service]:
+    if service.clone is None:
+        yield service
+        return
+    copy_rules = tuple(rule for rule in service.rules if not rule.for_primary)
+    for node in config.nodes:
+        yield replace(service, name=make_copy_name(service.name, node.name), rules=copy_rules)
+    primary_rules = (
+        Constraint(relation=Relation.COLOCATE, service=service.name),
+        Constraint(relation=Relation.AFTER, service=service.name, local=True),
+        Constraint(relation=Relation.SEPARATE, service=service.name, role=Role.PRIMARY),
+        *(rule for rule in service.rules if rule.for_primary),
+    )
+    for number in range(1, service.clone.primaries + 1):
+        name = make_primary_name(service.name, number)
+        yield replace(service, name=name, rules=primary_rules, demand=(), depend=None, exclusive=False)

@@ -1,0 +1,88 @@
+"""The typed model of clones, constraints and node health checks in cluster.conf."""
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+from standfast.ids import ServiceName
+
+Amounts = tuple[tuple[str, int], ...]
+"""Capacity or demand as (name, amount), sorted by name."""
+
+
+class Role(StrEnum):
+    """Selects copies of a clone. Only ANY applies to an ordinary service."""
+
+    ANY = "any"
+    PRIMARY = "primary"
+    SECONDARY = "secondary"
+
+
+class Clone(Struct, frozen=True, kw_only=True, gc=False):
+    """The <clone> around a service. The word `all` in the file is resolved to a number."""
+
+    copies: int
+    primaries: int = 0
+    notify: bool = False  # agents are notified before and after each start, stop, promotion and demotion
+    ordered: bool = False  # copies start and stop one at a time
+
+
+class Relation(StrEnum):
+    """The kinds of constraints between services, by element name."""
+
+    COLOCATE = "colocate"
+    SEPARATE = "separate"
+    AFTER = "after"
+
+
+class Constraint(Struct, frozen=True, tag=True, kw_only=True, gc=False):
+    """A relation to `service` in `role`. The service that declares the constraint is the one that follows or yields."""
+
+    relation: Relation
+    service: ServiceName
+    role: Role = Role.ANY
+    required: bool = True
+    for_primary: bool = False  # in a clone: applies to the primary role instead of the copies
+    local: bool = False  # for AFTER a clone: only the copy on the same node counts
+
+
+class Comparison(StrEnum):
+    """How a rule tests a node attribute. HIGHEST and LOWEST rank nodes, so they are only preferences."""
+
+    EQUALS = "equals"
+    NOT_EQUALS = "not_equals"
+    MIN = "min"
+    MAX = "max"
+    DEFINED = "defined"
+    UNDEFINED = "undefined"
+    HIGHEST = "highest"
+    LOWEST = "lowest"
+
+
+class AttributeRule(Struct, frozen=True, tag=True, kw_only=True, gc=False):
+    """One <require> or <prefer>."""
+
+    attribute: str
+    comparison: Comparison
+    value: str = ""
+    required: bool = True
+    for_primary: bool = False
+
+
+class OnFail(StrEnum):
+    """What replaces the recovery policy when a service fails."""
+
+    RECOVER = "recover"  # nothing: the recovery policy applies
+    FENCE = "fence"
+    BLOCK = "block"
+
+
+class NodeCheck(Struct, frozen=True, kw_only=True, gc=False):
+    """One <healthcheck>: a test that every node runs to set one of its attributes."""
+
+    attribute: str
+    kind: str  # ping, link or script
+    target: str  # the hosts, the interface or the command
+    interval_s: int = 2
+    timeout_s: int = 2
+    damping_s: int = 5
