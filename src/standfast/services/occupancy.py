@@ -18,6 +18,7 @@ from standfast.services.record import (
     get_drain_target,
     get_migration_target,
 )
+from standfast.services.targets import Targets
 
 NAMED_MAX = 2  # names kept per node: enough for the service being placed and one that conflicts with it
 
@@ -33,6 +34,7 @@ class PlacementCounts(Struct, frozen=True):
     taken: Mapping[NodeId, int] = {}
     closed: Mapping[NodeId, int] = {}
     migrating: Mapping[NodeId, int] = {}
+    targets: Targets = Targets()
 
     def get_record(self, name: ServiceName) -> ServiceRecord | None:
         """Return the service's planned record if it has one, otherwise its current record."""
@@ -75,7 +77,7 @@ def count_placements(
     for record in records:
         counts.replace_record(known.get(record.name), record, services)
         known[record.name] = record
-    return PlacementCounts(known, {}, counts.services, counts.exclusive, counts.migrating)
+    return PlacementCounts(known, {}, counts.services, counts.exclusive, counts.migrating, places.targets)
 
 
 def count_planned_placement(

@@ -8,12 +8,15 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Service
+from standfast.conf.policy_model import Constraint, Role
 from standfast.ids import ServiceName
 from standfast.services.failed_stop import is_failed_stop_resolved
 from standfast.services.placement import (
     PlacementContext,
     cache_placement_counts,
+    get_counts,
     get_placement_order,
     is_dependency_met,
     update_placement_counts,
@@ -21,6 +24,7 @@ from standfast.services.placement import (
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import PendingServiceIndex, SchedulerContext
 from standfast.services.sorted_records import find_incremental_changes
+from standfast.services.targets import Targets
 
 _TRANSITIONAL_STATES = frozenset(
     {ServiceState.STARTING, ServiceState.STOPPING, ServiceState.RECOVERABLE, ServiceState.MIGRATING}
@@ -43,10 +47,12 @@ def prepare_scheduler_context(
     if last is None or last.overview is None or new is None:
         context = replace(context, placement=cache_placement_counts(placement))
         pending_index = PendingServiceIndex(
-            dependents=_index_dependents(placement.services.values()),
+            dependents=_index_dependents(context.placement),
             turns={name: get_placement_order(name, placement.services) for name in placement.services},
         )
         return replace(context, overview=_update_index(context, pending_index, placement.records))
+    if placement.attributes is not last.placement.attributes:
+        new = [*_find_attribute_readers(last.placement, placement), *new]
     if not new:
         return replace(
             context, placement=replace(placement, places=last.placement.places), overview=last.overview
@@ -58,8 +64,8 @@ def prepare_scheduler_context(
 def can_skip_service(record: ServiceRecord, service: Service | None, context: SchedulerContext) -> bool:
     """Return True if the scheduler can skip this service when no request is pending, which is the usual case.
 
-    The result depends only on the service's record and configuration, the record of its dependency, the online
-    nodes, and whether new services are still being probed.
+    The result may depend only on the service's record and configuration, the records that `_list_watched` names,
+    the online nodes, the node attributes, and whether new services are still being probed.
     """
     state = record.state
     if state in _TRANSITIONAL_STATES:
@@ -108,13 +114,33 @@ def _update_index(
     return replace(pending_index, open=tuple(waiting))
 
 
-def _index_dependents(services: Iterable[Service]) -> Mapping[ServiceName, tuple[ServiceName, ...]]:
-    """Map each service to the services that depend on it."""
+def _index_dependents(placement: PlacementContext) -> Mapping[ServiceName, tuple[ServiceName, ...]]:
+    """Map each instance to those that must be examined again when its record changes."""
+    targets = get_counts(placement).targets
     found: dict[ServiceName, list[ServiceName]] = {}
-    for service in services:
-        if service.depend is not None:
-            found.setdefault(service.depend, []).append(service.name)
+    for service in placement.services.values():
+        if service.depend is not None or service.rules or service.clone is not None:
+            for name in _list_watched(service, targets):
+                found.setdefault(name, []).append(service.name)
     return {name: tuple(others) for name, others in found.items()}
+
+
+def _list_watched(service: Service, targets: Targets) -> set[ServiceName]:
+    """Return the instances that a service depends on or has a constraint on, and all instances of its own clone."""
+    watched = set(() if service.depend is None else targets.list_instances(service.depend))
+    if service.clone is not None:
+        watched.update(targets.list_watched(get_configured_name(service.name), Role.SECONDARY))
+    for rule in service.rules:
+        if isinstance(rule, Constraint):
+            watched.update(targets.list_watched(rule.service, rule.role))
+    return watched
+
+
+def _find_attribute_readers(before: PlacementContext, after: PlacementContext) -> list[ServiceRecord]:
+    """Return the earlier records of the instances whose placement a change of node attributes may affect."""
+    if before.attributes == after.attributes:
+        return []
+    return [r for r in before.records if (service := before.services.get(r.name)) and service.rules]
 
 
 def _is_being_probed(record: ServiceRecord) -> bool:

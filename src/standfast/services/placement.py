@@ -10,6 +10,7 @@ from enum import Enum, IntEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.conf.instances import get_copy_node
 from standfast.conf.model import DomainMember, FailoverDomain, Service
 from standfast.ids import NodeId, ServiceName
 from standfast.services.occupancy import (
@@ -21,6 +22,7 @@ from standfast.services.occupancy import (
     get_occupied_nodes,
 )
 from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.targets import AVAILABLE_STATES, index_targets
 from standfast.wire.reasons import Reason, ReasonCode
 
 PRIORITY_NONE = 101  # a member of an ordered domain without priority comes last
@@ -58,19 +60,19 @@ class PlacementContext(Struct, frozen=True):
 
 def cache_placement_counts(context: PlacementContext) -> PlacementContext:
     """Return the context with its per-node counts cached, for repeated queries."""
-    return replace(context, places=_get_counts(context))
+    return replace(context, places=get_counts(context))
 
 
 def update_placement_counts(
     context: PlacementContext, last: PlacementContext, new: Iterable[ServiceRecord]
 ) -> PlacementContext:
     """Return the context with counts derived from `last`, which has the same services and differs only by `new`."""
-    return replace(context, places=count_placements(_get_counts(last), new, context.services))
+    return replace(context, places=count_placements(get_counts(last), new, context.services))
 
 
 def add_planned_placement(context: PlacementContext, placed: ServiceRecord) -> PlacementContext:
     """Return the context with a planned record counted; the cost is independent of the number of services."""
-    return replace(context, places=count_planned_placement(_get_counts(context), placed, context.services))
+    return replace(context, places=count_planned_placement(get_counts(context), placed, context.services))
 
 
 def compute_occupancy(context: PlacementContext) -> Occupancy:
@@ -82,6 +84,7 @@ class PlacementReason(Enum):
     """The rule that determines a node's score for a service."""
 
     OFFLINE = Score.ILLEGAL, "the node is offline"
+    OTHER_COPY = Score.ILLEGAL, "a copy runs only on its own node"
     EXCLUSIVE = Score.ILLEGAL, "the node runs {other}, and {exclusive} is exclusive"
     NO_DOMAIN = Score.BEST, "the service has no failover domain"
     DOMAIN_OFFLINE = Score.BEST, "no member of unrestricted failover domain {domain} is available"
@@ -131,15 +134,18 @@ def evaluate_nodes(
     service: Service, record: ServiceRecord, context: PlacementContext, nodes: Iterable[NodeId]
 ) -> list[NodeVerdict]:
     """Apply the placement rules for a service and return a verdict for each of `nodes`, in the same order."""
-    counts, members = _get_counts(context), _find_online_members(service, context)
+    counts, members = get_counts(context), _find_online_members(service, context)
     priorities = {} if members is None else members.priorities
     counted = counts.get_record(service.name)
     own_nodes = () if counted is None else get_occupied_nodes(counted)
+    copy_node = None if service.clone is None else get_copy_node(service.name)
     verdicts = []
     for nodeid in nodes:
         load = counts.taken.get(nodeid, 0) - (nodeid in own_nodes)
         conflicts = load if service.exclusive else counts.closed.get(nodeid, 0)
         reason = _apply_domain_rules(record, nodeid, members, context)
+        if copy_node is not None and context.names.get(nodeid) != copy_node:
+            reason = PlacementReason.OTHER_COPY
         verdicts.append(NodeVerdict(nodeid, reason, conflicts > 0, priorities.get(nodeid, 0), load))
     return verdicts
 
@@ -242,17 +248,17 @@ def is_dependency_met(service: Service, context: PlacementContext) -> bool:
     """Return True if the service has no dependency or its dependency is running; an unknown one is never met."""
     if service.depend is None:
         return True
-    if context.places is None:
-        return any(r.name == service.depend and r.state in _AVAILABLE_STATES for r in context.records)
-    record = context.places.get_record(service.depend)
-    return record is not None and record.state in _AVAILABLE_STATES
+    counts = get_counts(context)
+    records = map(counts.get_record, counts.targets.list_instances(service.depend))
+    return any(record is not None and record.state in AVAILABLE_STATES for record in records)
 
 
-_AVAILABLE_STATES = frozenset({ServiceState.STARTED, ServiceState.MIGRATING})
-
-
-def _get_counts(context: PlacementContext) -> PlacementCounts:
-    return context.places or count_placements(PlacementCounts(), context.records, context.services)
+def get_counts(context: PlacementContext) -> PlacementCounts:
+    """Return the context's cached counts, or compute them."""
+    if context.places is not None:
+        return context.places
+    empty = PlacementCounts(targets=index_targets(context.services.values()))
+    return count_placements(empty, context.records, context.services)
 
 
 def _get_domain(service: Service, context: PlacementContext) -> FailoverDomain | None:
