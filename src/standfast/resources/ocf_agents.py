@@ -8,10 +8,11 @@ import re
 
 from msgspec import structs
 
-from standfast.conf.model import Arguments
+from standfast.conf.model import Arguments, ResourceElement, ResourceManager, Service, walk_resources
 from standfast.resources.agent import Action, AgentMetadata, Parameter
 
 PREFIX = "ocf."
+ID_ATTRIBUTE = "__id"  # sets the instance id of an OCF resource, and names one that has no `name`
 ROOT = "/usr/lib/ocf"  # where distributions install OCF agents and their libraries
 
 _ELEMENT = re.compile(r"<(ocf\.[A-Za-z0-9_-]+\.[A-Za-z0-9_.-]+)")
@@ -55,13 +56,28 @@ def strip_provider(kind: str) -> str:
     return kind.split(".", 2)[-1] if kind.startswith(PREFIX) else kind
 
 
-def format_instance_name(kind: str, name: str) -> str:
-    """Return the OCF_RESOURCE_INSTANCE value for a resource of an OCF agent.
+def get_instance_id(element: ResourceElement, *, in_clone: bool) -> str:
+    """Return OCF_RESOURCE_INSTANCE for the element that defines an OCF resource.
 
-    The resource name comes first because iSCSILogicalUnit derives a disk ID from the first 16 characters, and
-    multipath treats disks with the same ID as one.
+    It is `__id` if that is set, NAME in a clone, and NAME.AGENT elsewhere. The name comes first because
+    iSCSILogicalUnit derives a disk ID from the first 16 characters, and multipath treats disks with the same ID as one.
     """
-    return f"{name}.{strip_provider(kind)}"
+    name = element.get("name") or ""
+    return element.get(ID_ATTRIBUTE) or (name if in_clone else f"{name}.{strip_provider(element.type)}")
+
+
+def list_ocf_resources(service: Service, rm: ResourceManager) -> dict[str, ResourceElement]:
+    """Return the defining element of each OCF resource of a service, by instance id, in file order."""
+    used = (one for one in walk_resources((service.element,)) if one.type.lower().startswith(PREFIX))
+    defined = (_resolve_reference(element, rm) for element in used)
+    return {get_instance_id(one, in_clone=service.clone is not None): one for one in defined if one}
+
+
+def _resolve_reference(element: ResourceElement, rm: ResourceManager) -> ResourceElement | None:
+    if (ref := element.get("ref")) is None:
+        return element
+    same_type = (one for one in rm.resources if one.type.lower() == element.type.lower())
+    return next((one for one in same_type if ref == (one.get("name") or one.get(ID_ATTRIBUTE))), None)
 
 
 def build_pacemaker_environment(

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from standfast.conf.model import Arguments, ResourceElement
 from standfast.resources.agent import Action, AgentMetadata, ChildTypeOrdering
+from standfast.resources.ocf_agents import ID_ATTRIBUTE
 from standfast.resources.special_attributes import override_actions
 
 
@@ -28,7 +29,7 @@ class ResourceType:
         self.kind = agent.type.lower()
         parameters, is_strict, primary = agent.parameters, not agent.hints, agent.primary
         self.primary = None if primary is None else primary.name
-        self.known = frozenset(p.name for p in parameters)
+        self.known = frozenset(p.name for p in parameters).union((ID_ATTRIBUTE,) if agent.hints else ())
         self.reconfig = tuple(p.name for p in parameters if p.reconfig)
         self.needed = tuple(p.name for p in parameters if (p.required and is_strict) or p is primary)
         # A ref may also match the value of one of these parameters.

@@ -12,6 +12,7 @@ from msgspec import Struct, structs
 
 from standfast.conf.findings import cite_line
 from standfast.conf.model import ResourceElement, ResourceManager, Service
+from standfast.conf.policy_model import Clone
 from standfast.conf.spelling import suggest_resource_type
 from standfast.resources.agent import (
     Action,
@@ -20,7 +21,7 @@ from standfast.resources.agent import (
     ChildTypeOrdering,
     apply_resource_defaults,
 )
-from standfast.resources.ocf_agents import format_instance_name
+from standfast.resources.ocf_agents import ID_ATTRIBUTE, get_instance_id
 from standfast.resources.resource import (
     Finding,
     Independence,
@@ -41,6 +42,7 @@ class Definition(Struct, kw_only=True):
     name: str
     own: dict[str, str]
     actions: tuple[Action, ...]
+    element: ResourceElement
     line: int
     shared: bool
     references: int = 0
@@ -89,6 +91,7 @@ class _Builder:
         # Why definitions could not be loaded, by type and name.
         self._load_errors: dict[tuple[str, str], Finding] = {}
         self._keys: set[ResourceKey] = set()
+        self._clone: Clone | None = None  # of the service that is being built
 
     @property
     def loaded(self) -> tuple[Definition, ...]:
@@ -114,7 +117,7 @@ class _Builder:
         if of_type is None:
             missing = tuple(self._missing)
             return Tree(service=service.name, root=None, findings=self.take_findings(), missing=missing)
-        agent = of_type.agent
+        agent, self._clone = of_type.agent, service.clone
         root = self._build_node(
             service.element, of_type, ChildTypeOrdering(type=agent.type), parent=None, ancestors=()
         )
@@ -168,9 +171,13 @@ class _Builder:
             status_word=agent.status_word,
             shared=definition.shared,
             place=place,
-            instance=format_instance_name(agent.type, definition.name) if agent.hints else "",
+            instance=self._choose_instance_id(definition) if agent.hints else "",
             line=element.line,
         )
+
+    def _choose_instance_id(self, definition: Definition) -> str:
+        element = structs.replace(definition.element, type=definition.agent.type)
+        return get_instance_id(element, in_clone=self._clone is not None)
 
     def _attach_children(
         self,
@@ -197,6 +204,8 @@ class _Builder:
         agent, own = of_type.agent, of_type.resolve_own_values(element)
         name = None if of_type.primary is None else own.get(of_type.primary)
         missing = next(filterfalse(own.__contains__, of_type.needed), None)
+        if agent.hints and not name and element.get(ID_ATTRIBUTE):
+            name, missing = element.get(ID_ATTRIBUTE), None
         if missing or not name:
             wanted = f'no "{missing}"' if missing else "no name"
             self._add_load_error(element, f'"{element.type}" has {wanted}; add it')
@@ -218,7 +227,13 @@ class _Builder:
         for problem in problems:
             self._add_warning(element, problem)
         definition = Definition(
-            agent=agent, name=name, own=own, actions=actions, line=element.line, shared=shared
+            agent=agent,
+            name=name,
+            own=own,
+            actions=actions,
+            element=element,
+            line=element.line,
+            shared=shared,
         )
         self._loaded.setdefault(of_type.kind, []).append(definition)
         for value in unique:

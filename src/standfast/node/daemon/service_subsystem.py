@@ -68,7 +68,9 @@ class ServiceSubsystem:
             ),
             store=TreeStore(paths.running_trees, me.boot_id),
             definitions=ServiceDefinitions(
-                agents.metadata, lambda: self.discovery.rescan_agents(get_participant().session.document)
+                agents.metadata,
+                lambda: self.discovery.rescan_agents(get_participant().session.document),
+                me.name,
             ),
             units=SystemdUnitMonitor(bus, tasks, self._handle_unit_failure),
             boot_marker=paths.boot_marker,

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from msgspec import Struct, json, structs
 
+from standfast.conf.instances import make_copy_name
 from standfast.conf.model import Cluster, ResourceManager
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId, ServiceName
@@ -173,12 +174,15 @@ def _read_tree_file(path: Path) -> StoredTree | str:
 
 
 class ServiceDefinitions:
-    """The resource tree of each service in the active configuration."""
+    """The resource tree of each service in the active configuration. A clone appears as this node's copy."""
 
-    def __init__(self, agents: Agents, find_agents: Callable[[], Awaitable[None]] | None = None) -> None:
+    def __init__(
+        self, agents: Agents, find_agents: Callable[[], Awaitable[None]] | None = None, nodename: str = ""
+    ) -> None:
         """`find_agents` searches for newly installed agents, and has the trees rebuilt if it finds any."""
         self._agents = agents
         self._find_agents = find_agents
+        self._nodename = nodename
         self.active = ResourceManager()
         self._trees: dict[ServiceName, Tree] = {}
         self._built: tuple[ResourceManager, Agents, ServiceTrees] | None = None  # last build, with its inputs
@@ -192,7 +196,13 @@ class ServiceDefinitions:
         """Activate the trees of this configuration, and log their warnings."""
         forest = self.build(cluster)
         self.active = cluster.rm
-        self._trees = {tree.service: tree for tree in forest.trees}
+        trees = (
+            structs.replace(tree, service=make_copy_name(tree.service, self._nodename))
+            if service.clone
+            else tree
+            for service, tree in zip(cluster.rm.services, forest.trees, strict=True)
+        )
+        self._trees = {tree.service: tree for tree in trees}
         for finding in (*forest.findings, *(finding for tree in forest.trees for finding in tree.findings)):
             logger.warning("config.resource", extra={"line": finding.line, "finding": finding.text})
 
