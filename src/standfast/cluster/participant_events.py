@@ -80,6 +80,13 @@ class CheckFailed(Struct, frozen=True, tag=True):
     unseen_ms: int = 0
 
 
+class NotifyEnded(Struct, frozen=True, tag=True):
+    """The NotifyCopy task with this key has finished, failed or been cancelled."""
+
+    service: ServiceName
+    key: str
+
+
 class PartStopped(Struct, frozen=True, tag=True):
     """A failed part of a service was stopped while the rest keeps running. An empty `text` reports full recovery."""
 
@@ -216,6 +223,7 @@ Event = (
     | WorkDelayed
     | DefinitionLoaded
     | CheckFailed
+    | NotifyEnded
     | PartStopped
     | FenceAttemptEnded
     | DevicesChecked

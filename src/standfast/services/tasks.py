@@ -4,6 +4,7 @@ from msgspec import Struct
 
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.identity import Identifier
+from standfast.services.clone_plan import CloneAction, ClonePlan
 
 
 class StartService(Struct, frozen=True, tag=True, kw_only=True):
@@ -12,6 +13,7 @@ class StartService(Struct, frozen=True, tag=True, kw_only=True):
     service: ServiceName
     generation: int
     definition: int
+    plan: ClonePlan | None = None  # for a copy or primary of a clone with notifications
 
 
 class ChangeService(Struct, frozen=True, tag=True, kw_only=True):
@@ -34,6 +36,7 @@ class StopService(Struct, frozen=True, tag=True, kw_only=True):
     generation: int
     because: str
     retry_for: int = 0  # the definition whose arrival makes a failed stop worth another try; 0: not a retry
+    plan: ClonePlan | None = None  # as in StartService
 
 
 class InitializeService(Struct, frozen=True, tag=True, kw_only=True):
@@ -79,6 +82,19 @@ class AbortWork(Struct, frozen=True, tag="GiveUpWork", kw_only=True):
     """Task: terminate the agents that are running for the service, and report that the task has ended."""
 
     service: ServiceName
+
+
+class NotifyCopy(Struct, frozen=True, tag=True, kw_only=True):
+    """Task: call `notify` on the agents of the local copy `service`, before (`is_pre`) or after an action.
+
+    It does not change the copy's phase. NotifyEnded always follows, whatever the result.
+    """
+
+    service: ServiceName
+    action: CloneAction
+    is_pre: bool
+    plan: ClonePlan
+    key: str  # identifies the notification
 
 
 ServiceTask = (
