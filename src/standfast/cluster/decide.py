@@ -123,7 +123,12 @@ def list_joiners(state: ClusterState, view: CoordinatorView) -> tuple[Joiner, ..
     """Return the nodes that need a snapshot: they have sent a Hello, are not synced, and are allowed to join."""
     return tuple(
         Joiner(
-            nodeid=h.nodeid, incarnation=h.incarnation, boot_id=h.boot_id, protocol=h.protocol, store=h.store
+            nodeid=h.nodeid,
+            incarnation=h.incarnation,
+            boot_id=h.boot_id,
+            protocol=h.protocol,
+            store=h.store,
+            attributes=h.attributes,
         )
         for h in _list_unsynced_hellos(view)
         if h.lineage is None

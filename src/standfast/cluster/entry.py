@@ -6,6 +6,7 @@ The engine's own entry, the View, is engine.contract.View.
 import msgspec
 from msgspec import Struct
 
+from standfast.cluster.attributes.facts import AttributesWritten
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact
 from standfast.cluster.locks.table import LockMessage
@@ -28,6 +29,7 @@ from standfast.fencing.device_checks import CheckReport
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.resources.identity import Identity
 from standfast.services.proposal import ServiceFact
+from standfast.wire.attributes import NodeAttribute
 from standfast.wire.fencing import AgentRun
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason, to_legacy_text
 
@@ -67,6 +69,7 @@ class Hello(Struct, frozen=True, tag=True, kw_only=True):
     store: Store = ()  # its copy of the durable store, unless it has a state
     config_digest: str = ""  # of its configuration, unless it has a state
     config_edited: bool = False  # its file was edited without raising config_version
+    attributes: tuple[NodeAttribute, ...] = ()  # `Identity.attributes`, until it has had a state
 
 
 class Open(Struct, frozen=True, tag=True, kw_only=True):
@@ -96,6 +99,7 @@ class Joiner(Struct, frozen=True, kw_only=True):
     boot_id: BootId
     protocol: int
     store: Store = ()
+    attributes: tuple[NodeAttribute, ...] = ()
 
 
 class Inventory(Struct, frozen=True, tag=True, kw_only=True):
@@ -189,7 +193,7 @@ NodeFact = (
     | DlmUseReported
     | RolloutReported
 )
-Fact = ServiceFact | FenceResult | FenceChecked | NodeFact | LockFact
+Fact = ServiceFact | FenceResult | FenceChecked | NodeFact | LockFact | AttributesWritten
 
 
 class Observation(Struct, frozen=True, tag=True, kw_only=True):

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from standfast.cluster import decide as policy
 from standfast.cluster import node_work, pending_requests
 from standfast.cluster import participant_events as events
+from standfast.cluster.attributes.write_queue import WriteQueue, enqueue_write, report_pending_writes
 from standfast.cluster.configuration import startup_offer
 from standfast.cluster.configuration.startup_offer import OFFER_RETRY_MS
 from standfast.cluster.entry import Barrier, Entry, encode_entry_key
@@ -94,6 +95,7 @@ class Participant(Struct, frozen=True, kw_only=True):
     own_work: NodeWork
     engine_votes: VoteTable = field(name="told")
     store_work: StoreWork = StoreWork()
+    attribute_queue: WriteQueue = WriteQueue()
     services: ServiceComparison | None = None  # cached from the last step, if this node was a member
     gap_until_ms: int | None = None
     grace_until_ms: int | None = None
@@ -216,6 +218,8 @@ def _dispatch_event(
         case events.RequestSubmitted():
             own_work, effects = pending_requests.accept_request(node.own_work, node.session, event.request)
             return replace(node, own_work=own_work), effects
+        case events.AttributeSubmitted():
+            return replace(node, attribute_queue=enqueue_write(node.attribute_queue, node.session, event)), []
         case events.StallEnded():
             number = node.barriers + 1
             barrier = Barrier(number=number, incarnation=node.session.me.incarnation)
@@ -401,6 +405,9 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
             )
         effects.append(task)
     entries = wanted.entries + store_writing.build_store_persisted_report(session, node.store_work)
+    if node.attribute_queue.pending:  # an agent's writes precede the result of its action
+        queue, writes = report_pending_writes(node.attribute_queue, session)
+        node, entries = replace(node, attribute_queue=queue), (*writes, *entries)
     if allowed.begun and (entries or node.reported):
         node = _send_reports(node, entries, effects)
     if own_work.asked:

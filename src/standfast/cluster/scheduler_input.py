@@ -10,13 +10,16 @@ from operator import attrgetter
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.cluster.attributes.values import build_placement_attributes
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.cluster.store.durable_store import Store
 from standfast.conf.model import Cluster
 from standfast.fencing.requested_fencing import is_fence_request_active
 from standfast.services.pending_services import prepare_scheduler_context
 from standfast.services.placement import PlacementContext, cache_placement_counts
 from standfast.services.proposal import ServiceRequest
 from standfast.services.scheduler_context import SchedulerContext
+from standfast.wire.attributes import NodeAttribute
 
 _nodeid = attrgetter("nodeid")
 
@@ -26,43 +29,50 @@ class SchedulerContextCache(Struct, frozen=True):
 
     config: Cluster
     situation: SchedulerContext
+    attribute_sources: tuple[Store, tuple[NodeAttribute, ...]] = ((), ())
 
 
 def update_context_cache(
     state: ClusterState, now_ms: int, last: SchedulerContextCache | None = None
 ) -> SchedulerContextCache:
     """Return the input of service policy, updating `last` incrementally if the configuration is unchanged."""
+    sources = state.store, state.attributes
     if last is None or last.config is not state.config:
         return SchedulerContextCache(
             state.config,
-            prepare_scheduler_context(
-                _build_base_context(state, now_ms, _build_placement_context(state.config))
-            ),
+            prepare_scheduler_context(_build_base_context(state, now_ms, _build_placement_context(state))),
+            sources,
         )
     before = last.situation
+    placement = before.placement
+    if sources != last.attribute_sources:
+        placement = replace(placement, attributes=build_placement_attributes(state, placement.attributes))
     return SchedulerContextCache(
         state.config,
-        prepare_scheduler_context(_build_base_context(state, now_ms, before.placement), before),
+        prepare_scheduler_context(_build_base_context(state, now_ms, placement), before),
+        sources,
     )
 
 
 def build_scheduler_context(state: ClusterState, now_ms: int) -> SchedulerContext:
     """Build the input of service policy without using a cache."""
-    found = _build_base_context(state, now_ms, _build_placement_context(state.config))
+    found = _build_base_context(state, now_ms, _build_placement_context(state))
     return replace(
         found,
         placement=cache_placement_counts(replace(found.placement, drained=tuple(sorted(found.drained)))),
     )
 
 
-def _build_placement_context(config: Cluster) -> PlacementContext:
-    """Return the parts of the placement context that depend only on the configuration."""
+def _build_placement_context(state: ClusterState) -> PlacementContext:
+    """Return the parts of the placement context that depend only on the configuration and the attributes."""
+    config = state.config
     return PlacementContext(
         online=(),
         names={n.nodeid: n.name for n in config.nodes},
         domains={d.name: d for d in config.rm.domains},
         services={s.name: s for s in config.rm.services},
         records=(),
+        attributes=build_placement_attributes(state, {}),
     )
 
 

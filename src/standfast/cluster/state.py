@@ -18,6 +18,7 @@ from standfast.services.proposal import ServiceRequest
 from standfast.services.record import ServiceRecord
 from standfast.services.repeated_failures import FailCount
 from standfast.services.sorted_records import find_by_name
+from standfast.wire.attributes import NodeAttribute
 from standfast.wire.fencing import AgentRun
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
@@ -67,6 +68,7 @@ class Member(Struct, frozen=True, kw_only=True):
     manager_stopped: bool = False  # it votes and fences, but runs no services
     uses_dlm: bool | None = None  # it may have kernel lockspaces; None: not reported by this daemon yet
     uses_locks: bool = False  # its processes may hold application locks
+    attribute_writes: int = 0  # the number of its daemon's last attribute write that was applied
 
 
 class Boot(Struct, frozen=True):
@@ -332,6 +334,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     store: Store = ()
     store_index: int = 0  # `index` at the last write to the store that members have to confirm
     tokens: TokenBlock = TokenBlock()
+    attributes: tuple[NodeAttribute, ...] = ()  # the transient and private ones, by node and name
 
     @property
     def current_epoch(self) -> Epoch:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from standfast.cluster.replication.releases import (
+    CLONES_SINCE,
     EXCLUSION_SINCE,
     LOCKS_SINCE,
     MANAGER_SINCE,
@@ -16,7 +17,7 @@ from standfast.cluster.replication.releases import (
     STORE_SINCE,
 )
 from standfast.cluster.state import PROTOCOL_VERSION_MIN, ClusterState, ConfigRequest, HaltRequest
-from standfast.cluster.store.durable_store import DISABLED, ENABLED, FREEZE, SERVICE, Store
+from standfast.cluster.store.durable_store import ATTRIBUTE, DISABLED, ENABLED, FREEZE, SERVICE, Store
 from standfast.conf.fencing.self_fencing import uses_self_fencing
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
@@ -72,6 +73,8 @@ def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
             yield Requirement(
                 EXCLUSION_SINCE, f"{record.name} is waiting for another service to stop a resource"
             )
+    if state.attributes:
+        yield Requirement(CLONES_SINCE, f"the node attribute {state.attributes[0].name} is set")
     for member in state.members:
         if member.uses_locks:
             yield Requirement(LOCKS_SINCE, f"applications on {state.name_of(member.nodeid)} use locks")
@@ -95,6 +98,8 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
 
 def _list_stored_features(config: Cluster, store: Store) -> Iterator[Requirement]:
     """Permanent decisions count only where an older release would do something else after a cold start."""
+    if any(record.kind == ATTRIBUTE and record.permanent for record in store):
+        yield Requirement(CLONES_SINCE, "durable node attributes are set")
     decided = [record for record in store if record.permanent and record.kind in (SERVICE, FREEZE)]
     if not decided:
         return

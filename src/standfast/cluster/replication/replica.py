@@ -25,6 +25,7 @@ from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.quorum import Ballot, count_electorate_votes
 from standfast.membership.view import View
 from standfast.membership.votes import allows_minority_quorum, build_vote_table
+from standfast.wire.attributes import NodeAttribute
 
 
 class Identity(Struct, frozen=True, kw_only=True):
@@ -42,6 +43,9 @@ class Identity(Struct, frozen=True, kw_only=True):
     inherits: bool = False  # an earlier daemon of this boot has left services that may run
     manager_stopped: bool = False  # its service manager was stopped when this daemon started
     config_edited: bool = False  # it started with other content than it had archived under that version
+    attributes: tuple[
+        NodeAttribute, ...
+    ] = ()  # its transient attributes, from an earlier daemon of this boot
 
 
 class BufferedEntry(Struct, frozen=True):
@@ -160,6 +164,7 @@ def build_hello(session: Session) -> Hello:
         store=session.store if state is None else (),
         config_digest=digest_document(session.document) if state is None else "",
         config_edited=me.config_edited and state is None,
+        attributes=me.attributes if session.epoch_seen is None else (),
     )
 
 

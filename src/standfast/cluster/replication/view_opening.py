@@ -136,7 +136,13 @@ def create_founding_snapshot(session: Session, wall_s: int) -> Snapshot | None:
         view_id=view.view_id,
         as_of=session.position,
         joiners=tuple(
-            Joiner(nodeid=h.nodeid, incarnation=h.incarnation, boot_id=h.boot_id, protocol=h.protocol)
+            Joiner(
+                nodeid=h.nodeid,
+                incarnation=h.incarnation,
+                boot_id=h.boot_id,
+                protocol=h.protocol,
+                attributes=h.attributes,
+            )
             for h in admitted
         ),
         synced=(),

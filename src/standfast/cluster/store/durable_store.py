@@ -20,6 +20,7 @@ SERVICE = "service"  # by service name: ENABLED or DISABLED
 FREEZE = "freeze"  # by service name: YES
 DRAIN = "drain"  # by node id: JSON of state.Drained
 ABSENT = "absent"  # by node name: YES while the node is known to run nothing (it left cleanly, or was fenced)
+ATTRIBUTE = "attribute"  # by "NODE NAME": "=" and the value of a durable node attribute
 CONFIG = "config"  # the last config_version that was activated
 LOCK = "lock"  # YES
 ROLLOUT = "rollout"  # JSON of the last rollout
