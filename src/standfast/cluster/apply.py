@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from standfast.cluster import entry as entries
 from standfast.cluster import leaving, membership
 from standfast.cluster import proposal as cluster_proposal
+from standfast.cluster.attributes.facts import AttributesWritten, apply_attribute_writes
 from standfast.cluster.configuration import activation, staging
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact, apply_lock_fact
@@ -107,6 +108,8 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     fact = observation.fact
     if isinstance(fact, LockFact):
         return apply_lock_fact(state, fact, sender)
+    if isinstance(fact, AttributesWritten):
+        return apply_attribute_writes(state, fact, member)
     if isinstance(fact, StorePersisted):
         return state if state.protocol < STORE_SINCE else apply_store_persisted(state, fact, sender)
     state = membership.record_last_report(state, member, describe_last_report(fact))

@@ -7,6 +7,7 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
+from standfast.cluster.attributes.facts import reset_transient_attributes
 from standfast.cluster.configuration import staging
 from standfast.cluster.dlm_use import may_hold_dlm_locks
 from standfast.cluster.entry import Inventory, Joiner
@@ -177,6 +178,9 @@ def admit_node(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState
         state = replace(state, services=tuple(add_possible_host(s, nodeid) for s in state.services))
     state = _drop_finished_operator_fencing(state, (nodeid,))
     before = state.member(nodeid)
+    if before is None:
+        has_departed = known is not None and victim is None
+        state = reset_transient_attributes(state, nodeid, () if has_departed else joiner.attributes)
     member = Member(
         nodeid=nodeid,
         incarnation=joiner.incarnation,
@@ -339,6 +343,7 @@ def remove_departed_node(
     services = tuple(transitions.mark_gone_from_node(s, nodeid, reason, state.wall_s) for s in state.services)
     if state.protocol >= releases.EXCLUSION_SINCE:
         services = tuple(map(transitions.update_state_dependent_fields, state.services, services))
+    state = reset_transient_attributes(state, nodeid)
     state = replace(_remove_member(state, nodeid), fence=domain, services=services)
     if how != "left" or not state.members:  # otherwise the coordinator proposes it: the node may be rejoining
         return state

@@ -13,6 +13,7 @@ from standfast.fencing.domain import AttemptId
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.view import View
 from standfast.resources.identity import Identity
+from standfast.wire.attributes import NodeAttribute
 from standfast.wire.fencing import AgentRun
 from standfast.wire.storage import StorageItem
 
@@ -204,6 +205,13 @@ class LockUseChanged(Struct, frozen=True, tag=True):
     in_use: bool
 
 
+class AttributeSubmitted(Struct, frozen=True, tag=True):
+    """An agent, a health check or an operator has written an attribute, or its damping period is over."""
+
+    attribute: NodeAttribute
+    ends_damping: bool = False
+
+
 class StallEnded(Struct, frozen=True, tag="Woke"):
     """The daemon was stalled for `ms`. It must read all missed log entries before it acts again."""
 
@@ -238,6 +246,7 @@ Event = (
     | ManagerSwitched
     | DlmPhaseChanged
     | LockUseChanged
+    | AttributeSubmitted
     | StallEnded
     | WatchdogArmed
     | TimePassed

@@ -115,6 +115,13 @@ def reconcile(
         )
     services = services or compare_services(state.services, own_work.services, me.nodeid)
     if member.status is MemberStatus.SYNCED:
+        # A startup probe may be waiting for a durable attribute, which is stored only in a stored epoch.
+        has_writes = any(m.attribute_writes for m in state.members)
+        epoch_step = _reconcile_epoch(state, me, own_work) if has_writes else None
+        if isinstance(epoch_step, PersistEpoch):
+            return ReconcileResult(tasks=(epoch_step,), entries=requests)
+        if epoch_step is not None:
+            requests = (*requests, Observation(incarnation=me.incarnation, fact=epoch_step))
         return _reconcile_joining(state, services, me, own_work, requests)
     return _reconcile_online(state, member, me, own_work, allowed, requests, services)
 
@@ -175,6 +182,16 @@ def _probe_incoming_migrations(
         for work in (own_work.get_service(record.name),)
         if work.phase is Phase.STOPPED and work.generation != record.generation
     )
+
+
+def _reconcile_epoch(
+    state: ClusterState, me: Identity, own_work: NodeWork
+) -> PersistEpoch | EpochPersisted | None:
+    """Return the task that stores the current epoch, or the report that it is stored, if either is due."""
+    epoch = state.current_epoch
+    if own_work.epoch_kept == epoch:
+        return None if me.nodeid in state.kept else EpochPersisted(epoch=epoch)
+    return PersistEpoch(epoch=epoch) if own_work.keeping is None and own_work.keep_again_ms is None else None
 
 
 def _has_stopped_dlm(state: ClusterState | None, own_work: NodeWork) -> bool:
@@ -296,11 +313,11 @@ def _reconcile_online(  # noqa: PLR0917
             facts.append(
                 ConfigWritten(version=state.distribution.version, ok=False, text=own_work.write_failure)
             )
-    epoch = state.current_epoch
-    if own_work.epoch_kept != epoch and own_work.keeping is None and own_work.keep_again_ms is None:
-        tasks.append(PersistEpoch(epoch=epoch))
-    elif own_work.epoch_kept == epoch and me.nodeid not in state.kept:
-        facts.append(EpochPersisted(epoch=epoch))
+    epoch_step = _reconcile_epoch(state, me, own_work)
+    if isinstance(epoch_step, PersistEpoch):
+        tasks.append(epoch_step)
+    elif epoch_step is not None:
+        facts.append(epoch_step)
     leave = False
     # The node cannot report that it is vacant until it has checked every new service.
     is_done = member.leaving and not tasks and not services.unseen and not _has_incoming_migration(state, me)
