@@ -8,6 +8,9 @@ from standfast.cluster.state import ClusterState
 from standfast.conf.iscsi import EXPORT
 from standfast.conf.model import Cluster, walk_resources
 from standfast.ids import ServiceName
+from standfast.services.instance_index import (
+    index_instances,
+)
 from standfast.services.record import ServiceState
 from standfast.services.work import Phase, may_run_locally
 
@@ -18,7 +21,7 @@ def list_storage_exports(config: Cluster) -> set[ServiceName]:
         return set()
     lock_users = {"clusterfs", "lvm", "lvm-activate"} if config.dlm.lvm else {"clusterfs"}
     found = set()
-    for service in config.rm.services:
+    for service in index_instances(config).values():
         types = {one.type.lower() for one in walk_resources((service.element,))}
         if EXPORT in types and not types & lock_users:
             found.add(service.name)

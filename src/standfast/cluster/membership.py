@@ -24,6 +24,7 @@ from standfast.cluster.state import (
     reset_protocol_2_fields,
 )
 from standfast.cluster.store.durable_store import FREEZE, get_record
+from standfast.conf.instances import is_copy
 from standfast.fencing import domain as fencing
 from standfast.fencing.requested_fencing import (
     drop_completed_requests,
@@ -35,8 +36,10 @@ from standfast.ids import Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import MembersChanged, apply_quorum_event
 from standfast.services import transitions
 from standfast.services.handover import mark_joining_node_handovers
+from standfast.services.instance_index import (
+    resolve_instance_definitions,
+)
 from standfast.services.record import Flag, ServiceRecord, ServiceState, add_possible_host, is_guest
-from standfast.services.restart_needed import resolve_definitions
 from standfast.wire.fencing import AgentRun
 from standfast.wire.reasons import Reason, ReasonCode
 
@@ -471,7 +474,7 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
     )
     records.sort(key=lambda record: record.name)
     return mark_joining_node_handovers(
-        records, inventory.resources, resolve_definitions(state.config.rm), sender
+        records, inventory.resources, resolve_instance_definitions(state.config), sender
     )
 
 
@@ -489,6 +492,7 @@ def _build_orphan_service_record(
         name=name,
         generation=1,
         may_run_on=(nodeid,),
+        pinned_to=nodeid if is_copy(name) else None,
         because=ReasonCode.REMOVED(),
     )
     if is_running and get_record(state.store, FREEZE, name).value:

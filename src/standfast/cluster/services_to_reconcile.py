@@ -78,7 +78,8 @@ def _update_comparison(
         work = works.get(name) or find_by_name(comparison.works, name)
         unsure.pop(name, None)
         if work is None:
-            new.append(name)
+            if record is None or record.is_allowed_on(comparison.me):
+                new.append(name)
         elif record is None or not needs_no_reconciliation(record, work, comparison.me):
             unsure[name] = record, work
     unseen = comparison.unseen  # copied only on a change; there may be thousands after an update

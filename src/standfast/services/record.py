@@ -127,6 +127,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     delays: tuple[
         tuple[NodeId, str], ...
     ] = ()  # nodes in may_run_on that are slow to answer, each with the agent call
+    pinned_to: NodeId | None = None  # for a copy of a clone: the only node that can run it
 
     @property
     def frozen(self) -> bool:
@@ -146,6 +147,10 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     def is_new(self) -> bool:
         """Whether no decision has been made about the service yet."""
         return self.generation == 0
+
+    def is_allowed_on(self, nodeid: NodeId) -> bool:
+        """Return True unless the record is another node's copy of a clone."""
+        return self.pinned_to is None or self.pinned_to == nodeid
 
     def is_held_only_by(self, nodeid: NodeId) -> bool:
         """Return True if the node owns the service and no other node may be running any part of it."""
@@ -175,8 +180,8 @@ def get_drain_target(intent: Intent | None) -> NodeId | None:
 
 
 def add_possible_host(record: ServiceRecord, nodeid: NodeId) -> ServiceRecord:
-    """Return the record with the node added to `may_run_on`."""
-    if nodeid in record.may_run_on:
+    """Return the record with the node added to `may_run_on`, unless it is another node's copy."""
+    if nodeid in record.may_run_on or not record.is_allowed_on(nodeid):
         return record
     return replace(record, may_run_on=tuple(sorted((*record.may_run_on, nodeid))))
 

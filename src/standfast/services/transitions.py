@@ -297,7 +297,7 @@ def adopt_running_service(record: ServiceRecord, nodeid: NodeId) -> ServiceRecor
     if record.owner == nodeid and record.state in RUNNING_STATES:
         return add_possible_host(record, nodeid)
     is_inactive = (record.state is ServiceState.STOPPED and not record.parked) or record.is_new
-    free = record.owner is None and is_inactive
+    free = record.owner is None and is_inactive and record.is_allowed_on(nodeid)
     if free and record.intent is None and not record.removed:
         # Unknown: the owner compares the running resources with the configuration.
         return replace(

@@ -29,6 +29,9 @@ from standfast.ids import NodeId
 from standfast.membership.quorum import VoteTableChanged, apply_quorum_event
 from standfast.membership.votes import build_vote_table
 from standfast.services.handover import mark_config_handovers
+from standfast.services.instance_index import (
+    resolve_instance_definitions,
+)
 from standfast.services.legacy_handover import (
     find_deadlocked_services,
     find_handover_sources,
@@ -137,7 +140,7 @@ def describe_handover_conflict(state: ClusterState, new: Cluster) -> Reason:
 
 def _update_service_records(state: ClusterState, new: Cluster) -> tuple[ServiceRecord, ...]:
     """Return the service records for a new configuration, with new services added and changed or removed ones marked."""
-    before, after = resolve_definitions(state.config.rm), resolve_definitions(new.rm)
+    before, after = resolve_instance_definitions(state.config), resolve_instance_definitions(new)
     others = find_redefined_services(before, after)
     records: list[ServiceRecord] = []
     for record in state.services:
@@ -158,6 +161,10 @@ def _update_service_records(state: ClusterState, new: Cluster) -> tuple[ServiceR
     # service before it was lost, or may be deciding on its own in two-node mode.
     nodes = {m.nodeid for m in state.members} | {victim.nodeid for victim in state.fence.victims}
     added = create_service_records(new, may_run_on=tuple(sorted(nodes)))
+    if pins := {
+        record.name: record.pinned_to for record in added if record.pinned_to
+    }:  # a node ID may be new
+        records = [replace(r, pinned_to=pins[r.name]) if r.name in pins else r for r in records]
     records.extend(record for record in added if record.name not in known)
     records.sort(key=lambda record: record.name)
     if state.protocol < EXCLUSION_SINCE:

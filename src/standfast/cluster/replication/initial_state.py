@@ -3,11 +3,15 @@
 from msgspec.structs import replace
 
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState
+from standfast.conf.instances import get_copy_node
 from standfast.conf.model import Cluster
 from standfast.fencing import domain as fencing
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, MembersChanged, apply_quorum_event
 from standfast.services.handover import EARLIEST_VERSION
+from standfast.services.instance_index import (
+    index_instances,
+)
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.wire.reasons import ReasonCode
 
@@ -67,15 +71,18 @@ def create_initial_state(
 
 
 def create_service_records(cluster: Cluster, *, may_run_on: tuple[NodeId, ...]) -> tuple[ServiceRecord, ...]:
-    """Return an initial record for each configured service."""
+    """Return an initial record for each instance. A copy of a clone can be running only on its own node."""
+    nodeids = {node.name: node.nodeid for node in cluster.nodes}
     return tuple(
         ServiceRecord(
             name=service.name,
             state=ServiceState.STOPPED if service.autostart else ServiceState.DISABLED,
-            may_run_on=may_run_on,
+            may_run_on=may_run_on if node is None else tuple(n for n in may_run_on if n == node),
+            pinned_to=node,
             definition=cluster.config_version,
             running_definition=cluster.config_version,
             because=ReasonCode.NEVER_STARTED() if service.autostart else ReasonCode.AUTOSTART_OFF(),
         )
-        for service in sorted(cluster.rm.services, key=lambda s: s.name)
+        for service in sorted(index_instances(cluster).values(), key=lambda s: s.name)
+        for node in (nodeids.get(get_copy_node(service.name) or ""),)
     )

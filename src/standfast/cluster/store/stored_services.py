@@ -19,6 +19,9 @@ from standfast.cluster.store.durable_store import (
 from standfast.cluster.store.store_replication import write_record, write_record_if_changed
 from standfast.conf.model import Recovery
 from standfast.ids import ServiceName
+from standfast.services.instance_index import (
+    index_instances,
+)
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import Flag, Goal, ServiceRecord, ServiceState
 from standfast.services.sorted_records import find_changed_records, upsert_record
@@ -108,7 +111,10 @@ def restore_service(state: ClusterState, record: StoredRecord) -> ClusterState:
 
 def list_autostart_defaults(state: ClusterState) -> dict[ServiceName, str]:
     """Return ENABLED or DISABLED for each configured service, according to its autostart."""
-    return {service.name: ENABLED if service.autostart else DISABLED for service in state.config.rm.services}
+    return {
+        service.name: ENABLED if service.autostart else DISABLED
+        for service in index_instances(state.config).values()
+    }
 
 
 def find_state_lifetime(state: ClusterState, service: ServiceRecord, default: str | None) -> str:
@@ -150,7 +156,8 @@ def _build_record(
 
 def disables_on_failure(state: ClusterState, name: ServiceName) -> bool:
     """Whether a service has recovery="disable"."""
-    return any(s.name == name and s.recovery is Recovery.DISABLE for s in state.config.rm.services)
+    service = index_instances(state.config).get(name)
+    return service is not None and service.recovery is Recovery.DISABLE
 
 
 def _record_failed_stop(state: ClusterState, name: ServiceName, goal: Goal) -> ClusterState:

@@ -41,7 +41,9 @@ from standfast.node.ledger.event_log_writer import summarize_config_changes
 from standfast.node.services.trees import ServiceDefinitions
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.services.handover import diff_service_resources
-from standfast.services.restart_needed import resolve_definitions
+from standfast.services.instance_index import (
+    resolve_instance_definitions,
+)
 from standfast.wire.config import Updated, UpdateRejected
 from standfast.wire.control import Answer
 
@@ -267,7 +269,9 @@ async def warm_config_caches(
         return
 
     def fill_caches() -> None:  # each of these calls caches its result
-        diff_service_resources(resolve_definitions(state.config.rm), resolve_definitions(request.cluster.rm))
+        diff_service_resources(
+            resolve_instance_definitions(state.config), resolve_instance_definitions(request.cluster)
+        )
         trees.build(request.cluster)
         summarize_config_changes(state.document, request.document)
 
