@@ -53,6 +53,9 @@ from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, build_active_vote_table
 from standfast.membership.view import View
 from standfast.membership.votes import VoteTable, build_vote_table
+from standfast.services.instance_index import (
+    list_local_instances,
+)
 
 WorkEvent = (
     events.WorkEnded
@@ -401,7 +404,7 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
         if isinstance(task, TakeInventory):
             config = session.config if state is None else state.config
             own_work = node_work.mark_services_probed(
-                own_work, [service.name for service in config.rm.services]
+                own_work, list_local_instances(config, session.me.nodeid)
             )
         effects.append(task)
     entries = wanted.entries + store_writing.build_store_persisted_report(session, node.store_work)

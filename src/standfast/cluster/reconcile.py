@@ -52,6 +52,9 @@ from standfast.fencing import domain as fencing
 from standfast.fencing.results import is_late_result_expected
 from standfast.ids import NodeId
 from standfast.services.handover import Handovers
+from standfast.services.instance_index import (
+    index_instances,
+)
 from standfast.services.placement import get_placement_order
 from standfast.services.proposal import PartiallyStopped, ServiceFact
 from standfast.services.record import ServiceRecord, get_migration_target
@@ -368,7 +371,7 @@ def _reconcile_services(
         elif wanted is not None and _get_report_min_protocol(wanted) <= protocol:
             facts.append(wanted)
     if len(due) > 1:
-        configured = {service.name: service for service in state.config.rm.services}
+        configured = index_instances(state.config)
         due.sort(key=lambda task: get_placement_order(task.service, configured))
     tasks: list[Task] = [*due]
     # Writing the configuration has priority over initializing many new services: the operator is waiting for it, and the

@@ -15,6 +15,9 @@ from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import Store
 from standfast.conf.model import Cluster
 from standfast.fencing.requested_fencing import is_fence_request_active
+from standfast.services.instance_index import (
+    index_instances,
+)
 from standfast.services.pending_services import prepare_scheduler_context
 from standfast.services.placement import PlacementContext, cache_placement_counts
 from standfast.services.proposal import ServiceRequest
@@ -70,7 +73,7 @@ def _build_placement_context(state: ClusterState) -> PlacementContext:
         online=(),
         names={n.nodeid: n.name for n in config.nodes},
         domains={d.name: d for d in config.rm.domains},
-        services={s.name: s for s in config.rm.services},
+        services=index_instances(config),
         records=(),
         attributes=build_placement_attributes(state, {}),
     )

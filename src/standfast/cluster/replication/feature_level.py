@@ -22,6 +22,9 @@ from standfast.conf.fencing.self_fencing import uses_self_fencing
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
 from standfast.services.handover import Handovers
+from standfast.services.instance_index import (
+    index_instances,
+)
 from standfast.services.proposal import ServiceRequest
 
 
@@ -103,7 +106,10 @@ def _list_stored_features(config: Cluster, store: Store) -> Iterator[Requirement
     decided = [record for record in store if record.permanent and record.kind in (SERVICE, FREEZE)]
     if not decided:
         return
-    defaults = {service.name: ENABLED if service.autostart else DISABLED for service in config.rm.services}
+    defaults = {
+        service.name: ENABLED if service.autostart else DISABLED
+        for service in index_instances(config).values()
+    }
     for record in decided:
         if record.permanent != defaults.get(ServiceName(record.name), record.permanent):
             word = "frozen" if record.kind == FREEZE else record.permanent

@@ -71,6 +71,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRecord.added_in": 3,
     "ServiceRecord.delays": 3,
     "ServiceRecord.failed_stop": 3,
+    "ServiceRecord.pinned_to": 3,
     "ServiceRecord.removed_in": 3,
     "ClusterState.store_index": 3,
     "Hello.config_digest": 3,
