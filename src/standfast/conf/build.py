@@ -17,8 +17,22 @@ from standfast.conf.messaging_build import (
     read_token_and_coefficient_ms,
 )
 from standfast.conf.nodes import read_config_version
-from standfast.conf.resource_manager import GROUPS, Shared, index_shared_resources, service_name
+from standfast.conf.policy_build import (
+    build_amounts,
+    build_clone,
+    build_node_attributes,
+    build_node_check,
+    build_rules,
+)
+from standfast.conf.policy_model import Clone
+from standfast.conf.resource_manager import Shared, index_shared_resources
 from standfast.conf.service_attributes import parse_service_fields
+from standfast.conf.service_elements import (
+    RULE_ELEMENTS,
+    iter_services_with_clones,
+    service_name,
+    strip_rules,
+)
 from standfast.conf.storage_features import list_enabled_features
 from standfast.conf.values import read_integer
 from standfast.ids import NodeId, ServiceName
@@ -98,6 +112,8 @@ def _build_node(node: Element, agents: dict[str, Element]) -> model.ClusterNode:
             for method in node.get_section("fence").elements("method")
         ),
         unfence=_build_fence_steps(name, node.get_section("unfence"), agents),
+        attributes=build_node_attributes(node),
+        capacity=build_amounts(node, "capacity"),
     )
 
 
@@ -161,11 +177,15 @@ def _build_resource_manager(rm: Element, nodes: Mapping[str, str]) -> model.Reso
             for section in rm.elements("resource-defaults")
             for element in section.elements()
         ),
-        services=tuple(_build_service(group, known, by_name) for group in rm.elements(*GROUPS)),
+        services=tuple(
+            _build_service(group, clone and build_clone(clone, len(nodes)), known, by_name)
+            for group, clone in iter_services_with_clones(rm)
+        ),
         status_poll_interval_s=poll_s if poll_s >= 1 else default.status_poll_interval_s,
         status_child_max=child_max if child_max >= 1 else None,
         log_level=read_number_or_default(rm, "log_level", default.log_level),
         events=read_event_scripts(rm),
+        checks=tuple(map(build_node_check, rm.find_all("healthchecks", "healthcheck"))),
     )
 
 
@@ -196,13 +216,18 @@ def _build_resource(element: Element) -> model.ResourceElement:
     )
 
 
-def _build_service(group: Element, shared: Shared, domains: Mapping[str, str]) -> model.Service:
+def _build_service(
+    group: Element, clone: Clone | None, shared: Shared, domains: Mapping[str, str]
+) -> model.Service:
     name = service_name(group)
     policy = group if group.get("ref") is None else shared[group.name, group.get("ref") or ""]
     domain = (policy.get("domain") or "").lower()
     return model.Service(
         name=ServiceName(f"{group.name}:{name}"),
-        element=_build_resource(group),
+        element=_build_resource(strip_rules(group)),
+        clone=clone,
+        rules=tuple([rule for child in group.elements(*RULE_ELEMENTS) for rule in build_rules(child)]),
+        demand=build_amounts(group, "demand"),
         domain=domains.get(domain) if domain else None,
         **parse_service_fields(policy),
     )

@@ -287,6 +287,8 @@ SHAPES = {
     "clusternode/altname": ElementSchema(
         {"name": OWN, "port": AttributeSchema(AttributeType.INTEGER, least=2, most=65535), "mcast": OWN}
     ),
+    "clusternode/attribute": ElementSchema({"name": OWN, "value": OWN}),
+    "clusternode/capacity": ElementSchema(is_open=True),
     "clusternode/multicast": ElementSchema({"addr": TEXT, "interface": TEXT}),
     "clusternode/fence": ElementSchema(once=True),
     "clusternode/unfence": ElementSchema(once=True),

@@ -8,6 +8,7 @@ from msgspec import Struct
 from standfast.conf.document import BLANKS, Element
 from standfast.conf.grammar import COUNT, FLAG, INTEGER, OWN, TEXT, AttributeSchema, AttributeType
 from standfast.conf.model import Recovery
+from standfast.conf.policy_model import OnFail
 from standfast.conf.values import parse_duration_s, read_exclusive_rank, read_flag, read_integer
 
 NO_EFFECT = "Without effect"  # the description of an ignored parameter, which editors hide unless it is set
@@ -37,6 +38,7 @@ def parse_dependency(text: str) -> str | None:
 
 
 _RECOVERIES = {one.value: one for one in Recovery}
+_FAILURE_RESPONSES = {one.value: one for one in OnFail}
 
 SERVICE_ATTRIBUTES = (
     ServiceAttribute("domain", "Failover domain of the service"),
@@ -68,6 +70,12 @@ SERVICE_ATTRIBUTES = (
         AttributeSchema(AttributeType.WORD, tuple(_RECOVERIES)),
         "restart",
         parse=lambda text: _RECOVERIES.get(text.strip(BLANKS).lower()),
+    ),
+    ServiceAttribute(
+        "on_fail",
+        "After a failure: recover (apply the recovery policy), fence (the node) or block (wait for an operator)",
+        AttributeSchema(AttributeType.WORD, tuple(_FAILURE_RESPONSES)),
+        parse=lambda text: _FAILURE_RESPONSES.get(text.strip(BLANKS).lower()),
     ),
     ServiceAttribute("depend", "Service that this service depends on", parse=parse_dependency),
     ServiceAttribute(

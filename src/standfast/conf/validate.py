@@ -26,6 +26,7 @@ from standfast.conf.quorumdisk import check_lockspace_and_log_names, check_quoru
 from standfast.conf.redact import redact_findings
 from standfast.conf.resource_manager import Agents, check_resource_manager
 from standfast.conf.service_checks import check_dependency_cycles, check_names_of_resources
+from standfast.conf.service_elements import strip_policy
 from standfast.conf.single_failures import check_link_monitoring, check_quorum_after_node_failure
 from standfast.conf.source_positions import index_lines
 from standfast.conf.storage_conflicts import check_storage
@@ -54,7 +55,8 @@ def validate(
         )
     root, twice = merge_duplicate_sections(root)
     findings = redact_findings(
-        _sort_and_deduplicate((*twice, *_run_checks(root, document.text, agents, machine))), document
+        _sort_and_deduplicate((*twice, *_run_checks(strip_policy(root), document.text, agents, machine))),
+        document,
     )
     if has_errors(findings):
         return ValidationResult(None, findings)

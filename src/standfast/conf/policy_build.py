@@ -1,0 +1,120 @@
+"""Builds the records of conf/policy_model.py from valid elements."""
+
+import re
+from collections.abc import Iterator
+
+from standfast.conf.document import BLANKS, Element
+from standfast.conf.model import Arguments
+from standfast.conf.policy_model import (
+    Amounts,
+    AttributeRule,
+    Clone,
+    Comparison,
+    Constraint,
+    NodeCheck,
+    Relation,
+    Role,
+)
+from standfast.conf.service_attributes import parse_dependency
+from standfast.conf.values import parse_duration_s, read_flag, read_integer
+from standfast.ids import ServiceName
+
+ALL = "all"
+CHECK_KINDS = ("ping", "link", "script")
+CHECK_TIMES = ("interval", "timeout", "damping")
+VALUE_TESTS = (Comparison.EQUALS, Comparison.NOT_EQUALS, Comparison.MIN, Comparison.MAX)
+AMOUNT_MAX = 2**63 - 1
+
+_AMOUNT = re.compile(r"([0-9]{1,19}) ?(?:([KMGT])(?:i?B)?)?", re.IGNORECASE | re.ASCII)
+
+
+def parse_amount(text: str) -> int | None:
+    """Parse a capacity or demand such as "8" or "32G". The suffixes K, M, G and T are powers of 1024."""
+    match = _AMOUNT.fullmatch(text.strip(BLANKS))
+    if match is None:
+        return None
+    amount = int(match[1]) << 10 * " KMGT".index((match[2] or " ").upper())
+    return amount if amount <= AMOUNT_MAX else None
+
+
+def read_keyword(element: Element, name: str) -> str:
+    """Return an attribute in lower case without surrounding whitespace, or "" if it is absent."""
+    return (element.get(name) or "").strip(BLANKS).lower()
+
+
+def build_clone(element: Element, node_count: int) -> Clone:
+    """Build the settings of a <clone>."""
+    copies = read_integer(element.get("copies") or "") or node_count
+    text = read_keyword(element, "primaries")
+    primaries = copies if text == ALL else read_integer(text) or 0
+    return Clone(
+        copies=min(copies, node_count),
+        primaries=min(primaries, node_count),
+        notify=_read_flag(element, "notify", default=primaries > 0),
+        ordered=_read_flag(element, "ordered", default=False),
+    )
+
+
+def build_rules(element: Element) -> Iterator[Constraint | AttributeRule]:
+    """Yield the rules that a child of a service states: one for each test, and none for a resource."""
+    if element.name in {"require", "prefer"}:
+        for comparison, value in _read_tests(element):
+            yield AttributeRule(
+                attribute=(element.get("attribute") or "").strip(BLANKS),
+                comparison=comparison,
+                value=value,
+                required=element.name == "require",
+                for_primary=read_keyword(element, "for") == Role.PRIMARY,
+            )
+    elif element.name in {"colocate", "separate", "after"}:
+        yield Constraint(
+            relation=Relation(element.name),
+            service=ServiceName(parse_dependency(element.get("service") or "") or ""),
+            role=Role(read_keyword(element, "role") or Role.ANY),
+            required=_read_flag(element, "required", default=True),
+            for_primary=read_keyword(element, "for") == Role.PRIMARY,
+            local=_read_flag(element, "local", default=False),
+        )
+
+
+def build_amounts(parent: Element, name: str) -> Amounts:
+    """Build the amounts in the <capacity> of a node or the <demand> of a service."""
+    pairs = [pair for element in parent.elements(name) for pair in element.attributes]
+    return tuple(sorted([(key, parse_amount(text) or 0) for key, text in pairs]))
+
+
+def build_node_attributes(node: Element) -> Arguments:
+    """Build the static attributes of a <clusternode>, sorted by name."""
+    return tuple(
+        sorted(
+            ((one.get("name") or "").strip(BLANKS), one.get("value") or "")
+            for one in node.elements("attribute")
+        )
+    )
+
+
+def build_node_check(element: Element) -> NodeCheck:
+    """Build a <healthcheck>."""
+    kind = next(kind for kind in CHECK_KINDS if element.get(kind) is not None)
+    times = {f"{name}_s": parse_duration_s(element.get(name) or "") for name in CHECK_TIMES}
+    return NodeCheck(
+        attribute=(element.get("attribute") or "").strip(BLANKS),
+        kind=kind,
+        target=(element.get(kind) or "").strip(BLANKS),
+        **{name: seconds for name, seconds in times.items() if seconds is not None},
+    )
+
+
+def _read_tests(element: Element) -> Iterator[tuple[Comparison, str]]:
+    for comparison in VALUE_TESTS:
+        if (value := element.get(comparison)) is not None:
+            yield comparison, value.strip(BLANKS) if comparison in {Comparison.MIN, Comparison.MAX} else value
+    if (defined := read_flag(element.get("defined") or "")) is not None:
+        yield Comparison.DEFINED if defined else Comparison.UNDEFINED, ""
+    if rank := read_keyword(element, "rank"):
+        yield Comparison(rank), ""
+
+
+def _read_flag(element: Element, name: str, *, default: bool) -> bool:
+    flag = read_flag(element.get(name) or "")
+    return default if flag is None else flag
