@@ -20,6 +20,7 @@ from standfast.cluster.state import PROTOCOL_VERSION_MIN, ClusterState, ConfigRe
 from standfast.cluster.store.durable_store import ATTRIBUTE, DISABLED, ENABLED, FREEZE, SERVICE, Store
 from standfast.conf.fencing.self_fencing import uses_self_fencing
 from standfast.conf.model import Cluster
+from standfast.conf.policy_model import OnFail
 from standfast.ids import ServiceName
 from standfast.services.handover import Handovers
 from standfast.services.instance_index import (
@@ -97,6 +98,13 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
         yield Requirement(STORAGE_SINCE, "cluster.conf imports iSCSI disks")
     if config.storage:
         yield Requirement(STORAGE_SINCE, f"cluster.conf enables {', '.join(config.storage)}")
+    if any(
+        one.clone or one.rules or one.demand or one.on_fail is not OnFail.RECOVER
+        for one in config.rm.services
+    ):
+        yield Requirement(CLONES_SINCE, "cluster.conf uses clones, constraints or on_fail")
+    if config.rm.checks or any(node.attributes or node.capacity for node in config.nodes):
+        yield Requirement(CLONES_SINCE, "cluster.conf uses node attributes, capacity or health checks")
 
 
 def _list_stored_features(config: Cluster, store: Store) -> Iterator[Requirement]:
