@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec import Struct, structs
 
 from standfast.conf.model import ResourceElement
+from standfast.conf.policy_model import Role
 
 TIME_S_MAX = 2**31 - 1  # longest duration in metadata or an attribute; a longer one is read as 0
 LEVEL_MAX = 100  # highest start or stop level of a child type
@@ -15,6 +16,11 @@ _UNITS_S = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "y": 3
 # The possessive ++ prevents catastrophic backtracking on long runs of digits.
 _TIME = re.compile(r"(?:[0-9]++[smhdwy]?)+", re.IGNORECASE)
 _TIME_PART = re.compile(r"([0-9]+)([smhdwy]?)", re.IGNORECASE)
+_ROLES = {
+    **dict.fromkeys(("", "any", "started"), Role.ANY),
+    **dict.fromkeys(("primary", "promoted", "master"), Role.PRIMARY),
+    **dict.fromkeys(("secondary", "unpromoted", "slave"), Role.SECONDARY),
+}
 _NUMBER = re.compile(r"\s*([+-]?[0-9]{1,18})")
 
 
@@ -73,6 +79,7 @@ class AgentMetadata(Struct, frozen=True, kw_only=True):
     type: str
     parameters: tuple[Parameter, ...] = ()
     actions: tuple[Action, ...] = ()
+    role_checks: tuple[tuple[Role, Action], ...] = ()  # the status checks declared for one role
     children: tuple[ChildTypeOrdering, ...] = ()
     maxinstances: int = 0  # 0: unlimited
     init_on_add: bool = True
@@ -86,6 +93,11 @@ class AgentMetadata(Struct, frozen=True, kw_only=True):
     def primary(self) -> Parameter | None:
         """The parameter whose value names the resource, or None if the agent has no parameters."""
         return self.parameters[0] if self.parameters else None
+
+    @property
+    def is_promotable(self) -> bool:
+        """Whether the agent declares both `promote` and `demote`."""
+        return {"promote", "demote"} <= {action.name for action in self.actions}
 
 
 Agents = Mapping[str, AgentMetadata]
@@ -132,6 +144,11 @@ def parse_leading_integer(text: str) -> int | None:
     """Return the decimal number at the start of the text, or None if there is none."""
     match = _NUMBER.match(text)
     return int(match[1]) if match else None
+
+
+def parse_role(text: str) -> Role | None:
+    """Parse the `role` of an <action>, which may use Pacemaker's names; return None if it is invalid."""
+    return _ROLES.get(text.strip().lower())
 
 
 def is_true(text: str) -> bool:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable
 from enum import StrEnum
 
 from standfast.conf.model import Arguments
+from standfast.conf.policy_model import Role
 from standfast.resources.agent import Action
 from standfast.resources.ocf_agents import PREFIX, strip_provider
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
@@ -18,6 +19,9 @@ BAD_PARAMETERS = frozenset((2, 6))  # exit codes: the agent rejects the resource
 NOT_INSTALLED = 5  # exit code: the program behind the resource is not installed
 NOT_RUNNING = 7  # exit code of a check: the resource is cleanly stopped on this node
 RUNNING_PROMOTED = 8  # exit code of an OCF monitor: running in the promoted role
+FAILED_PROMOTED = 9  # exit code of an OCF monitor: failed, and possibly still promoted
+PROMOTED = frozenset((RUNNING_PROMOTED, 191))  # exit codes of an OCF monitor on a primary
+UNPROMOTED = frozenset((0, 190))  # exit codes of an OCF monitor on a secondary
 DEGRADED = frozenset((190, 191))  # exit codes of an OCF monitor: running, but may fail soon
 STILL_HERE = 150  # exit code of a stop or a migration: the resource is certainly on this node
 RUN_S_MAX = 600  # action timeout, unless the agent declares a longer one
@@ -32,6 +36,8 @@ _TEXTS = {
     NOT_INSTALLED: "program not installed",
     6: "program not configured",
     NOT_RUNNING: "not running",
+    RUNNING_PROMOTED: "running as primary",
+    FAILED_PROMOTED: "failed as primary",
     STILL_HERE: "still here",
 }
 
@@ -45,6 +51,9 @@ class AgentOperation(StrEnum):
     RECOVER = "recover"
     RECONFIG = "reconfig"
     MIGRATE = "migrate"
+    PROMOTE = "promote"
+    DEMOTE = "demote"
+    NOTIFY = "notify"
     CAN_SPARE = "can-spare"  # optional and read-only: may this node be shut down now?
 
 
@@ -60,14 +69,14 @@ def get_action_timeout_s(node: ResourceNode, operation: AgentOperation, depth: i
     """Return the number of seconds after which the agent is killed.
 
     A timeout from cluster.conf applies exactly. A timeout declared by the agent can only extend the default limit,
-    unless `__enforce_timeouts` is set.
+    unless `__enforce_timeouts` is set or the action is `notify`, for which all copies of a clone wait.
     """
     # Differs from rgmanager, where an agent may run forever: a hung agent must result in a reported failure.
     longest_s = STATUS_S_MAX if operation is AgentOperation.STATUS else RUN_S_MAX
     action = find_action(node, operation, depth)
     if action is None or not action.timeout_s:
         return longest_s
-    is_exact = action.timeout_written or node.place.enforce_timeouts
+    is_exact = action.timeout_written or node.place.enforce_timeouts or operation is AgentOperation.NOTIFY
     return action.timeout_s if is_exact else max(action.timeout_s, longest_s)
 
 
@@ -142,6 +151,13 @@ def has_succeeded(operation: AgentOperation, exit_code: int | None, *, started: 
     if operation is AgentOperation.STOP and exit_code == NOT_INSTALLED:
         return not started
     return exit_code == 0
+
+
+def is_wrong_role(expected: Role, exit_code: int | None) -> bool:
+    """Return True if a status check reports the opposite of the expected role."""
+    if expected is Role.SECONDARY:
+        return exit_code in PROMOTED or exit_code == FAILED_PROMOTED
+    return expected is Role.PRIMARY and exit_code in UNPROMOTED
 
 
 def describe_exit_code(exit_code: int) -> str:

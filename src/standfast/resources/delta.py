@@ -48,6 +48,8 @@ def compare_trees(old: ResourceNode | None, new: ResourceNode | None) -> Delta:
 
 def preserve_instance_names(old: ResourceNode, new: ResourceNode) -> ResourceNode:
     """Return the new tree with each existing resource keeping the instance name that it was started with."""
+    if new.clone is not None:  # a changed id restarts the resource, because its promotion score depends on it
+        return new
     before = {node.key: node.instance for node in iter_subtree(old)}
 
     def preserve(node: ResourceNode) -> ResourceNode:
@@ -123,6 +125,11 @@ def _select_keys_by_operation(
 
 
 def _needs_restart(old: ResourceNode, new: ResourceNode) -> bool:
+    if new.clone is not None and (old.instance, bool(old.primary_actions)) != (
+        new.instance,
+        bool(new.primary_actions),
+    ):
+        return True
     return not _find_changed_parameters(old, new) <= set(new.reconfig)
 
 

@@ -38,6 +38,11 @@ def parse_metadata(text: bytes) -> agent.AgentMetadata:
         type=kind,
         parameters=_read_parameters(root, kind),
         actions=tuple(_rename_monitor_to_status(action) for action in actions) if monitor_only else actions,
+        role_checks=tuple(
+            (role, _rename_monitor_to_status(_read_action(element)))
+            for element in root.iterfind("actions/action[@name='monitor'][@role]")
+            if (role := agent.parse_role(element.get("role", ""))) is not None
+        ),
         children=children,
         maxinstances=max(0, _read_count(attributes, "maxinstances")),
         init_on_add=_read_flag(attributes, "init_on_add", absent=True),

@@ -13,6 +13,7 @@ from standfast.resources.agent import Action, AgentMetadata, Parameter
 
 PREFIX = "ocf."
 ID_ATTRIBUTE = "__id"  # sets the instance id of an OCF resource, and names one that has no `name`
+FEATURE_SET = "3.19.0"  # agents choose the syntax of Pacemaker's commands by it
 ROOT = "/usr/lib/ocf"  # where distributions install OCF agents and their libraries
 
 _ELEMENT = re.compile(r"<(ocf\.[A-Za-z0-9_-]+\.[A-Za-z0-9_.-]+)")
@@ -81,12 +82,12 @@ def _resolve_reference(element: ResourceElement, rm: ResourceManager) -> Resourc
 
 
 def build_pacemaker_environment(
-    kind: str, operation: str, *, timeout_s: int, interval_s: int, nodename: str
+    kind: str, operation: str, *, timeout_s: int, interval_s: int, nodename: str, nodeid: int = 0
 ) -> Arguments:
     """Return the environment variables that OCF agents expect from Pacemaker, with times in milliseconds.
 
     Agents derive their programs' time limits from the timeout. They treat a monitor with interval 0 as a probe for
-    a resource started outside the cluster. Clone and role variables are omitted, because Standfast has neither.
+    a resource started outside the cluster.
 
     Source: all agents of resource-agents 4.12; controld_execd.c and pcmk_sched_actions.c of Pacemaker 3.0.
     """
@@ -96,6 +97,8 @@ def build_pacemaker_environment(
         ("OCF_RESKEY_CRM_meta_timeout", str(timeout_s * 1000)),
         ("OCF_RESKEY_CRM_meta_interval", str(interval_s * 1000)),
         ("OCF_RESKEY_CRM_meta_on_node", nodename),
+        ("OCF_RESKEY_CRM_meta_on_node_uuid", str(nodeid)),
+        ("OCF_RESKEY_crm_feature_set", FEATURE_SET),
     )
 
 

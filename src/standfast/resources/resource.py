@@ -9,6 +9,7 @@ from typing import NewType
 
 from msgspec import Struct
 
+from standfast.conf.policy_model import Clone, Role
 from standfast.ids import ServiceName
 from standfast.resources.agent import Action
 
@@ -70,6 +71,9 @@ class ResourceNode(Struct, frozen=True, kw_only=True, gc=False):
     place: SpecialAttributes = SpecialAttributes()
     instance: str = ""
     line: int = 0
+    clone: Clone | None = None  # the clone that the service belongs to
+    primary_actions: tuple[Action, ...] = ()  # replace `actions` while a promotable resource is promoted
+    role: Role = Role.ANY  # the role that a status check must report
 
     def get(self, parameter: str) -> str | None:
         """Return the value of a parameter, or None if it is not set."""

@@ -5,11 +5,21 @@ from collections.abc import Callable, Sequence
 from msgspec import structs
 
 from standfast.conf.model import Arguments, ResourceElement
-from standfast.resources.agent import Action, AgentMetadata, is_true, parse_duration_s, parse_leading_integer
+from standfast.conf.policy_model import Role
+from standfast.resources.agent import (
+    Action,
+    AgentMetadata,
+    is_true,
+    parse_duration_s,
+    parse_leading_integer,
+    parse_role,
+)
 from standfast.resources.resource import Independence, SpecialAttributes
 
 RUN_ACTIONS = ("start", "stop", "status", "recover", "reconfig", "migrate", "can-spare")
-"""The only actions that the daemon runs."""
+"""The only actions that the daemon runs outside clones."""
+
+CLONE_ACTIONS = ("promote", "demote", "notify")
 
 SPECIAL_ATTRIBUTES = (
     "__independent_subtree",
@@ -57,14 +67,24 @@ def read_special_attributes(
 
 
 def override_actions(
-    agent: AgentMetadata, overrides: Sequence[Arguments]
+    agent: AgentMetadata, overrides: Sequence[Arguments], role: Role | None = None
 ) -> tuple[tuple[Action, ...], tuple[str, ...]]:
     """Return the actions that the daemon runs with <action> overrides applied, and warnings about those overrides.
 
     An interval of 0 disables the check at that depth. An OCF agent advertises every depth that it supports, and
     Pacemaker runs only the requested ones, so only its shallowest check and explicitly configured depths run.
+
+    `role` is None outside a clone, and ANY for a resource in a clone that is never promoted. An override for one role
+    takes precedence over a general one.
     """
-    actions = tuple(action for action in agent.actions if action.name in RUN_ACTIONS)
+    declared = {(action.name, action.depth): action for action in agent.actions}
+    declared |= {(check.name, check.depth): check for own, check in agent.role_checks if own is role}
+    actions = tuple(action for action in declared.values() if action.name in (*RUN_ACTIONS, *CLONE_ACTIONS))
+    if role is not None:
+        roles = (Role.ANY, Role.PRIMARY if role is Role.PRIMARY else Role.SECONDARY)
+        overrides = [
+            one for wanted in roles for one in overrides if parse_role(dict(one).get("role", "")) is wanted
+        ]
     if agent.hints:
         actions = _drop_unrequested_deep_checks(actions, agent.status_word, overrides)
     problems: tuple[str, ...] = ()
@@ -74,7 +94,8 @@ def override_actions(
             written["name"] = "status"
         actions, problem = _apply_action_override(actions, written)
         problems += problem
-    return actions, problems
+    unused = CLONE_ACTIONS if role is None else ("promote", "demote") if role is Role.ANY else ()
+    return tuple(action for action in actions if action.name not in unused), problems
 
 
 def _drop_unrequested_deep_checks(
@@ -96,7 +117,7 @@ def _apply_action_override(
     actions: tuple[Action, ...], written: dict[str, str]
 ) -> tuple[tuple[Action, ...], tuple[str, ...]]:
     name = written.get("name", "")
-    if name not in RUN_ACTIONS:
+    if name not in (*RUN_ACTIONS, *CLONE_ACTIONS):
         return actions, (f'<action name="{name}"> is never run; use one of {", ".join(RUN_ACTIONS)}',)
     depth, bad_depth = _parse_action_attribute(written, "depth", parse_leading_integer)
     timeout_s, bad_timeout = _parse_action_attribute(written, "timeout", parse_duration_s)

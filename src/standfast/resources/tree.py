@@ -12,7 +12,7 @@ from msgspec import Struct, structs
 
 from standfast.conf.findings import cite_line
 from standfast.conf.model import ResourceElement, ResourceManager, Service
-from standfast.conf.policy_model import Clone
+from standfast.conf.policy_model import Clone, Role
 from standfast.conf.spelling import suggest_resource_type
 from standfast.resources.agent import (
     Action,
@@ -32,7 +32,11 @@ from standfast.resources.resource import (
     iter_subtree,
 )
 from standfast.resources.resource_type import Ancestor, ResourceType
-from standfast.resources.special_attributes import SPECIAL_ATTRIBUTES, read_special_attributes
+from standfast.resources.special_attributes import (
+    SPECIAL_ATTRIBUTES,
+    override_actions,
+    read_special_attributes,
+)
 
 
 class Definition(Struct, kw_only=True):
@@ -157,7 +161,7 @@ class _Builder:
             if element.children
             else ()
         )
-        return ResourceNode(
+        node = ResourceNode(
             key=key,
             type=agent.type,
             name=definition.name,
@@ -174,6 +178,7 @@ class _Builder:
             instance=self._choose_instance_id(definition) if agent.hints else "",
             line=element.line,
         )
+        return node if self._clone is None else _adapt_to_clone(node, definition, self._clone)
 
     def _choose_instance_id(self, definition: Definition) -> str:
         element = structs.replace(definition.element, type=definition.agent.type)
@@ -337,6 +342,19 @@ class _Builder:
             key = ResourceKey(f"{path}#{count}")
         self._keys.add(key)
         return key
+
+
+def _adapt_to_clone(node: ResourceNode, definition: Definition, clone: Clone) -> ResourceNode:
+    """Return the resource with the actions that it has in this clone."""
+    agent, overrides = definition.agent, definition.element.actions
+    if not (clone.primaries and agent.is_promotable):
+        return structs.replace(node, clone=clone, actions=override_actions(agent, overrides, Role.ANY)[0])
+    return structs.replace(
+        node,
+        clone=clone,
+        actions=override_actions(agent, overrides, Role.SECONDARY)[0],
+        primary_actions=override_actions(agent, overrides, Role.PRIMARY)[0],
+    )
 
 
 def _make_shared_resources_critical(trees: tuple[Tree, ...]) -> tuple[Tree, ...]:

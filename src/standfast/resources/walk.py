@@ -9,6 +9,7 @@ from enum import StrEnum
 
 from msgspec import Struct, structs
 
+from standfast.conf.policy_model import Role
 from standfast.resources.agent_call import (
     NOT_INSTALLED,
     NOT_RUNNING,
@@ -18,6 +19,7 @@ from standfast.resources.agent_call import (
     find_action,
     get_action_timeout_s,
     has_succeeded,
+    is_wrong_role,
 )
 from standfast.resources.builtin import NON_OVERRIDABLE_AGENTS
 from standfast.resources.checks import (
@@ -41,6 +43,7 @@ class RunAgent(Struct, frozen=True, tag=True, kw_only=True):
     operation: AgentOperation
     depth: int = 0
     timeout_s: int
+    role: Role = Role.ANY  # the role that a status check must report
 
 
 class FailureHandling(StrEnum):
@@ -217,6 +220,7 @@ def _make_call(node: ResourceNode, operation: AgentOperation, depth: int) -> Run
         operation=operation,
         depth=depth,
         timeout_s=get_action_timeout_s(node, operation, depth),
+        role=node.role if operation is AgentOperation.STATUS else Role.ANY,
     )
 
 
@@ -242,6 +246,10 @@ def advance_walk(walk: Walk, event: AgentExited) -> WalkTransition:
     exit_code = None if event.timed_out else event.exit_code
     if walk.purpose is WalkKind.STOP and call.operation is AgentOperation.STATUS:
         return _handle_stop_verification(walk, call, exit_code)
+    if is_wrong_role(call.role, exit_code):  # never tolerated: it may mean two primaries, or none
+        text = f'{call.agent} "{call.name}" should be {call.role}, but reports the other role (exit code {exit_code})'
+        failure = Failure(key=call.key, operation=call.operation, exit_code=exit_code, text=text)
+        return _finish(structs.replace(walk, failures=(*walk.failures, failure), ok=False))
     ok = has_succeeded(call.operation, exit_code, started=call.key in walk.started, kind=call.agent)
     if ok and walk.purpose is WalkKind.STATUS:
         return _begin_next_action(walk)

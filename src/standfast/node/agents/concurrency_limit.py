@@ -85,7 +85,7 @@ def compute_concurrency_limit() -> int:
 
 def _get_priority(operation: AgentOperation) -> int:
     match operation:
-        case AgentOperation.STOP:
+        case AgentOperation.STOP | AgentOperation.DEMOTE:
             return _STOP
         case AgentOperation.STATUS:
             return _CHECK

@@ -90,17 +90,23 @@ class ServiceSubsystem:
         self.service_manager.rebuild_corrupt_trees()
 
     def perform(
-        self, task: service_tasks.ServiceTask | service_tasks.InitializeService | TakeInventory
+        self,
+        task: service_tasks.ServiceTask
+        | service_tasks.InitializeService
+        | service_tasks.NotifyCopy
+        | TakeInventory,
     ) -> None:
         """Begin a task; its result is reported as an event."""
         get_runner = self.service_manager.get_runner
         match task:
             case service_tasks.StartService(service=service):
-                get_runner(service).start()
+                get_runner(service).start(task.plan)
             case service_tasks.ChangeService(service=service):
                 get_runner(service).apply_definition(task.stop_only)
             case service_tasks.StopService(service=service):
-                get_runner(service).stop()
+                get_runner(service).stop(task.plan)
+            case service_tasks.NotifyCopy(service=service):
+                self.service_manager.get_copy_runner(service).notify(task)
             case service_tasks.InitializeService(service=service):
                 get_runner(service).initialize()
             case service_tasks.RepairService(service=service):

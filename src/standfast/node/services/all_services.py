@@ -9,13 +9,15 @@ from pathlib import Path
 
 from standfast.cluster.participant_events import Event, InventoryCompleted
 from standfast.cluster.reconcile import INITIALIZE_BATCH_SIZE
+from standfast.conf.instances import is_copy, is_primary
 from standfast.conf.model import Cluster
 from standfast.ids import BootId, NodeId, ServiceName
 from standfast.node.event_loop_yielding import TimeSlice
 from standfast.node.files.boot_and_epoch import read_initial_stop_record, write_initial_stop_record
+from standfast.node.services.clone_runners import CopyRunner, PrimaryRunner
 from standfast.node.services.runner import DELAY_S, ServiceRunner
 from standfast.node.services.runner_context import RecordEventCallback
-from standfast.node.services.trees import ServiceDefinitions, StoredTree, TreePhase, TreeStore
+from standfast.node.services.trees import CopyRole, ServiceDefinitions, StoredTree, TreePhase, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
 from standfast.resources.delta import compare_trees
@@ -86,6 +88,7 @@ class LocalServiceManager:
             self._stopped -= gone
             self._save_initial_stop_record()
         self.names = {**self.names, **{node.nodeid: node.name for node in cluster.nodes}}
+        self.walker.nodes = {node.name: node.nodeid for node in cluster.nodes}
         self.round_ms = cluster.rm.status_poll_interval_s * 1000
         self._rounds_max = cluster.rm.status_child_max
 
@@ -102,8 +105,19 @@ class LocalServiceManager:
         """Return the service's runner."""
         found = self._runners.get(service)
         if found is None:
-            found = self._runners[service] = ServiceRunner(service, self)
+            found = self._runners[service] = self._create_runner(service)
         return found
+
+    def get_copy_runner(self, instance: ServiceName) -> CopyRunner:
+        """Return the runner of this node's copy of the clone that an instance belongs to."""
+        runner = self.get_runner(self.definitions.get_local_copy(instance))
+        assert isinstance(runner, CopyRunner)
+        return runner
+
+    def _create_runner(self, service: ServiceName, stored: StoredTree | None = None) -> ServiceRunner:
+        if is_primary(service):
+            return PrimaryRunner(service, self, partial(self.get_copy_runner, service))
+        return (CopyRunner if is_copy(service) else ServiceRunner)(service, self, stored)
 
     def may_check(self, service: ServiceName) -> bool:
         """Return True if a round of status checks may begin: the service is not frozen, and status_child_max allows it."""
@@ -138,12 +152,14 @@ class LocalServiceManager:
         self._stopped |= find_known_stopped(services, may_run)
         self._save_initial_stop_record()
 
-    def save_tree(self, service: ServiceName, root: ResourceNode, phase: TreePhase) -> None:
+    def save_tree(
+        self, service: ServiceName, root: ResourceNode, phase: TreePhase, role: CopyRole | None
+    ) -> None:
         """Store the tree of a service that may be running on this node from now on. Raises OSError."""
         if service in self._stopped:
             write_initial_stop_record(self._boot_marker, self._boot_id, self._stopped - {service})
             self._stopped.discard(service)
-        self.store.save_tree(service, root, phase)
+        self.store.save_tree(service, root, phase, role)
 
     def remove_tree(self, service: ServiceName) -> None:
         """Record that no resource of the service is running on this node. Raises OSError."""
@@ -175,7 +191,7 @@ class LocalServiceManager:
         results: dict[ServiceName, bool | None] = {}
         for stored in self._load_stored_trees():
             if stored.service not in self._runners:
-                self._runners[stored.service] = ServiceRunner(stored.service, self, stored)
+                self._runners[stored.service] = self._create_runner(stored.service, stored)
         async with asyncio.TaskGroup() as tasks:
             for runner in self._runners.values():
                 tasks.create_task(
@@ -200,7 +216,7 @@ class LocalServiceManager:
         await self.walker.terminate_orphans()
         note = None if is_fenced else read_initial_stop_record(self._boot_marker, self._boot_id)
         left = {
-            stored.service: ServiceRunner(stored.service, self, stored)
+            stored.service: self._create_runner(stored.service, stored)
             for stored in self._load_stored_trees()
         }
         self._runners.update(left)
@@ -227,9 +243,18 @@ class LocalServiceManager:
         if new := sum(action is StartupAction.STOP for action in actions.values()):
             logger.info("services.initializing", extra={"services": new})
         turns = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
-        return {
+        probes = {
             name: self.tasks.create_task(self._probe(name, action, turns)) for name, action in actions.items()
         }
+        held = filter(None, (self._runners[name].tree.primary for name in left))
+        for primary in dict.fromkeys((*held, *self.definitions.primaries)):
+            if (of_copy := probes.get(self.definitions.get_local_copy(primary))) is not None:
+                probes[primary] = self.tasks.create_task(self._probe_primary(primary, of_copy))
+        return probes
+
+    async def _probe_primary(self, primary: ServiceName, of_copy: Probe) -> tuple[bool | None, str]:
+        await of_copy
+        return await self.get_runner(primary).run_initial_stop()
 
     async def _probe(
         self, service: ServiceName, action: StartupAction, turns: asyncio.Semaphore

@@ -1,7 +1,7 @@
 """The gate in front of every agent call.
 
 It is closed for all calls while the daemon catches up after a stall.
-`start` and `recover` also need the cluster's permission.
+`start`, `recover` and `promote` also need the cluster's permission.
 """
 
 import asyncio

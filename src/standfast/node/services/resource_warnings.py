@@ -7,7 +7,7 @@ cleared.
 from collections.abc import Callable, Collection
 
 from standfast.ids import ServiceName
-from standfast.resources.agent_call import DEGRADED, AgentOperation
+from standfast.resources.agent_call import DEGRADED, RUNNING_PROMOTED, AgentOperation
 from standfast.resources.ocf_agents import PREFIX
 from standfast.resources.resource import ResourceKey
 from standfast.resources.walk import RunAgent
@@ -37,6 +37,8 @@ class ResourceWarnings:
         has_full_disk: bool = False,
     ) -> None:
         """Update the warnings from an agent's exit code and a built-in agent's `warnings`. `note` adds to the history."""
+        if call.operation is AgentOperation.NOTIFY:
+            return
         place, name = (service, call.key), f"{call.agent}:{call.name}"
         text = ""
         if call.operation is AgentOperation.STATUS:
@@ -50,7 +52,7 @@ class ResourceWarnings:
             if place not in self._degraded and note is not None:
                 note("resource.degraded", service, text)
             self._degraded[place] = text
-        elif self._degraded.pop(place, "") and exit_code == 0 and note is not None:
+        elif self._degraded.pop(place, "") and exit_code in (0, RUNNING_PROMOTED) and note is not None:
             note("resource.well", service, f"{name} is no longer degraded")
 
     def _update_start_warnings(

@@ -39,6 +39,7 @@ from standfast.resources.walk import (
     begin_walk,
     make_step,
 )
+from standfast.services.clone_plan import ClonePlan
 from standfast.services.record import is_guest
 from standfast.wire.ledger import PARTS_RUN, PARTS_STOP
 
@@ -65,6 +66,7 @@ class ServiceRunner:
         self._loop = asyncio.get_running_loop()
         self._cancel: asyncio.Future[None] = self._loop.create_future()
         self._work: asyncio.Task[None] | None = None
+        self._plan: ClonePlan | None = None  # the change of a clone that the current start or stop is part of
         self._recovery = SubtreeRecovery(service, self.walk, context.record_event)
         self._space_wait = DiskSpaceWait(
             service, self.walk, context.walker.resource_warnings.find_full_disk_warning, context.record_event
@@ -81,9 +83,10 @@ class ServiceRunner:
         """Whether recent failures count towards a restart delay."""
         return self._monitor.has_backoff
 
-    def start(self) -> None:
+    def start(self, plan: ClonePlan | None = None) -> None:
         """Begin to start the service with the definition that is active now, which the cluster has authorised."""
         load = self._context.definitions.make_pinned_tree_loader(self.service)
+        self._plan = plan
         self._begin_operation(lambda: self._start(load), is_start=True)
 
     def apply_definition(self, stop_only: Collection[Identifier] = ()) -> None:
@@ -91,8 +94,9 @@ class ServiceRunner:
         load = self._context.definitions.make_pinned_tree_loader(self.service)
         self._begin_operation(lambda: self._apply_definition(load, frozenset(stop_only)), keeps_running=True)
 
-    def stop(self) -> None:
+    def stop(self, plan: ClonePlan | None = None) -> None:
         """Begin to stop the service."""
+        self._plan = plan
         self._begin_operation(lambda: self._report_if_slow(self._stop()))
 
     def initialize(self) -> None:
@@ -106,7 +110,10 @@ class ServiceRunner:
 
     def report_slow_agent_call(self) -> None:
         """Tell the cluster which agent call the service is waiting for."""
-        self._context.dispatch(WorkDelayed(self.service, self.tree.describe_current_agent_call()))
+        self._context.dispatch(WorkDelayed(self.service, self._describe_current_agent_call()))
+
+    def _describe_current_agent_call(self) -> str:
+        return self.tree.describe_current_agent_call()
 
     def repair(self) -> None:
         """Begin to start the subtrees that were stopped after a failure."""
@@ -243,6 +250,9 @@ class ServiceRunner:
         self.cancel_operation()
         if self._work is not None:
             await asyncio.wait([self._work])
+        return await self._stop_if_started()
+
+    async def _stop_if_started(self) -> bool:
         await self._monitor.stop()
         if self.tree.root is None:
             return True
@@ -275,7 +285,7 @@ class ServiceRunner:
             await self._monitor.backoff.wait(self._cancel)
         began_ms = self._now_ms()
         ok, text = await work()
-        self._work = None
+        self._work = self._plan = None
         took_ms = max(1, self._now_ms() - began_ms)
         runs, unchanged = self.tree.root is not None, self._reload is not None
         self._context.dispatch(
@@ -370,19 +380,22 @@ class ServiceRunner:
         return is_up, text
 
     async def _stop(self) -> tuple[bool, str]:
+        return await self._stop_resources(self._cancel)
+
+    async def _stop_resources(self, cancel: asyncio.Future[None]) -> tuple[bool, str]:
         self._cancel_definition_retry()
         configured = self._get_configured_root()
         root = self.tree.root or configured
         if root is None:
             return True, ""
-        walked = await self.walk(root, begin_stop_walk(root, self.tree.started), self._cancel)
+        walked = await self.walk(root, begin_stop_walk(root, self.tree.started), cancel)
         rejected = {failure.key for failure in walked.failures if failure.exit_code in BAD_PARAMETERS}
         if (
             rejected
             and not walked.ok
             and (corrected := update_parameters_in_tree(root, configured or root, rejected)) != root
         ):
-            walked = await self.walk(corrected, begin_stop_walk(corrected, self.tree.started), self._cancel)
+            walked = await self.walk(corrected, begin_stop_walk(corrected, self.tree.started), cancel)
         if not walked.ok:
             self.tree.set_phase(TreePhase.CHANGING)
             return False, walked.text
@@ -459,7 +472,16 @@ class ServiceRunner:
         target: str | None = None,
     ) -> WalkResult:
         """Execute a walk over the service's resource tree, one agent call at a time."""
-        context = WalkContext(
+        walked = await self._context.walker.execute(self._make_walk_context(root, cancel, target), stepped)
+        self.tree.record_progress(walked.walk)
+        if walked.warnings and walked.walk.purpose is WalkKind.STOP:
+            self._context.record_event(STOP_WARNING, self.service, "; ".join(walked.warnings))
+        return walked
+
+    def _make_walk_context(
+        self, root: ResourceNode, cancel: asyncio.Future[None], target: str | None = None
+    ) -> WalkContext:
+        return WalkContext(
             service=self.service,
             root=root,
             running=self._context.iter_running_trees,
@@ -467,12 +489,8 @@ class ServiceRunner:
             target=target,
             record_event=self._context.record_event,
             tracker=self.tree,
+            change=self._plan,
         )
-        walked = await self._context.walker.execute(context, stepped)
-        self.tree.record_progress(walked.walk)
-        if walked.warnings and walked.walk.purpose is WalkKind.STOP:
-            self._context.record_event(STOP_WARNING, self.service, "; ".join(walked.warnings))
-        return walked
 
     def _now_ms(self) -> int:
         return int(self._loop.time() * 1000)

@@ -8,7 +8,7 @@ from typing import Protocol
 from standfast.cluster.participant_events import Event
 from standfast.ids import ServiceName
 from standfast.node.event_loop_yielding import TimeSlice
-from standfast.node.services.trees import ServiceDefinitions, TreePhase, TreeStore
+from standfast.node.services.trees import CopyRole, ServiceDefinitions, TreePhase, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
 from standfast.resources.identity import Identifier
@@ -46,7 +46,9 @@ class RunnerContext(Protocol):
     def iter_running_trees(self) -> Iterable[tuple[ResourceNode, Collection[ResourceKey]]]:
         """Yield the tree and the started resources of each service that may be running on this node."""
 
-    def save_tree(self, service: ServiceName, root: ResourceNode, phase: TreePhase) -> None:
+    def save_tree(
+        self, service: ServiceName, root: ResourceNode, phase: TreePhase, role: CopyRole | None
+    ) -> None:
         """Store the tree of a service that may be running on this node from now on. Raises OSError."""
 
     def remove_tree(self, service: ServiceName) -> None:

@@ -2,13 +2,19 @@
 
 import logging
 
+from standfast.conf.policy_model import Role
 from standfast.ids import ServiceName
 from standfast.node.services.runner_context import RunnerContext
-from standfast.node.services.trees import StoredTree, TreePhase
+from standfast.node.services.trees import CopyRole, StoredTree, TreePhase
 from standfast.resources.agent_call import AgentOperation
 from standfast.resources.identity import Identifier, identify_resolved_resource
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
+from standfast.resources.roles import expect_role
 from standfast.resources.walk import RunAgent, Walk, WalkKind
+
+_KEEP_PHASE = frozenset(
+    {AgentOperation.RECONFIG, AgentOperation.PROMOTE, AgentOperation.DEMOTE, AgentOperation.NOTIFY}
+)
 
 logger = logging.getLogger(__name__)
 
@@ -17,6 +23,7 @@ class RunningTree:
     """The local run state of one service's resources.
 
     `root` is the tree that may be running, or None. A resource is in `started` once its start has begun.
+    `role` and `primary` apply to the copy of a clone; see `CopyRole`.
     """
 
     def __init__(self, service: ServiceName, shared: RunnerContext, stored: StoredTree | None = None) -> None:
@@ -24,12 +31,31 @@ class RunningTree:
         self.root: ResourceNode | None = None
         self.phase = TreePhase.UNKNOWN
         self.started: tuple[ResourceKey, ...] = ()
+        self.role = Role.SECONDARY
+        self.primary: ServiceName | None = None
         self._service = service
         self._shared = shared
         self._call: RunAgent | None = None
         self._identifiers: frozenset[Identifier] = frozenset()
         if stored is not None:
             self.assume_started(stored.root, stored.phase)
+            if stored.role is not None:
+                self.role, self.primary = stored.role.role, stored.role.primary
+
+    def get_monitored_root(self) -> ResourceNode:
+        """Return the running tree with the status checks of its current role."""
+        assert self.root is not None
+        return self.root if self.root.clone is None else expect_role(self.root, self.role)
+
+    def set_role(self, role: Role, primary: ServiceName | None) -> str:
+        """Set the role and store it for the next daemon; return "" or the reason why storing it failed."""
+        if (role, primary) == (self.role, self.primary):
+            return ""
+        self.role, self.primary = role, primary
+        reason = "" if self.root is None else self.store(self.root, self.phase)
+        if reason:
+            logger.error("tree.not-kept", extra={"service": self._service, "reason": reason})
+        return reason
 
     def assume_started(self, root: ResourceNode, phase: TreePhase = TreePhase.UNKNOWN) -> None:
         """Treat all resources of a tree as started, although this daemon has not started them."""
@@ -38,8 +64,9 @@ class RunningTree:
 
     def store(self, root: ResourceNode, phase: TreePhase) -> str:
         """Store that this tree may run here from now on; return "" or the reason why that failed."""
+        role = None if self.role is Role.SECONDARY else CopyRole(self.role, self.primary)
         try:
-            self._shared.save_tree(self._service, root, phase)
+            self._shared.save_tree(self._service, root, phase, role)
         except OSError as failure:
             return f"cannot save its resource tree under /run, so nothing was started: {failure.strerror}"
         self.root, self.phase = root, phase
@@ -85,11 +112,7 @@ class RunningTree:
         self.set_started(walk.maybe_started)
         if call is not None and call.operation is AgentOperation.MIGRATE:
             self.set_phase(TreePhase.UNKNOWN)
-        elif (
-            call is not None
-            and call.operation is not AgentOperation.RECONFIG
-            and self.phase is not TreePhase.FAILED
-        ):
+        elif call is not None and call.operation not in _KEEP_PHASE and self.phase is not TreePhase.FAILED:
             self.set_phase(TreePhase.CHANGING)
 
     def has_started(self, node: ResourceNode) -> bool:

@@ -1,6 +1,8 @@
 """Runs the status checks of one service: at their intervals, and immediately when an event suggests a failure."""
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Protocol
 
 from msgspec import structs
@@ -57,6 +59,7 @@ class StatusMonitor:
         space_wait: DiskSpaceWait,
     ) -> None:
         self.is_checking = False
+        self._is_paused = False
         self.backoff = RestartBackoff(service, context.record_event)
         self._subtree_backoff = RestartBackoff(service, context.record_event, "a resource")
         self._subtree_timer: asyncio.TimerHandle | None = None  # set during the restart delay of subtrees
@@ -81,7 +84,7 @@ class StatusMonitor:
     def start(self, root: ResourceNode) -> None:
         """Mark the service as started and begin monitoring it."""
         self._runner.tree.set_phase(TreePhase.STARTED)
-        self._schedule = checks.create_check_schedule(root, self._now_ms(), round_ms=self._context.round_ms)
+        self._schedule = self._create_schedule()
         self._immediate_checks = set()
         self.backoff.record_start()
         if not self._space_wait.keys:
@@ -107,9 +110,9 @@ class StatusMonitor:
         if self._runner.tree.root is None or self._schedule is None:
             return
         self._immediate_checks |= keys
-        if self._immediate_checks and self._round is None and self._context.may_check(self._service):
+        if self._immediate_checks and self._may_begin_round():
             at_once = checks.restrict_schedule(
-                checks.build_probe_schedule(self._runner.tree.root), self._immediate_checks
+                checks.build_probe_schedule(self._runner.tree.get_monitored_root()), self._immediate_checks
             )
             self._immediate_checks = set()
             self._begin_round(structs.replace(at_once, tolerances=self._schedule.tolerances))
@@ -131,11 +134,35 @@ class StatusMonitor:
             await asyncio.wait([self._round], timeout=ROUND_GRACE_S)
             if cancel is not None and self.is_checking and self._runner.tree.phase is TreePhase.CHANGING:
                 await asyncio.wait([self._round, cancel], return_when=asyncio.FIRST_COMPLETED)
-            if not self._cancel_round.done():
-                self._cancel_round.set_result(None)
-            if self._round is not None:
-                await asyncio.wait([self._round])
+            await self._abort_round()
         return self._restart_failure
+
+    @asynccontextmanager
+    async def pause(self, grace_s: float, cancel: asyncio.Future[None]) -> AsyncIterator[None]:
+        """Suspend the checks for a role change or notification. A round in progress gets `grace_s` to finish."""
+        self._is_paused, role = True, self._runner.tree.role
+        if self._round is not None:
+            await asyncio.wait([self._round, cancel], timeout=grace_s, return_when=asyncio.FIRST_COMPLETED)
+            await self._abort_round()
+        yield
+        self._is_paused = False
+        if self._schedule is not None and role is not self._runner.tree.role:
+            self._schedule = self._create_schedule()
+        self._schedule_next_round()
+        self.check_now(set())
+
+    async def _abort_round(self) -> None:
+        if not self._cancel_round.done():
+            self._cancel_round.set_result(None)
+        if self._round is not None:
+            await asyncio.wait([self._round])
+
+    def _create_schedule(self) -> checks.StatusCheckSchedule:
+        root = self._runner.tree.get_monitored_root()
+        return checks.create_check_schedule(root, self._now_ms(), round_ms=self._context.round_ms)
+
+    def _may_begin_round(self) -> bool:
+        return self._round is None and not self._is_paused and self._context.may_check(self._service)
 
     def _schedule_next_round(self) -> None:
         if self._timer is not None:
@@ -150,7 +177,7 @@ class StatusMonitor:
 
     def _start_due_round(self) -> None:
         assert self._schedule is not None
-        if self._round is None and self._context.may_check(self._service):
+        if self._may_begin_round():
             self._begin_round(self._schedule)
         else:
             self._schedule = structs.replace(self._schedule, last_round_ms=self._now_ms())
@@ -162,8 +189,7 @@ class StatusMonitor:
         self._round = self._context.tasks.create_task(self._run_round(schedule))
 
     async def _run_round(self, schedule: checks.StatusCheckSchedule) -> None:
-        root = self._runner.tree.root
-        assert root is not None
+        root = self._runner.tree.get_monitored_root()
         now_ms = self._now_ms()
         stopped = self._recovery.get_stopped_keys(root) | self._space_wait.keys
         stepped = begin_status_walk(root, schedule, now_ms, self._runner.tree.started, stopped=stopped)

@@ -14,8 +14,9 @@ from pathlib import Path
 
 from msgspec import Struct, json, structs
 
-from standfast.conf.instances import make_copy_name
+from standfast.conf.instances import get_configured_name, make_copy_name, make_primary_name
 from standfast.conf.model import Cluster, ResourceManager
+from standfast.conf.policy_model import Role
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId, ServiceName
 from standfast.node.files import files
@@ -50,6 +51,16 @@ class TreePhase(StrEnum):
     FAILED = "failed"  # a status check had failed, and the recovery policy is still to be applied
 
 
+class CopyRole(Struct, frozen=True):
+    """The role of a clone's copy, and the primary instance that it may hold.
+
+    The role is ANY from the beginning of a promotion or demotion until it succeeds.
+    """
+
+    role: Role
+    primary: ServiceName | None
+
+
 class StoredTree(Struct, frozen=True, kw_only=True):
     """The tree with which a service was started on this machine during boot `boot_id`."""
 
@@ -57,6 +68,7 @@ class StoredTree(Struct, frozen=True, kw_only=True):
     service: ServiceName
     root: ResourceNode
     phase: TreePhase = TreePhase.UNKNOWN
+    role: CopyRole | None = None  # None unless the service may be promoted
 
 
 class TreeStore:
@@ -67,10 +79,16 @@ class TreeStore:
         self._boot_id = boot_id
 
     def save_tree(
-        self, service: ServiceName, root: ResourceNode, phase: TreePhase = TreePhase.UNKNOWN
+        self,
+        service: ServiceName,
+        root: ResourceNode,
+        phase: TreePhase = TreePhase.UNKNOWN,
+        role: CopyRole | None = None,
     ) -> None:
         """Store the tree of a service that may be running on this node from now on. Raises OSError."""
-        data = json.encode(StoredTree(boot_id=self._boot_id, service=service, root=root, phase=phase))
+        data = json.encode(
+            StoredTree(boot_id=self._boot_id, service=service, root=root, phase=phase, role=role)
+        )
         path = self._get_tree_path(service)
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         if path.is_dir():
@@ -184,6 +202,7 @@ class ServiceDefinitions:
         self._find_agents = find_agents
         self._nodename = nodename
         self.active = ResourceManager()
+        self.primaries: tuple[ServiceName, ...] = ()  # the primary roles of all clones, which have no trees
         self._trees: dict[ServiceName, Tree] = {}
         self._built: tuple[ResourceManager, Agents, ServiceTrees] | None = None  # last build, with its inputs
 
@@ -196,10 +215,14 @@ class ServiceDefinitions:
         """Activate the trees of this configuration, and log their warnings."""
         forest = self.build(cluster)
         self.active = cluster.rm
-        trees = (
-            structs.replace(tree, service=make_copy_name(tree.service, self._nodename))
+        self.primaries = tuple(
+            make_primary_name(service.name, number + 1)
+            for service in cluster.rm.services
             if service.clone
-            else tree
+            for number in range(service.clone.primaries)
+        )
+        trees = (
+            structs.replace(tree, service=self.get_local_copy(tree.service)) if service.clone else tree
             for service, tree in zip(cluster.rm.services, forest.trees, strict=True)
         )
         self._trees = {tree.service: tree for tree in trees}
@@ -219,6 +242,10 @@ class ServiceDefinitions:
             kind for kind in sorted(OVERRIDABLE_TYPES) if self._agents.get(kind) != BUILTIN_AGENTS[kind]
         )
         return structs.replace(build_trees(cluster.rm, self._agents), overridden_types=theirs)
+
+    def get_local_copy(self, name: ServiceName) -> ServiceName:
+        """Return the name of this node's copy, given the name of a clone or of one of its instances."""
+        return make_copy_name(get_configured_name(name), self._nodename)
 
     def get_tree(self, service: ServiceName) -> Tree | None:
         """Return the service's tree, or None if the service is not configured."""

@@ -17,6 +17,7 @@ from standfast.node.agents.installed_agents import AgentProgram
 from standfast.node.agents.output import extract_last_line
 from standfast.node.files.log import FailureStreak
 from standfast.node.files.node_paths import append_own_bin_directory
+from standfast.node.services.clone_environment import build_clone_environment
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.resources import agent_call, ocf_agents
@@ -34,6 +35,8 @@ from standfast.resources.walk import (
     WalkTransition,
     advance_walk,
 )
+from standfast.services.clone_plan import ClonePlan
+from standfast.services.tasks import NotifyCopy
 from standfast.wire.agent_calls import (
     ADDRESSES_VARIABLE,
     DEADLINE_VARIABLE,
@@ -90,6 +93,8 @@ class WalkContext(Struct, frozen=True, kw_only=True):
     is_search: bool = False
     record_event: Callable[[str, str, str], None] | None = None
     tracker: StartedResourceTracker | None = None
+    change: ClonePlan | NotifyCopy | None = None  # what the agents of a clone are told
+    primary: ServiceName | None = None  # the instance whose start permission a promotion needs
 
 
 class WalkResult(Struct, frozen=True, kw_only=True):
@@ -133,6 +138,7 @@ class ResourceTreeWalker:
         self._output_directory = output_directory
         self._prefix = prefix
         self._nodename = nodename
+        self.nodes: Mapping[str, int] = {}  # the id of each configured node, in file order
         self.resource_warnings = ResourceWarnings()
         self._slow_s = slow_s
         self._path = append_own_bin_directory(agent_call.AGENT_PATH)
@@ -250,6 +256,8 @@ class ResourceTreeWalker:
         A call that waits there holds neither a slot nor a shared resource.
         """
         starts = context.service if call.operation in _STARTING else None
+        if call.operation is agent_call.AgentOperation.PROMOTE:
+            starts = context.primary
         while await self._gate.wait_until_permitted(context.cancel, starts):
             with ExitStack() as taken:
                 if node.shared and call.operation is not agent_call.AgentOperation.STATUS:
@@ -304,6 +312,7 @@ class ResourceTreeWalker:
                 timeout_s=action.timeout_s or call.timeout_s,
                 interval_s=0 if context.is_search else action.interval_s,
                 nodename=self._nodename,
+                nodeid=self.nodes.get(self._nodename, 0),
             ),
         )
 
@@ -339,6 +348,9 @@ class ResourceTreeWalker:
         )
         if node.type.startswith(ocf_agents.PREFIX):
             surroundings = (*surroundings, *self._build_ocf_environment(context, node, call))
+        if node.clone is not None:
+            change = None if call.operation is agent_call.AgentOperation.STATUS else context.change
+            surroundings += build_clone_environment(node, self._nodename, tuple(self.nodes), change)
         addresses = " ".join(_list_service_addresses(context.root))
         if addresses:
             surroundings = (*surroundings, (ADDRESSES_VARIABLE, addresses))

@@ -1,0 +1,281 @@
+"""The runners of a clone: one for this node's copy, and one for each primary role, which acts through the copy."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from msgspec import structs
+
+from standfast.cluster.participant_events import CheckFailed, NotifyEnded
+from standfast.conf.policy_model import Role
+from standfast.ids import ServiceName
+from standfast.node.services.runner import ServiceRunner
+from standfast.node.services.runner_context import RunnerContext
+from standfast.node.services.status_monitor import ROUND_GRACE_S
+from standfast.node.services.trees import LoadTree, StoredTree, TreePhase
+from standfast.node.services.walker import WalkResult
+from standfast.resources.agent_call import FAILED_PROMOTED, PROMOTED, AgentOperation
+from standfast.resources.identity import Identifier
+from standfast.resources.resource import ResourceNode
+from standfast.resources.roles import begin_clone_walk, list_promotable
+from standfast.resources.walk import Walk, WalkKind, WalkTransition, make_step
+from standfast.services.clone_plan import CloneAction, ClonePlan
+from standfast.services.tasks import NotifyCopy
+
+CHECK_GRACE_S = 20.0  # how long a promotion or notification waits for a round of status checks
+
+
+class CopyRunner(ServiceRunner):
+    """Runs this node's copy of a clone. Its own operations, role changes and notifications never overlap."""
+
+    def __init__(
+        self, service: ServiceName, context: RunnerContext, stored: StoredTree | None = None
+    ) -> None:
+        super().__init__(service, context, stored)
+        self._lock = asyncio.Lock()
+        self._notifications: list[asyncio.Future[None]] = []  # each cancels one pending notification
+        self._is_role_known = False  # otherwise a probe precedes the next stop
+        self._was_seen_promoted = False  # by a probe, and neither demoted nor stopped since
+        self._has_demote_failed = False  # the next stop does not try again
+
+    async def promote(
+        self, primary: ServiceName, plan: ClonePlan | None, cancel: asyncio.Future[None]
+    ) -> tuple[bool, str]:
+        """Promote the copy for the instance `primary`. After a failure it counts as promoted until it is demoted."""
+        async with self._lock, self._monitor.pause(CHECK_GRACE_S, cancel):
+            root = self.tree.root
+            if root is None or self.tree.phase is not TreePhase.STARTED:
+                return False, "the copy on this node is not running"
+            if not list_promotable(root):
+                return False, "the copy on this node has no resource that can be promoted"
+            if self.tree.primary not in (None, primary):
+                return False, f"the copy on this node is already {self.tree.primary}"
+            if why := self.tree.set_role(Role.ANY, primary):
+                return False, why
+            walked = await self._call_agents(root, AgentOperation.PROMOTE, plan, cancel)
+            if walked.ok:
+                self.tree.set_role(Role.PRIMARY, primary)
+                self._check_unless_notified(plan)
+            return walked.ok, walked.text
+
+    async def demote(
+        self, primary: ServiceName, plan: ClonePlan | None, cancel: asyncio.Future[None]
+    ) -> tuple[bool, str]:
+        """Demote the copy if it holds this role, and stop it if that fails. Return False if it may still be promoted."""
+        if not self._may_hold(primary):
+            return True, ""
+        self._cancel_notifications()
+        async with self._lock, self._monitor.pause(ROUND_GRACE_S, cancel):
+            root = self.tree.root or self._get_configured_root()
+            if root is None or not self._may_hold(primary):
+                return True, ""
+            walked = await self._demote_resources(root, plan, cancel)
+            if walked.ok or walked.cancelled:
+                return walked.ok, walked.text
+            await self._monitor.stop()
+            ok, text = await self._stop_resources(cancel)
+            self._context.dispatch(CheckFailed(self.service, walked.text))
+            return ok, f"{walked.text}; {'the copy was stopped instead' if ok else text}"
+
+    def notify(self, task: NotifyCopy) -> None:
+        """Begin to notify the agents. NotifyEnded follows, whatever they return."""
+        cancel = self._loop.create_future()
+        self._notifications.append(cancel)
+        self._context.tasks.create_task(self._notify(task, cancel))
+
+    async def find_role(self, primary: ServiceName) -> tuple[bool | None, str]:
+        """Return True if the copy holds this role, None if it does not, and False with a reason if that is uncertain."""
+        async with self._lock:
+            if not self._may_hold(primary):
+                return None, ""
+            if self.tree.role is Role.PRIMARY:
+                return True, ""
+            return False, "the copy on this node could be neither demoted nor stopped"
+
+    def stop(self, plan: ClonePlan | None = None) -> None:
+        """Begin to stop the copy, without waiting for notifications in progress."""
+        self._cancel_notifications()
+        super().stop(plan)
+
+    async def adopt(self, *, is_frozen: bool = False) -> tuple[bool | None, str]:
+        """Take over the copy with its role. It is stopped if a role change was interrupted or is unaccounted for."""
+        async with self._lock:
+            root, role = self.tree.root, self.tree.role
+            assert root is not None
+            if is_frozen:
+                if role is Role.ANY:  # the first check after the unfreeze verifies this
+                    self.tree.set_role(Role.PRIMARY, self.tree.primary)
+            elif role is Role.ANY or (
+                role is Role.SECONDARY and await self._probe_promoted(root, self._cancel)
+            ):
+                self.tree.phase = TreePhase.CHANGING
+            return await super().adopt(is_frozen=is_frozen)
+
+    async def run_initial_stop(self) -> tuple[bool | None, str]:
+        """Demote and stop a copy that no daemon has started during this boot."""
+        async with self._lock:
+            runs, text = await super().run_initial_stop()
+            if runs is None:
+                self._clear_role()
+            return runs, text
+
+    async def walk(
+        self,
+        root: ResourceNode,
+        stepped: WalkTransition,
+        cancel: asyncio.Future[None],
+        target: str | None = None,
+    ) -> WalkResult:
+        """Execute a walk. Every stop passes through here, so a promoted resource is always demoted first."""
+        walk = stepped[0]
+        if walk.purpose is WalkKind.STOP and _count_promotable_stops(root, walk):
+            return await self._demote_and_stop(root, stepped, cancel)
+        walked = await super().walk(root, stepped, cancel, target)
+        if walk.purpose is WalkKind.START:
+            self._is_role_known = walked.ok
+        elif any(failure.exit_code in {*PROMOTED, FAILED_PROMOTED} for failure in walked.failures):
+            self._is_role_known = False
+        return walked
+
+    async def _run_operation(
+        self, work: Callable[[], Awaitable[tuple[bool, str]]], is_start: bool, keeps_running: bool
+    ) -> None:
+        async with self._lock:
+            await super()._run_operation(work, is_start, keeps_running)
+
+    async def _stop_if_started(self) -> bool:
+        self._cancel_notifications()
+        async with self._lock:
+            return await super()._stop_if_started()
+
+    async def _start_resources(self, root: ResourceNode, stepped: WalkTransition) -> tuple[bool, str]:
+        ok, text = await super()._start_resources(root, stepped)
+        if ok:
+            self._check_unless_notified(self._plan)
+        return ok, text
+
+    async def _notify(self, task: NotifyCopy, cancel: asyncio.Future[None]) -> None:
+        if self.tree.root is not None:
+            async with self._lock, self._monitor.pause(CHECK_GRACE_S, cancel):
+                if (root := self.tree.root) is not None:
+                    walked = await self._call_agents(root, AgentOperation.NOTIFY, task, cancel)
+                    if not walked.ok and not walked.cancelled:
+                        self._context.record_event("notify.failed", self.service, walked.text)
+                    if not task.is_pre and task.action in (CloneAction.START, CloneAction.PROMOTE):
+                        self._check_promotable()
+        self._notifications.remove(cancel)
+        self._context.dispatch(NotifyEnded(self.service, task.key))
+
+    def _cancel_notifications(self) -> None:
+        for cancel in self._notifications:
+            if not cancel.done():
+                cancel.set_result(None)
+
+    def _check_unless_notified(self, plan: ClonePlan | None) -> None:
+        """Check now, unless a notification follows: agents complete a start or promotion there."""
+        if plan is None:
+            self._check_promotable()
+
+    def _check_promotable(self) -> None:
+        """Check the promotable resources ahead of their intervals, because agents set promotion scores in `monitor`."""
+        if self.tree.root is not None:
+            self._monitor.check_now({node.key for node in list_promotable(self.tree.root)})
+
+    async def _demote_and_stop(
+        self, root: ResourceNode, stop: WalkTransition, cancel: asyncio.Future[None]
+    ) -> WalkResult:
+        lost = self.tree.primary if self.tree.role is Role.PRIMARY else None
+        if not self._has_demote_failed and (self.tree.primary or await self._probe_promoted(root, cancel)):
+            await self._demote_resources(root, self._plan, cancel)
+        walked = await super().walk(root, stop, cancel)
+        self._has_demote_failed = False
+        if walked.ok and _count_promotable_stops(root, stop[0]) == len(list_promotable(root)):
+            self._clear_role()
+        if lost is not None:
+            self._context.dispatch(CheckFailed(lost, "it was demoted because its resource had to stop"))
+        return walked
+
+    async def _demote_resources(
+        self, root: ResourceNode, plan: ClonePlan | None, cancel: asyncio.Future[None]
+    ) -> WalkResult:
+        self.tree.set_role(Role.ANY, self.tree.primary)
+        walked = await self._call_agents(root, AgentOperation.DEMOTE, plan, cancel)
+        self._has_demote_failed = not walked.ok and not walked.cancelled
+        if walked.ok:
+            self._clear_role()
+        return walked
+
+    async def _probe_promoted(self, root: ResourceNode, cancel: asyncio.Future[None]) -> bool:
+        """Return True if an agent reports the primary role although the cluster has not promoted this copy."""
+        if self._is_role_known or self._was_seen_promoted:
+            return self._was_seen_promoted
+        context = structs.replace(self._make_walk_context(root, cancel), is_search=True)
+        for node in list_promotable(root):
+            step = make_step(node, AgentOperation.STATUS)
+            if not step.declared or (not self.tree.has_started(node) and self.tree.is_used_by_others(node)):
+                continue
+            outcome = await self._context.walker.query(context, step.call)
+            if outcome is not None and outcome.exit_code in {*PROMOTED, FAILED_PROMOTED}:
+                self._was_seen_promoted = outcome.exit_code in PROMOTED
+                text = f'{node.type} "{node.name}" reports the primary role without a promotion; demoting and stopping it'
+                self._context.record_event("role.unexpected", self.service, text)
+                return True
+        return False
+
+    async def _call_agents(
+        self,
+        root: ResourceNode,
+        operation: AgentOperation,
+        change: ClonePlan | NotifyCopy | None,
+        cancel: asyncio.Future[None],
+    ) -> WalkResult:
+        context = structs.replace(
+            self._make_walk_context(root, cancel), change=change, primary=self.tree.primary
+        )
+        return await self._context.walker.execute(
+            context, begin_clone_walk(root, operation, self.tree.started)
+        )
+
+    def _may_hold(self, primary: ServiceName) -> bool:
+        return self.tree.primary == primary or self._was_seen_promoted
+
+    def _clear_role(self) -> None:
+        self.tree.set_role(Role.SECONDARY, None)
+        self._is_role_known, self._was_seen_promoted = True, False
+
+
+class PrimaryRunner(ServiceRunner):
+    """Runs a primary role, which has no resources of its own: a start promotes the local copy, and a stop demotes it."""
+
+    def __init__(
+        self, service: ServiceName, context: RunnerContext, get_copy: Callable[[], CopyRunner]
+    ) -> None:
+        super().__init__(service, context)
+        self._get_copy = get_copy
+
+    async def run_initial_stop(self) -> tuple[bool | None, str]:
+        """Report whether the copy holds this role after its own initial stop or adoption."""
+        return await self._get_copy().find_role(self.service)
+
+    def _describe_current_agent_call(self) -> str:
+        return self._get_copy().tree.describe_current_agent_call()
+
+    async def _start(self, load: LoadTree) -> tuple[bool, str]:  # noqa: ARG002
+        return await self._get_copy().promote(self.service, self._plan, self._cancel)
+
+    async def _stop(self) -> tuple[bool, str]:
+        return await self._get_copy().demote(self.service, self._plan, self._cancel)
+
+    async def _stop_if_started(self) -> bool:
+        ok, _ = await self._get_copy().demote(self.service, None, self._loop.create_future())
+        return ok
+
+    async def _apply_definition(self, load: LoadTree, stop_only: frozenset[Identifier]) -> tuple[bool, str]:  # noqa: ARG002
+        tree = self._get_copy().tree
+        is_held = (tree.role, tree.primary) == (Role.PRIMARY, self.service)
+        return is_held, "" if is_held else "it was demoted because its resource had to stop"
+
+
+def _count_promotable_stops(root: ResourceNode, walk: Walk) -> int:
+    """Return how many promotable resources a newly begun stop walk stops."""
+    keys = {call.key for call in (walk.running, *(step.call for step in walk.todo)) if call is not None}
+    return sum(node.key in keys for node in list_promotable(root))
