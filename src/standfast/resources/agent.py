@@ -87,7 +87,7 @@ class AgentMetadata(Struct, frozen=True, kw_only=True):
     status_word: str = "status"
     shortdesc: str = ""
     hints: bool = False  # the parameters' `required` and `unique` flags are advisory
-    refusal: str = ""  # why no resource of the type can run in this cluster
+    refusal: str = ""  # why no resource of the type can run outside a clone
 
     @property
     def primary(self) -> Parameter | None:

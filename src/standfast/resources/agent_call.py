@@ -36,8 +36,6 @@ _TEXTS = {
     NOT_INSTALLED: "program not installed",
     6: "program not configured",
     NOT_RUNNING: "not running",
-    RUNNING_PROMOTED: "running as primary",
-    FAILED_PROMOTED: "failed as primary",
     STILL_HERE: "still here",
 }
 
@@ -178,4 +176,6 @@ def describe_exit(
         return f"{operation} on {kind}:{name} timed out after {timed_out_after_s} seconds"
     if exit_code is None:
         return f'{operation} on {kind} "{name}" was ended by a signal'
-    return f'{operation} on {kind} "{name}" returned {exit_code} ({describe_exit_code(exit_code)})'
+    is_failed_primary = exit_code == FAILED_PROMOTED and kind.startswith(PREFIX)
+    meaning = "failed as primary" if is_failed_primary else describe_exit_code(exit_code)
+    return f'{operation} on {kind} "{name}" returned {exit_code} ({meaning})'

@@ -32,7 +32,7 @@ def adapt_ocf_metadata(agent: AgentMetadata, provider: str, name: str, *, refusa
     Every resource gets a `name` parameter, which is the agent's own if it declares one. Checks use `monitor`, as
     OCF specifies, and never `status`. Declared defaults are dropped: the agent applies them itself, and some vary
     by resource. `required` and `unique` are only hints for configuration tools. `refusal` is the reason, if any,
-    why the agent cannot run in this cluster.
+    why the agent cannot run outside a clone.
     """
     others = (
         structs.replace(parameter, primary=False, default=None)

@@ -144,6 +144,8 @@ class _Builder:
         ancestors: tuple[Ancestor, ...],
     ) -> ResourceNode | None:
         agent, ref = of_type.agent, element.get("ref")
+        if self._clone is None and self._refuse_outside_clone(element, agent):
+            return None
         if ref is None:
             definition = self._load_definition(element, of_type, shared=False)
         else:
@@ -179,6 +181,12 @@ class _Builder:
             line=element.line,
         )
         return node if self._clone is None else _adapt_to_clone(node, definition, self._clone)
+
+    def _refuse_outside_clone(self, element: ResourceElement, agent: AgentMetadata) -> bool:
+        if agent.refusal:
+            self._add_load_error(element, f"{agent.type} cannot run here: {agent.refusal}")
+            return True
+        return False
 
     def _choose_instance_id(self, definition: Definition) -> str:
         element = structs.replace(definition.element, type=definition.agent.type)
@@ -299,9 +307,6 @@ class _Builder:
                 f'there is no agent for "{element.type}"; install one, or remove it{meant}',
                 lacks_agent=True,
             )
-            return None
-        if agent.refusal:
-            self._add_load_error(element, f"{agent.type} cannot run here: {agent.refusal}")
             return None
         self._types[kind] = ResourceType(agent)
         return self._types[kind]

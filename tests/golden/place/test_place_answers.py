@@ -104,9 +104,8 @@ def test_file_that_cannot_be_used_is_refused_with_its_findings(tmp_path: Path) -
 @pytest.mark.parametrize(
     ("resource", "target", "reason"),
     [
-        ('<ocf.heartbeat.galera name="x"/>', None, "needs Pacemaker"),
-        ('<ocf.heartbeat.ethmonitor name="x" interface="eth0"/>', None, "needs Pacemaker"),
-        ('<ocf.heartbeat.pgsql name="x" rep_mode="async"/>', None, "roles of Pacemaker"),
+        ('<ocf.heartbeat.galera name="x"/>', None, "needs the primary role"),
+        ('<ocf.heartbeat.pgsql name="x" rep_mode="async"/>', None, "needs the primary role"),
         ('<process name="x" command="relative"/>', None, "absolute path"),
         ('<podman name="x"/>', None, 'no "image"'),
         ('<ocf.site.absent name="x"/>', "a", "no agent"),

@@ -11,7 +11,7 @@ from standfast.conf.load import load
 from standfast.ids import BootId
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
-from standfast.node.agents.installed_agents import find_agents
+from standfast.node.agents.installed_agents import add_ocf_agents, find_agents
 from standfast.node.files.boot_and_epoch import write_initial_stop_record
 from standfast.node.files.node_paths import build_node_paths, create_node_directories
 from standfast.node.services.all_services import LocalServiceManager
@@ -37,14 +37,14 @@ while [ -e "$call.hold" ]; do sleep 0.02; done
 class Host:
     """The service code of one daemon; the test takes the cluster's role."""
 
-    def __init__(self, directory, tasks, server):
+    def __init__(self, directory, tasks, server, ocf_elements=""):
         self.place = build_node_paths(str(directory))
         create_node_directories(self.place)
         self._calls = directory / "calls"
         self._calls.touch()
         (directory / "part.sh").write_text(AGENT)
         (directory / "part.sh").chmod(0o755)
-        agents = find_agents((directory,))
+        agents = add_ocf_agents(find_agents((directory,)), ocf_elements, root=directory)
         self.events, self.gate = asyncio.Queue(), AgentCallGate(lambda: None)
         agency = AgentExecutor(self.place.agents, server)
         self.services = LocalServiceManager(
@@ -55,9 +55,10 @@ class Host:
                 agents.programs,
                 output_directory=self.place.output,
                 prefix=self.place.prefix,
+                nodename="n",
             ),
             store=TreeStore(self.place.running_trees, BOOT),
-            definitions=ServiceDefinitions(agents.metadata),
+            definitions=ServiceDefinitions(agents.metadata, nodename="n"),
             units=SystemdUnitMonitor("", tasks, lambda _: None),
             boot_marker=self.place.boot_marker,
             boot_id=BOOT,
@@ -84,11 +85,11 @@ class Host:
 
 
 @asynccontextmanager
-async def open_host(directory):
+async def open_host(directory, ocf_elements=""):
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
         server = ForkServer(tuple(os.environ.items()), tasks)
         try:
-            yield Host(directory, tasks, server)
+            yield Host(directory, tasks, server, ocf_elements)
         finally:
             await server.close()
 

@@ -55,7 +55,7 @@ def test_rules_name_declared_parameters_and_accept_their_defaults() -> None:
         (GANESHA.format('target="*" options="rw,subtree_check"'), 'option "subtree_check"'),
         (GANESHA.format('target="*" fsid="0"'), 'option "fsid=0"'),
         (GANESHA.format('target="fd00::/120"'), "too small a network"),
-        ('<ocf.heartbeat.pgsql name="p" rep_mode="sync"/>', "needs the roles of Pacemaker"),
+        ('<ocf.heartbeat.pgsql name="p" rep_mode="sync"/>', "needs the primary role"),
     ],
 )
 def test_check_refuses_a_value_that_a_stored_configuration_may_keep(resource: str, reason: str) -> None:

@@ -1,0 +1,247 @@
+"""Promotion, demotion and notifications of a copy, with real agent processes. The test takes the cluster's role."""
+
+import asyncio
+import shutil
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+from tests import awaited
+
+from standfast.cluster.participant_events import CheckFailed, InventoryCompleted, NotifyEnded, WorkEnded
+from standfast.conf.load import load
+from standfast.node.tests.test_runner_safety import open_host
+from standfast.services.clone_plan import CloneAction, ClonePlan
+from standfast.services.tasks import NotifyCopy
+
+AGENT = Path(awaited.__file__).with_name("stateful_agent.sh")
+COPY, PRIMARY = "copy:db@n", "primary2:db"
+SWITCHOVER = ClonePlan(active=("m", "n"), promoted=("m",), demote=("m",), promote=("n",))
+PRE_PROMOTE = NotifyCopy(service=COPY, action=CloneAction.PROMOTE, is_pre=True, plan=SWITCHOVER, key="k")
+
+
+class Node:
+    """One daemon's service code with the clone `db`, whose resource is `r`."""
+
+    def __init__(self, host, directory):
+        self.host, self.directory, self.services = host, directory, host.services
+        self.events, self.inventory = [], None
+
+    def configure(self, attributes="", actions="", primaries='primaries="2"'):
+        text = f"""<cluster name="c" config_version="1"><clusternodes><clusternode name="m" nodeid="1"/>
+<clusternode name="n" nodeid="7"/></clusternodes><rm><clone copies="all" {primaries}><service name="db">
+<ocf.test.stateful name="r" {attributes}>{actions}</ocf.test.stateful></service></clone></rm></cluster>"""
+        self.services.set_config(load("cluster.conf", text.encode()).cluster)
+
+    async def wait_for(self, kind):
+        while not (found := [event for event in self.events if isinstance(event, kind)]):
+            self.events.append(await self.host.events.get())
+        self.events.remove(found[0])
+        return found[0]
+
+    async def run(self, service, task):
+        getattr(self.services.get_runner(service), task)()
+        return await self.wait_for(WorkEnded)
+
+    async def finish_checks(self):
+        while (running := self.services.get_runner(COPY)._monitor._round) is not None:
+            await running
+
+    async def start(self, *services):
+        for service in services:
+            assert (await self.run(service, "start")).ok
+            await self.finish_checks()
+        self.take_actions()
+
+    async def check(self, exit_code):
+        self.write("monitor.exit", exit_code)
+        self.services.check_now(lambda _: True)
+        await self.finish_checks()
+
+    def write(self, name, text=""):
+        (self.directory / f"r.{name}").write_text(str(text))
+
+    def take_actions(self):
+        calls = (self.directory / "r.calls").read_text().split()
+        self.write("calls")
+        return [call for call in calls if call != "monitor"]
+
+    async def read_meta(self, call):
+        lines = (await awaited.written(self.directory / f"r.{call}.env")).splitlines()
+        return dict(line.removeprefix("OCF_RESKEY_CRM_meta_").split("=", 1) for line in lines)
+
+
+@asynccontextmanager
+async def open_node(directory):
+    (directory / "resource.d/test").mkdir(parents=True, exist_ok=True)
+    shutil.copy(AGENT, directory / "resource.d/test/stateful")
+    async with open_host(directory, "<ocf.test.stateful/>") as host:
+        node = Node(host, directory)
+        node.configure()
+        node.services.start_probes()
+        node.inventory = await node.wait_for(InventoryCompleted)
+        yield node
+
+
+@pytest.fixture
+def run_daemon(tmp_path, monkeypatch):
+    """Return a function that runs a scenario in a new daemon of the same boot."""
+    monkeypatch.setattr("standfast.node.services.all_services.DELAY_S", 60)
+
+    async def run(scenario):
+        async with open_node(tmp_path) as node:
+            await scenario(node)
+
+    return lambda scenario: asyncio.run(run(scenario))
+
+
+@pytest.mark.parametrize(
+    ("actions", "intervals"),
+    [
+        ("", ["600000", "500000"]),
+        (
+            '<action name="monitor" role="Master" interval="70"/><action name="monitor" interval="80"/>',
+            ["80000", "70000"],
+        ),
+        ('<action name="monitor" role="secondary" interval="90"/>', ["90000", "500000"]),
+    ],
+)
+def test_each_role_is_checked_at_once_with_its_own_interval(run_daemon, actions, intervals):
+    async def scenario(node):
+        node.configure(actions=actions)
+        for service, interval in zip((COPY, PRIMARY), intervals, strict=True):
+            await node.start(service)
+            assert (await node.read_meta("monitor"))["interval"] == interval
+        assert (await node.run(PRIMARY, "stop")).ok
+        assert (await node.run(COPY, "stop")).ok
+        assert node.take_actions() == ["demote", "stop"]
+        assert not [event for event in node.events if isinstance(event, CheckFailed)]
+
+    run_daemon(scenario)
+
+
+@pytest.mark.parametrize(
+    ("is_primary", "degraded", "wrong"), [(True, 191, 0), (True, 191, 190), (False, 190, 8), (False, 190, 9)]
+)
+def test_wrong_role_is_never_tolerated(run_daemon, is_primary, degraded, wrong):
+    async def scenario(node):
+        node.configure('__max_failures="5" __failure_expire_time="600"')
+        await node.start(COPY, *[PRIMARY] * is_primary)
+        await node.check(degraded)
+        assert "degraded" in node.services.get_warnings()[COPY]
+        await node.check(wrong)
+        failed = await node.wait_for(CheckFailed)
+        assert (failed.service, f"exit code {wrong})" in failed.text) == (COPY, True)
+        assert (await node.run(COPY, "stop")).ok
+        assert node.take_actions() == ["demote", "stop"]
+
+    run_daemon(scenario)
+
+
+@pytest.mark.parametrize("change", [{"attributes": 'tuning="new"'}, {"primaries": ""}])
+def test_change_demotes_before_it_restarts(run_daemon, change):
+    async def scenario(node):
+        await node.start(COPY, PRIMARY)
+        node.configure(**change)
+        assert (await node.run(COPY, "apply_definition")).ok
+        assert (await node.wait_for(CheckFailed)).service == PRIMARY
+        assert (await node.run(PRIMARY, "stop")).ok
+        assert node.take_actions() == ["demote", "stop", "start"]
+
+    run_daemon(scenario)
+
+
+@pytest.mark.parametrize("stop_code", [0, 1])
+def test_failed_demotion_stops_the_copy(run_daemon, stop_code):
+    async def scenario(node):
+        await node.start(COPY, PRIMARY)
+        node.write("demote.exit", 1)
+        node.write("stop.exit", stop_code)
+        assert (await node.run(PRIMARY, "stop")).ok == (stop_code == 0)
+        assert (await node.wait_for(CheckFailed)).service == COPY
+        assert node.take_actions() == ["demote", "stop"]
+
+    run_daemon(scenario)
+
+
+def test_promotion_needs_the_permission_of_the_primary(run_daemon):
+    async def scenario(node):
+        await node.start(COPY)
+        asked = asyncio.Queue()
+        node.host.gate.set_start_permission_check(lambda service: bool(asked.put_nowait(service)))
+        node.services.get_runner(PRIMARY).start()
+        assert await asked.get() == PRIMARY
+        assert not (await node.run(PRIMARY, "cancel_operation")).ok
+        assert node.take_actions() == []
+
+    run_daemon(scenario)
+
+
+def test_next_daemon_adopts_the_role_and_demotes_at_exit(run_daemon):
+    async def adopt(node):
+        assert node.inventory.running == (COPY, PRIMARY)
+        assert await node.services.stop_all(is_exiting=True) == ()
+        assert node.take_actions() == ["demote", "stop"]
+
+    run_daemon(lambda node: node.start(COPY, PRIMARY))
+    run_daemon(adopt)
+
+
+async def interrupt_promotion(node):
+    await node.start(COPY)
+    node.write("promote.hold")
+    node.services.get_runner(PRIMARY).start()
+    await node.read_meta("promote")
+    await node.run(PRIMARY, "cancel_operation")
+    node.take_actions()
+
+
+async def promote_by_hand(node):
+    await node.start(COPY)
+    node.write("role", "primary")
+
+
+@pytest.mark.parametrize("earlier", [None, interrupt_promotion, promote_by_hand])
+def test_starting_daemon_demotes_an_unconfirmed_primary(run_daemon, tmp_path, earlier):
+    async def scenario(node):
+        assert (node.inventory.running, node.inventory.broken) == ((), ())
+        assert node.take_actions() == ["demote", "stop"]
+
+    if earlier is None:
+        (tmp_path / "r.role").write_text("primary")
+    else:
+        run_daemon(earlier)
+    run_daemon(scenario)
+
+
+def test_primary_that_cannot_be_stopped_blocks_every_primary_role(run_daemon, tmp_path):
+    async def scenario(node):
+        assert set(node.inventory.broken) == {COPY, "primary:db", PRIMARY}
+
+    for name, text in {"role": "primary", "demote.exit": "1", "stop.exit": "1"}.items():
+        (tmp_path / f"r.{name}").write_text(text)
+    run_daemon(scenario)
+
+
+def test_notification_describes_the_change_and_yields_to_a_stop(run_daemon):
+    async def scenario(node):
+        await node.start(COPY)
+        node.write("notify.hold")
+        node.services.get_copy_runner(COPY).notify(PRE_PROMOTE)
+        expected = {
+            "clone": "1",
+            "on_node_uuid": "7",
+            "master_max": "2",
+            "notify": "true",
+            "notify_active_resource": "r:0 r:1",
+            "notify_master_uname": "m",
+            "notify_slave_uname": "n",
+            "notify_promote_resource": "r:1",
+            "notify_stop_uname": " ",
+        }
+        assert expected.items() <= (await node.read_meta("pre-promote")).items()
+        assert (await node.run(COPY, "stop")).ok
+        assert await node.wait_for(NotifyEnded) == NotifyEnded(COPY, "k")
+        assert node.take_actions() == ["pre-promote", "stop"]
+
+    run_daemon(scenario)
