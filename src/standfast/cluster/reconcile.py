@@ -3,10 +3,11 @@
 Pure and level-triggered: the same inputs always produce the same result.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Container, Iterator
 from heapq import nsmallest
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.cluster.configuration.staging import get_next_staging_action, get_target_config
 from standfast.cluster.configuration.startup_offer import get_due_config_offer, has_offer_failed
@@ -45,12 +46,15 @@ from standfast.cluster.replication.releases import (
     reset_newer_protocol_fields,
 )
 from standfast.cluster.replication.replica import Identity
+from standfast.cluster.service_order import LocalOrder, OrderGate, get_dependency_graph
 from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, Member, MemberStatus, is_epoch_durable
 from standfast.conf.fencing.self_fencing import find_plan
+from standfast.conf.model import Cluster
 from standfast.fencing import domain as fencing
 from standfast.fencing.results import is_late_result_expected
-from standfast.ids import NodeId
+from standfast.ids import NodeId, ServiceName
+from standfast.services.dependencies import build_dependency_graph
 from standfast.services.handover import Handovers
 from standfast.services.instance_index import (
     index_instances,
@@ -80,6 +84,8 @@ class Permission(Struct, frozen=True, kw_only=True):
     evicted: bool
     is_last: bool = False  # during a full stop, no other member remains in the view
     view_protocol: int = PROTOCOL_VERSION  # the protocol common to all nodes in the view, including joiners
+    overdue_stops: Container[ServiceName] = ()  # unplanned stops that no longer wait for dependents
+    config: Cluster | None = None  # orders the stops of a node that has no state
 
 
 class ReconcileResult(Struct, frozen=True, kw_only=True):
@@ -89,6 +95,7 @@ class ReconcileResult(Struct, frozen=True, kw_only=True):
     entries: tuple[Entry, ...] = ()
     restart: bool = False
     leave: bool = False
+    waiting_stops: tuple[ServiceName, ...] = ()  # unplanned stops whose dependents are still running
 
 
 _NOTHING = ReconcileResult()
@@ -103,7 +110,7 @@ def reconcile(
 ) -> ReconcileResult:
     """Return what this node should do now. A repeated caller can pass its cached `compare_services` result as `services`."""
     if allowed.must_stop:
-        return _stop_everything(state, me, own_work, allowed)
+        return _order_local_stops(_stop_everything(state, me, own_work, allowed), state, own_work, allowed)
     if state is None or not allowed.begun:
         return _NOTHING
     member = state.member(me.nodeid)
@@ -172,6 +179,26 @@ def _stop_everything(
             tasks=new
         )  # leaving implies that nothing runs here, so check every service first
     return ReconcileResult(tasks=tuple(tasks), restart=allowed.evicted and is_done, leave=leave)
+
+
+def _order_local_stops(
+    wanted: ReconcileResult, state: ClusterState | None, own_work: NodeWork, allowed: Permission
+) -> ReconcileResult:
+    """Return the result without the stops that wait for a dependent on this node."""
+    if state is not None:
+        graph = get_dependency_graph(state)
+    elif allowed.config is not None:
+        graph = build_dependency_graph(allowed.config, ())
+    else:
+        return wanted
+    order = LocalOrder(own_work, allowed.overdue_stops)
+    tasks = tuple(
+        task
+        for task in wanted.tasks
+        if not isinstance(task, StopService)
+        or not order.hold_stop(task.service, order.list_active_dependents(task.service, graph))
+    )
+    return replace(wanted, tasks=tasks, waiting_stops=tuple(order.waiting))
 
 
 def _probe_incoming_migrations(
@@ -266,8 +293,11 @@ def _reconcile_online(  # noqa: PLR0917
     tasks: list[Task] = []
     facts: list[Fact] = []
     protocol = min(state.protocol, allowed.view_protocol)
+    waiting: tuple[ServiceName, ...] = ()
     if services.open or services.unseen:
-        tasks, facts = _reconcile_services(state, member, allowed, services)
+        order = LocalOrder(own_work, allowed.overdue_stops)
+        tasks, facts = _reconcile_services(state, member, allowed, services, order)
+        waiting = tuple(order.waiting)
         if member.leaving and (kept := list_exports_to_keep(state, own_work)):
             tasks = [task for task in tasks if not (isinstance(task, StopService) and task.service in kept)]
     if state.fence.victims or own_work.attempts:
@@ -335,14 +365,14 @@ def _reconcile_online(  # noqa: PLR0917
         ):
             leave = not member.removing or me.nodeid in state.ballot.leaving
             leave = leave and _may_leave_without_waiting(state, me, allowed)
-    if not (tasks or facts or requests or leave):
+    if not (tasks or facts or requests or leave or waiting):
         return _NOTHING
     entries = (*requests, *[Observation(incarnation=me.incarnation, fact=fact) for fact in facts])
-    return ReconcileResult(tasks=tuple(tasks), entries=entries, leave=leave)
+    return ReconcileResult(tasks=tuple(tasks), entries=entries, leave=leave, waiting_stops=waiting)
 
 
 def _reconcile_services(
-    state: ClusterState, member: Member, allowed: Permission, services: ServiceComparison
+    state: ClusterState, member: Member, allowed: Permission, services: ServiceComparison, order: LocalOrder
 ) -> tuple[list[Task], list[Fact]]:
     """Return the tasks and reports for the services that need reconciliation."""
     me, unsettled = member.nodeid, services.list_unreconciled()
@@ -353,6 +383,7 @@ def _reconcile_services(
     handovers = Handovers(
         state.services, [m.nodeid for m in state.members if m.status is MemberStatus.ONLINE]
     )
+    gate = OrderGate(state, me, order)
     for record, work in unsettled:
         wanted: ServiceTask | ServiceFact | None = None
         may_start = (
@@ -366,6 +397,7 @@ def _reconcile_services(
                     record, work, must_stop=handovers.must_release_first(record)
                 )
         wanted = wanted or reconcile_service(record, work, me, may_start=may_start, must_stop="")
+        wanted = gate.filter_step(record, work, wanted)
         if isinstance(wanted, ServiceTask):
             due.append(wanted)
         elif wanted is not None and _get_report_min_protocol(wanted) <= protocol:
@@ -381,6 +413,7 @@ def _reconcile_services(
     if (
         services.unseen
         and not is_deferred
+        and not gate.delays_change
         and not _has_report_backlog(unsettled, me)
         and not _is_releasing_resources(unsettled, me, tasks)
     ):

@@ -64,6 +64,8 @@ def _classify_service_fact(fact: ServiceFact) -> ReasonCode:
             return ReasonCode.LAST_STOP_FAILED
         case service_proposal.PartiallyStopped():
             return ReasonCode.LAST_PARTIAL if fact.text else ReasonCode.LAST_COMPLETE
+        case service_proposal.InterruptionReported():
+            return ReasonCode.LAST_INTERRUPTION
         case service_proposal.LeftoversStopped():
             return ReasonCode.LAST_LEFTOVERS
         case service_proposal.ProbeDelayed():

@@ -133,6 +133,8 @@ def _describe_service_report(fact: ServiceFact) -> str:
         case service_proposal.StartStopFinished(start=start, ok=ok, text=text, took_ms=took_ms):
             said = f"{'start' if start else 'stop'} {'succeeded' if ok else 'failed'}"
             said += f" after {took_ms} ms" if took_ms else ""
+        case service_proposal.InterruptionReported(is_active=is_active):
+            said, text = "ready for a change" if is_active else "change skipped", ""
         case service_proposal.LeftoversStopped():
             said, text = "old resources stopped", ""
         case service_proposal.ProbeDelayed(text=text):

@@ -34,12 +34,18 @@ def recover_failed_stop(record: ServiceRecord, service: Service) -> FinishOperat
     assert record.failed_stop is not None
     goal = record.failed_stop.goal
     is_disabled = goal is Goal.DISABLE or (goal is Goal.RECOVER and service.recovery is Recovery.DISABLE)
+    command = format_clusvcadm_command("-e", record.name)
+    if record.because.code is ReasonCode.ON_FAIL_FENCE:
+        cleared, disabled = (
+            record.because,
+            ReasonCode.DISABLED_BY_POLICY(reason=record.because, command=command),
+        )
+    else:
+        cleared, disabled = ReasonCode.FAILED_STOP_CLEARED(), ReasonCode.FAILED_STOP_DISABLED(command=command)
     return FinishOperation(
         service=record.name,
         generation=record.generation,
         state=ServiceState.DISABLED if is_disabled else ServiceState.STOPPED,
         parked=goal is Goal.STOP,
-        because=ReasonCode.FAILED_STOP_DISABLED(command=format_clusvcadm_command("-e", record.name))
-        if is_disabled
-        else ReasonCode.FAILED_STOP_CLEARED(),
+        because=disabled if is_disabled else cleared,
     )

@@ -32,6 +32,9 @@ def explain_failed_service(
     """
     disable, enable = format_clusvcadm_command("-d", record.name), format_clusvcadm_command("-e", record.name)
     counts = [names.get(n, str(n)) for n in record.may_run_on if n not in lost or n == record.last_owner]
+    if record.because.code is ReasonCode.ON_FAIL_BLOCK:
+        left = f"it is left untouched on {', '.join(counts)}; stop it" if counts else "clear the block"
+        return ReasonCode.TEXT(text=f"{record.because}; {left} with: {disable}, then start it with: {enable}")
     if record.failed_stop is not None:  # None while a member runs a release that does not recover it
         result = _AFTER_FAILED_STOP.get(record.failed_stop.goal, "it is recovered")
         if not counts:

@@ -10,6 +10,7 @@ from standfast.services.operator_advice import format_clusvcadm_command
 from standfast.services.placement import (
     evaluate_nodes,
     explain_no_eligible_node,
+    explain_unmet_dependency,
     is_dependency_met,
     rank_candidate_nodes,
 )
@@ -32,7 +33,7 @@ def continue_after_stop(
     if record.may_run_on:
         return None
     if not is_dependency_met(service, context.placement):
-        return abandon_start(record, None, Code.DEPEND, ReasonCode.DEPENDENCY_DOWN(service=service.depend))
+        return abandon_start(record, None, Code.DEPEND, explain_unmet_dependency(service, context.placement))
     if intent.goal is Goal.RECOVER and not intent.tried:
         return _apply_recovery_policy(record, service, intent, context)
     same = record.definition == record.running_definition

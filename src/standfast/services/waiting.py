@@ -1,10 +1,14 @@
 """Explains what a stopped service is waiting for and what an operator can do about it."""
 
 from standfast.services.operator_advice import explain_blocked_start, format_clusvcadm_command
-from standfast.services.placement import explain_no_eligible_node, is_dependency_met, rank_candidate_nodes
+from standfast.services.placement import (
+    explain_no_eligible_node,
+    explain_unmet_dependency,
+    is_dependency_met,
+    rank_candidate_nodes,
+)
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
-from standfast.wire.reasons import ReasonCode
 
 
 def explain_stopped_service(record: ServiceRecord, context: SchedulerContext) -> str:
@@ -22,7 +26,7 @@ def explain_stopped_service(record: ServiceRecord, context: SchedulerContext) ->
     if record.may_run_on:
         return str(explain_blocked_start(record, placement.names, context.reachable))
     if not is_dependency_met(service, placement):
-        return str(ReasonCode.DEPENDENCY_DOWN(service=service.depend))
+        return str(explain_unmet_dependency(service, placement))
     if not rank_candidate_nodes(service, record, placement):
         return str(explain_no_eligible_node(service, record, placement))
     if record.retry_at_ms is not None:

@@ -2,6 +2,7 @@
 
 from itertools import islice
 
+from standfast.cluster.explanation.order_waits import describe_order_wait
 from standfast.cluster.state import ClusterState
 from standfast.services.handover import Handovers
 from standfast.services.identity_cache import cache_by_identity
@@ -51,7 +52,7 @@ def explain_service_state(record: ServiceRecord, state: ClusterState, context: S
         return str(explain_failed_service(record, names, context.victims))
     if record.state is ServiceState.DISABLED and names and not record.is_new:
         return str(explain_blocked_start(record, names, context.reachable))
-    awaits = explain_stopped_service(record, context)
+    awaits = describe_order_wait(record, state, context) or explain_stopped_service(record, context)
     return f"{record.because}; {awaits}" if awaits and awaits != str(record.because) else str(record.because)
 
 

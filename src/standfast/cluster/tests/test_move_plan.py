@@ -72,7 +72,7 @@ def test_reasons_are_given_for_what_does_not_simply_move() -> None:
     (stopped,) = (m for m in forecast_moves(soft, drained(2)).moves if m.service == "web")
     assert stopped.because == "it will remain stopped: db is not started"
     hard = forecast_moves(known_after(*HARD), relocated("db", 3)).moves
-    assert [(m.service, m.because) for m in hard] == [("db", ""), ("web", "since it depends on db")]
+    assert [(m.service, m.because) for m in hard] == [("web", "since it depends on db"), ("db", "")]
     assert forecast_moves(soft, relocated("web")) == Moves((), "db is not started")
     (guest,) = (m for m in forecast_moves(known_after("service vm:guest1", "begin"), drained(1)).moves)
     assert (guest.target, guest.because) == ("node2", "while it runs")

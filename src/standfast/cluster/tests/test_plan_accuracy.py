@@ -25,7 +25,7 @@ def test_drained_service_goes_to_a_preferred_node_that_became_available_during_i
 
 
 def test_dependents_of_a_restarted_service_are_not_called_uninterrupted() -> None:
-    services = ("db has=10.0.0.1", "app depend=db", "web depend=app", "mail")
+    services = ("db has=10.0.0.1", "app depend=db depend_mode=soft", "web depend=app", "mail")
     state = known_after(*(f"service {one}" for one in services), "begin")
     plan = planned(state, "change=db")
     assert plan.untouched == ("mail",)

@@ -1,0 +1,53 @@
+"""Explains why the order between services delays a start, a stop or a change."""
+
+from collections.abc import Iterable
+from itertools import islice
+
+from standfast.cluster.service_order import ClusterOrder
+from standfast.cluster.state import ClusterState
+from standfast.services.coordinator_decisions import decide_next_step
+from standfast.services.dependencies import iter_dependencies
+from standfast.services.operator_advice import format_clusvcadm_command
+from standfast.services.proposal import Start
+from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.start_order import find_awaited_start
+
+NAMES_SHOWN = 3
+
+
+def describe_order_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> str:
+    """Return what the instance is waiting for, or "" if the order does not delay it."""
+    if record.state in (ServiceState.STOPPING, ServiceState.RECOVERABLE) or record.interrupted:
+        names = _describe_instances(ClusterOrder(state).iter_awaited_dependents(record), state)
+        subject = "its configuration change" if record.state is ServiceState.STARTED else "it"
+        return names and f"{subject} waits for its dependents to stop: {names}"
+    if record.state is ServiceState.STARTING:
+        order = ClusterOrder(state)
+        if names := _describe_instances(order.iter_awaited_followers(record), state):
+            return f"it waits for colocated services to stop: {names}"
+        awaited = next(order.iter_unmet_dependencies(record), None)
+    else:
+        service = context.placement.services.get(record.name)
+        if (
+            record.owner is not None
+            or service is None
+            or all(d.is_required for d in iter_dependencies(service))
+        ):
+            return ""
+        step = decide_next_step(record, service, None, context)
+        awaited = find_awaited_start(step, context, decide_next_step) if isinstance(step, Start) else None
+    return "" if awaited is None else f"it waits for {awaited} to start"
+
+
+def _describe_instances(records: Iterable[ServiceRecord], state: ClusterState) -> str:
+    return ", ".join(_describe_instance(record, state) for record in islice(records, NAMES_SHOWN))
+
+
+def _describe_instance(record: ServiceRecord, state: ClusterState) -> str:
+    text = f"{record.name} on {' and '.join(map(state.name_of, record.may_run_on))}"
+    if any(map(state.fence.victim, record.may_run_on)):
+        return f"{text} (not fenced yet)"
+    if record.state in (ServiceState.FAILED, ServiceState.DISABLED) and not record.is_new:
+        return f"{text} (stop it with: {format_clusvcadm_command('-d', record.name)})"
+    return text
