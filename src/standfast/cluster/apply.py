@@ -51,6 +51,7 @@ from standfast.fencing.results import (
 from standfast.ids import NodeId
 from standfast.services import proposal as service_proposal
 from standfast.services import transitions
+from standfast.services.on_fail import apply_on_fail
 from standfast.services.proposal import ServiceFact, ServiceProposal
 from standfast.services.record import ServiceRecord
 from standfast.services.repeated_failures import clear_fail_count, increment_fail_count
@@ -118,7 +119,11 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
             if fact.epoch != state.current_epoch or sender in state.kept:
                 return state
             return replace(state, kept=tuple(sorted((*state.kept, sender))))
-        case service_proposal.LeftoversStopped() | service_proposal.ProbeDelayed():
+        case (
+            service_proposal.LeftoversStopped()
+            | service_proposal.InterruptionReported()
+            | service_proposal.ProbeDelayed()
+        ):
             return _apply_service_report(state, fact, sender) if state.protocol >= EXCLUSION_SINCE else state
         case entries.FenceResult():
             return _apply_fence_result(state, fact, sender)
@@ -312,6 +317,8 @@ def _apply_service_report(state: ClusterState, fact: ServiceFact, sender: NodeId
         ):
             changed = transitions.apply_late_failure_report(record, fact)
         changed = transitions.update_state_dependent_fields(record, changed)
+        if isinstance(fact, service_proposal.StatusCheckFailed) and changed.generation != record.generation:
+            changed = apply_on_fail(changed, state.config, fact.text)
     return _replace_service(state, record, changed)
 
 

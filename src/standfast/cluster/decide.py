@@ -38,13 +38,20 @@ from standfast.cluster.rollout_drain import propose_undrain_for_outage
 from standfast.cluster.scheduler_input import SchedulerContextCache, update_context_cache
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.vote_requests import decide_vote_request
-from standfast.conf.model import ResourceManager
+from standfast.conf.instances import list_instances
+from standfast.conf.model import Cluster
 from standfast.conf.values import read_flag
 from standfast.fencing import domain as fencing
 from standfast.ids import NodeId, ServiceName
 from standfast.services import coordinator_decisions
 from standfast.services.identity_cache import cache_by_identity
-from standfast.services.proposal import Answer, Start
+from standfast.services.instance_index import index_instances
+from standfast.services.on_fail import (
+    is_fenced_on_failed_stop,
+    is_left_untouched,
+    recover_without_fencing,
+)
+from standfast.services.proposal import Answer, Start, Stop
 from standfast.services.record import ServiceState
 from standfast.wire.operations import Code
 from standfast.wire.reasons import Reason, ReasonCode
@@ -330,9 +337,9 @@ def _cancel_blocked_leaves(state: ClusterState) -> tuple[CancelLeave, ...]:
     )
 
 
-def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill, ...]:
-    """Return the decision to expel and fence one owner whose stop has failed, if the others can do that."""
-    names = _list_hard_recovery_services(state.config.rm)
+def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill | Stop, ...]:
+    """Return the decision to expel and fence one owner under `hardrecovery` or `on_fail`, if the others can."""
+    names = _list_hard_recovery_services(state.config)
     if not names or any(map(attrgetter("killed"), state.members)):
         return ()
     for record in map(state.service, names):
@@ -345,9 +352,16 @@ def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill, ...]:
             continue
         owner = None if record.failed_stop is None else record.failed_stop.owner
         member = None if owner is None else state.member(owner)
-        if member is not None and owner in record.may_run_on and _can_be_fenced(state, member.nodeid):
-            because = ReasonCode.HARD_RECOVERY(service=record.name)
+        if member is None or owner not in record.may_run_on:
+            continue
+        if _can_be_fenced(state, member.nodeid):
+            is_on_fail = is_fenced_on_failed_stop(index_instances(state.config)[record.name])
+            because = (ReasonCode.FENCED_ON_FAIL if is_on_fail else ReasonCode.HARD_RECOVERY)(
+                service=record.name
+            )
             return (Kill(request="", nodeid=member.nodeid, incarnation=member.incarnation, because=because),)
+        if is_left_untouched(record, member.nodeid) and member.status is MemberStatus.ONLINE:
+            return (recover_without_fencing(record, member.nodeid),)
     return ()
 
 
@@ -367,8 +381,15 @@ def _can_be_fenced(state: ClusterState, nodeid: NodeId) -> bool:
 
 
 @cache_by_identity
-def _list_hard_recovery_services(rm: ResourceManager) -> tuple[ServiceName, ...]:
-    """Return the services that have `hardrecovery` set, on themselves or on the definition that they refer to."""
+def _list_hard_recovery_services(config: Cluster) -> tuple[ServiceName, ...]:
+    """Return the instances whose failed stop gets their node fenced. `hardrecovery` may be on a shared definition."""
+    rm = config.rm
     shared = {(element.type, element.get("name")): element for element in rm.resources if element.get("name")}
-    elements = ((s.name, shared.get((s.element.type, s.element.get("ref")), s.element)) for s in rm.services)
-    return tuple(name for name, element in elements if read_flag(element.get("hardrecovery") or "0"))
+    elements = (
+        (s, shared.get((s.element.type, s.element.get("ref")), s.element)) for s in list_instances(config)
+    )
+    return tuple(
+        s.name
+        for s, element in elements
+        if is_fenced_on_failed_stop(s) or read_flag(element.get("hardrecovery") or "0")
+    )

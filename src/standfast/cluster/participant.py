@@ -32,7 +32,7 @@ from standfast.cluster.participant_effects import (
     UseVotes,
 )
 from standfast.cluster.participant_events import Event
-from standfast.cluster.reconcile import Permission, reconcile
+from standfast.cluster.reconcile import Permission, ReconcileResult, reconcile
 from standfast.cluster.replication import inquorate, log
 from standfast.cluster.replication.coordinator_duties import run_coordinator_step
 from standfast.cluster.replication.replica import (
@@ -49,13 +49,15 @@ from standfast.cluster.state import GRACE_MS, ClusterState
 from standfast.cluster.store import store_writing
 from standfast.cluster.store.store_writing import StoreWork
 from standfast.conf.model import Cluster
-from standfast.ids import NodeId
+from standfast.ids import NodeId, ServiceName
 from standfast.membership.quorum import Ballot, build_active_vote_table
 from standfast.membership.view import View
 from standfast.membership.votes import VoteTable, build_vote_table
+from standfast.services.dependencies import UNPLANNED_WAIT_MS, WAIT_EXPIRED
 from standfast.services.instance_index import (
     list_local_instances,
 )
+from standfast.services.tasks import StopService
 
 WorkEvent = (
     events.WorkEnded
@@ -105,6 +107,7 @@ class Participant(Struct, frozen=True, kw_only=True):
     arrivals: tuple[tuple[NodeId, int], ...] = ()
     turns: Mapping[str, int] = {}
     inherited: frozenset[NodeId] | None = None
+    stop_deadlines: Mapping[ServiceName, int] = {}  # when each unplanned stop ceases to wait for dependents
     held: int = 0
     barriers: int = 0
     reported: tuple[bytes, ...] = ()  # keys of the reports in flight in this view
@@ -166,6 +169,7 @@ def next_wake_ms(node: Participant, local_ms: int) -> int | None:
     session = node.session
     times = [
         node.gap_until_ms,
+        *node.stop_deadlines.values(),
         node.store_work.retry_at_ms,
         *node_work.list_write_and_offer_retry_ms(node.own_work),
     ]
@@ -201,6 +205,7 @@ def compute_permission(node: Participant) -> Permission:
         evicted=bool(session.evicted),
         is_last=session.state is not None and session.state.halt is not None and is_last_member(session),
         view_protocol=find_common_protocol(session),
+        config=session.config,
     )
 
 
@@ -398,7 +403,11 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
         if services.open and (removed := services.list_removed_services()):
             own_work = node_work.forget_removed_services(own_work, removed)
             services = compare_services(state.services, own_work.services, session.me.nodeid)
+    if deadlines := node.stop_deadlines:
+        allowed = replace(allowed, overdue_stops={name for name, ms in deadlines.items() if ms <= local_ms})
     wanted = reconcile(state, session.me, own_work, allowed, services)
+    if wanted.waiting_stops or (deadlines and allowed.begun):
+        node = _update_stop_deadlines(node, wanted, local_ms, effects)
     for task in wanted.tasks:
         own_work = node_work.mark_task_started(own_work, task)
         if isinstance(task, TakeInventory):
@@ -431,6 +440,20 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
     elif own_work is node.own_work and services is node.services:
         return node
     return replace(node, own_work=own_work, services=services, ended=wanted.restart or wanted.leave)
+
+
+def _update_stop_deadlines(
+    node: Participant, wanted: ReconcileResult, local_ms: int, effects: list[Effect]
+) -> Participant:
+    """Set a deadline for each stop that begins to wait for dependents, and log the stops that have reached theirs."""
+    deadlines = {n: node.stop_deadlines.get(n, local_ms + UNPLANNED_WAIT_MS) for n in wanted.waiting_stops}
+    for task in wanted.tasks:
+        if isinstance(task, StopService) and task.service in deadlines:
+            del deadlines[task.service]
+            effects.append(
+                LogEvent(event=state_change_text.STOP_WARNING, subject=task.service, text=WAIT_EXPIRED)
+            )
+    return replace(node, stop_deadlines=deadlines)
 
 
 def _send_reports(node: Participant, entries: tuple[Entry, ...], effects: list[Effect]) -> Participant:

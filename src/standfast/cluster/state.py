@@ -14,6 +14,7 @@ from standfast.conf.model import Cluster, ClusterNode
 from standfast.fencing.domain import FenceDomain
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, is_durable_majority
+from standfast.services.dependencies import Edge
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import ServiceRecord
 from standfast.services.repeated_failures import FailCount
@@ -318,6 +319,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     boots: tuple[Boot, ...] = ()
     fence: FenceDomain = FenceDomain()
     services: tuple[ServiceRecord, ...] = ()
+    removed_edges: tuple[Edge, ...] = ()  # the stop order of services that are no longer configured
     requests: tuple[OperatorRequest, ...] = ()
     outcomes: tuple[Outcome, ...] = ()
     staging: Staging | None = None

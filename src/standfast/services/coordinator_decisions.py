@@ -25,6 +25,7 @@ from standfast.services.pending_services import prepare_scheduler_context
 from standfast.services.placement import (
     add_planned_placement,
     find_failback_node,
+    find_unmet_dependency,
     is_dependency_met,
     rank_candidate_nodes,
 )
@@ -49,6 +50,7 @@ from standfast.services.requests import (
 )
 from standfast.services.scheduler_context import PendingServiceIndex, SchedulerContext
 from standfast.services.sorted_records import make_earliest_time_finder
+from standfast.services.start_order import find_awaited_start
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
@@ -81,6 +83,8 @@ def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
         head = _find_next_request(record, context.requests)
         proposal = decide_next_step(record, service, head, context)
         if isinstance(proposal, Migrate) and not _has_free_migration_slot(record, proposal, context):
+            continue
+        if isinstance(proposal, Start) and find_awaited_start(proposal, context, decide_next_step):
             continue
         if isinstance(proposal, Start) and is_guest(record.name) and record.sought != record.generation:
             proposal = ProbeNodes(
@@ -277,12 +281,8 @@ def _reason_to_stop(
         return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.OWNER_MANAGER_STOPPED()
     if owner in context.drained and not context.locked:  # a lock prevents starting it elsewhere
         return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.OWNER_DRAINED()
-    if (
-        service.depend is not None
-        and service.depend_hard
-        and not is_dependency_met(service, context.placement)
-    ):
-        return Intent(goal=Goal.RECONFIGURE, origin=owner), ReasonCode.DEPENDENCY_DOWN(service=service.depend)
+    if unmet := find_unmet_dependency(service, context.placement, hard_only=True):
+        return Intent(goal=Goal.RECONFIGURE, origin=owner), ReasonCode.DEPENDENCY_DOWN(service=str(unmet))
     return None
 
 

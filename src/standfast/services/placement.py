@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from standfast.conf.instances import get_copy_node
 from standfast.conf.model import DomainMember, FailoverDomain, Service
 from standfast.ids import NodeId, ServiceName
+from standfast.services.dependencies import Dependency, iter_dependencies, iter_providers
 from standfast.services.occupancy import (
     Occupancy,
     PlacementCounts,
@@ -22,7 +23,7 @@ from standfast.services.occupancy import (
     get_occupied_nodes,
 )
 from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.targets import AVAILABLE_STATES, index_targets
+from standfast.services.targets import index_targets
 from standfast.wire.reasons import Reason, ReasonCode
 
 PRIORITY_NONE = 101  # a member of an ordered domain without priority comes last
@@ -244,13 +245,38 @@ def explain_no_eligible_node(service: Service, record: ServiceRecord, context: P
     return ReasonCode.ALL_OFFLINE()
 
 
+def find_unmet_dependency(
+    service: Service, context: PlacementContext, *, hard_only: bool = False
+) -> Dependency | None:
+    """Return a required dependency that is not running; an unknown one never is.
+
+    A local dependency is tested on the instance's node if it has one, otherwise on all nodes.
+    """
+    for dependency in iter_dependencies(service):
+        if dependency.is_hard if hard_only else dependency.is_required:
+            counts = get_counts(context)
+            nodeid = _find_own_node(service.name, context) if dependency.is_local else None
+            if not any(iter_providers(dependency, nodeid, counts.targets, counts.get_record)):
+                return dependency
+    return None
+
+
 def is_dependency_met(service: Service, context: PlacementContext) -> bool:
-    """Return True if the service has no dependency or its dependency is running; an unknown one is never met."""
-    if service.depend is None:
-        return True
-    counts = get_counts(context)
-    records = map(counts.get_record, counts.targets.list_instances(service.depend))
-    return any(record is not None and record.state in AVAILABLE_STATES for record in records)
+    """Return True if all required dependencies of the service are running."""
+    return (service.depend is None and not service.rules) or find_unmet_dependency(service, context) is None
+
+
+def explain_unmet_dependency(service: Service, context: PlacementContext) -> Reason:
+    """Return which dependency is not running, given that there is one."""
+    return ReasonCode.DEPENDENCY_DOWN(service=str(find_unmet_dependency(service, context)))
+
+
+def _find_own_node(name: ServiceName, context: PlacementContext) -> NodeId | None:
+    record = get_counts(context).get_record(name)
+    if record is not None and record.owner is not None:
+        return record.owner
+    node = get_copy_node(name)
+    return next((nodeid for nodeid, other in context.names.items() if other == node), None)
 
 
 def get_counts(context: PlacementContext) -> PlacementCounts:

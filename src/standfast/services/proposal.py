@@ -228,6 +228,14 @@ class LeftoversStopped(Struct, frozen=True, tag=True, kw_only=True):
     definition: int
 
 
+class InterruptionReported(Struct, frozen=True, tag=True, kw_only=True):
+    """Report: the owner is ready for a change that may stop resources or, unless `is_active`, has skipped it."""
+
+    service: ServiceName
+    generation: int
+    is_active: bool
+
+
 class ProbeDelayed(Struct, frozen=True, tag="Delayed", kw_only=True):
     """Report: this node cannot tell yet whether the service runs there, because the agent call `text` is slow."""
 
@@ -247,6 +255,7 @@ ServiceFact = (
     | PartiallyStopped
     | RepairFinished
     | LeftoversStopped
+    | InterruptionReported
     | ProbeDelayed
 )
 

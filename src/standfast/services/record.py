@@ -123,6 +123,8 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     leftovers: tuple[Identifier, ...] = ()
     removed_in: int = 0  # the config_version that removed a whole resource among the leftovers; 0: none
     added_in: int = 0  # the last config_version that added a resource which has not been started yet; 0: none
+    change_interrupts: bool = False  # it has dependents, and applying `definition` may stop a resource
+    interrupted: bool = False  # that change is due or in progress, so the dependents must stop
     failed_stop: FailedStop | None = None
     delays: tuple[
         tuple[NodeId, str], ...

@@ -18,6 +18,7 @@ from standfast.services.placement import (
     Score,
     evaluate_nodes,
     explain_no_eligible_node,
+    explain_unmet_dependency,
     is_dependency_met,
     rank_candidate_nodes,
 )
@@ -178,9 +179,7 @@ def _decide_relocate(
     if target == record.owner:
         return _decide_restart(record, service, request, context, restrictions)
     if not is_dependency_met(service, context):
-        return answer_request(
-            request, Code.DEPEND, ReasonCode.DEPENDENCY_DOWN(service=service.depend), record.owner
-        )
+        return answer_request(request, Code.DEPEND, explain_unmet_dependency(service, context), record.owner)
     if not rank_candidate_nodes(
         service, record, context, excluding=(record.owner,) if record.owner is not None else ()
     ):
@@ -208,7 +207,7 @@ def _decide_restart(
     if record.state is ServiceState.STARTED:
         if not is_dependency_met(service, context):
             return answer_request(
-                request, Code.DEPEND, ReasonCode.DEPENDENCY_DOWN(service=service.depend), record.owner
+                request, Code.DEPEND, explain_unmet_dependency(service, context), record.owner
             )
         return Stop(
             service=record.name,
@@ -362,7 +361,7 @@ def _propose_start(
     intent: Intent,
 ) -> ServiceProposal:
     if not is_dependency_met(service, context):
-        return answer_request(request, Code.DEPEND, ReasonCode.DEPENDENCY_DOWN(service=service.depend))
+        return answer_request(request, Code.DEPEND, explain_unmet_dependency(service, context))
     usable = rank_candidate_nodes(service, record, context)
     others = tuple(n for n in usable if n != intent.origin)
     chosen = intent.target if intent.target in usable else next(iter(others or usable), None)

@@ -11,6 +11,7 @@ from standfast.ids import NodeId
 from standfast.services import proposal as service_proposal
 from standfast.services.failed_stop import remember_stop_goal
 from standfast.services.handover import clear_finished_handover
+from standfast.services.interruption import clear_finished_interruption
 from standfast.services.proposal import Answer, ServiceFact, ServiceProposal
 from standfast.services.record import (
     RUNNING_STATES,
@@ -172,6 +173,9 @@ def apply_service_report(
         case service_proposal.LeftoversStopped():
             is_current = record.may_run_on == (sender,) and fact.definition == record.definition
             return replace(record, leftovers=()) if is_current and not record.removed else record
+        case service_proposal.InterruptionReported():
+            is_due = record.owner == sender and record.change_interrupts
+            return replace(record, interrupted=fact.is_active) if is_due else record
         case service_proposal.ProbeDelayed():
             return replace(record, delays=tuple(sorted({**dict(record.delays), sender: fact.text}.items())))
         case _:
@@ -202,7 +206,7 @@ def apply_late_failure_report(
 
 def update_state_dependent_fields(before: ServiceRecord, after: ServiceRecord) -> ServiceRecord:
     """Update what depends on a record's state, after a node has reported on the service or has departed."""
-    after = clear_finished_handover(remember_stop_goal(before, after))
+    after = clear_finished_interruption(clear_finished_handover(remember_stop_goal(before, after)))
     if not after.delays:
         return after
     delays = tuple((n, text) for n, text in after.delays if n in after.may_run_on and n != after.owner)

@@ -13,6 +13,7 @@ from msgspec import Struct
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.identity import Identity
 from standfast.services.handover import may_run_removed_resources
+from standfast.services.on_fail import is_left_untouched
 from standfast.services.proposal import (
     CleanupFailed,
     ConfirmedStopped,
@@ -382,6 +383,8 @@ def _reconcile_not_owned(
         if is_guest(record.name) and not record.is_new and work.generation != record.generation:
             return ProbeService(service=record.name, generation=record.generation, is_expected=False)
         return ConfirmedStopped(service=record.name, generation=record.generation)
+    if is_left_untouched(record, me):
+        return None
     is_sought = record.is_new or (record.owner is None and record.sought == record.generation)
     if work.phase is Phase.RUNNING and is_sought and me in record.may_run_on and not record.removed:
         return FoundRunning(service=record.name, generation=record.generation)

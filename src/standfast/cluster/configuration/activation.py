@@ -14,6 +14,7 @@ from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribu
 from standfast.cluster.replication.feature_level import find_stored_feature_level
 from standfast.cluster.replication.initial_state import create_service_records
 from standfast.cluster.replication.releases import EXCLUSION_SINCE
+from standfast.cluster.service_order import get_dependency_graph
 from standfast.cluster.state import (
     OUTCOMES_MAX,
     ClusterState,
@@ -28,10 +29,12 @@ from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.membership.quorum import VoteTableChanged, apply_quorum_event
 from standfast.membership.votes import build_vote_table
+from standfast.services.dependencies import list_removed_edges
 from standfast.services.handover import mark_config_handovers
 from standfast.services.instance_index import (
     resolve_instance_definitions,
 )
+from standfast.services.interruption import mark_interrupting_changes
 from standfast.services.legacy_handover import (
     find_deadlocked_services,
     find_handover_sources,
@@ -96,9 +99,20 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
             waiting=tuple(m.nodeid for m in state.members),
         ),
     )
+    active = _carry_over_order(state, active)
     return (
         active if new.fence_daemon == old.fence_daemon else apply_new_fence_delays(active, old.fence_daemon)
     )
+
+
+def _carry_over_order(old: ClusterState, new: ClusterState) -> ClusterState:
+    """Record what the stop order needs from the old configuration: rules of removed services, and what restarts."""
+    removed = {record.name for record in new.services if record.removed and record.may_run_on}
+    new = replace(new, removed_edges=list_removed_edges(get_dependency_graph(old), removed))
+    if not (needed := get_dependency_graph(new).dependents):
+        return new
+    before, after = resolve_instance_definitions(old.config), resolve_instance_definitions(new.config)
+    return replace(new, services=mark_interrupting_changes(new.services, before, after, needed))
 
 
 def begin_full_cluster_stop(state: ClusterState, proposal: BeginHalt) -> ClusterState:

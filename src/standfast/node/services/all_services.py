@@ -15,6 +15,7 @@ from standfast.ids import BootId, NodeId, ServiceName
 from standfast.node.event_loop_yielding import TimeSlice
 from standfast.node.files.boot_and_epoch import read_initial_stop_record, write_initial_stop_record
 from standfast.node.services.clone_runners import CopyRunner, PrimaryRunner
+from standfast.node.services.ordered_stop import stop_in_order
 from standfast.node.services.runner import DELAY_S, ServiceRunner
 from standfast.node.services.runner_context import RecordEventCallback
 from standfast.node.services.trees import CopyRole, ServiceDefinitions, StoredTree, TreePhase, TreeStore
@@ -23,6 +24,8 @@ from standfast.node.services.walker import ResourceTreeWalker
 from standfast.resources.delta import compare_trees
 from standfast.resources.identity import Identifier
 from standfast.resources.resource import ResourceKey, ResourceNode, Tree
+from standfast.services.dependencies import DependencyGraph, build_dependency_graph, list_removed_edges
+from standfast.services.instance_index import index_instances
 from standfast.services.startup_action import StartupAction, choose_startup_action, find_known_stopped
 
 Probe = asyncio.Task[tuple[bool | None, str]]
@@ -71,6 +74,7 @@ class LocalServiceManager:
         self._startup_probes: asyncio.Task[None] | None = None
         self._stopped: set[ServiceName] = set()  # known to be stopped; stored for the next daemon
         self._recovered: dict[ServiceName, ResourceNode] = {}
+        self._order = DependencyGraph()
         self._boot_marker = boot_marker
         self._boot_id = boot_id
 
@@ -80,6 +84,8 @@ class LocalServiceManager:
             name: self.definitions.get_tree(name) for name, one in self._runners.items() if one.has_backoff
         }
         self.definitions.activate(cluster)
+        removed = self._runners.keys() - index_instances(cluster).keys()
+        self._order = build_dependency_graph(cluster, list_removed_edges(self._order, removed))
         for name, old in failing.items():
             if _change_needs_stop_or_start(old, self.definitions.get_tree(name)):
                 self._runners[name].reset_backoff()
@@ -179,7 +185,7 @@ class LocalServiceManager:
         self._startup_probes = self.tasks.create_task(self._run_startup_probes(unfence, is_fenced))
 
     async def stop_all(self, *, is_exiting: bool = False) -> tuple[ServiceName, ...]:
-        """Stop all local services in parallel without reporting to the cluster; return those that may still be running.
+        """Stop all local services in order without reporting to the cluster; return those that may still be running.
 
         With `is_exiting`, the other nodes will assume that nothing runs here, so services that were never probed are
         stopped too.
@@ -192,11 +198,12 @@ class LocalServiceManager:
         for stored in self._load_stored_trees():
             if stored.service not in self._runners:
                 self._runners[stored.service] = self._create_runner(stored.service, stored)
-        async with asyncio.TaskGroup() as tasks:
-            for runner in self._runners.values():
-                tasks.create_task(
-                    self._collect_probe_result(results, runner.service, runner.stop_without_reporting)
-                )
+        primaries = filter(
+            is_primary, self._order.dependents
+        )  # they link a copy to the dependents of its role
+        await stop_in_order(
+            dict.fromkeys((*self._runners, *primaries)), self._order, partial(self._stop_for_exit, results)
+        )
         if is_exiting and self._startup_probes is not None:
             await asyncio.wait([self._startup_probes])  # the startup probes may have begun meanwhile
             turns = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
@@ -209,6 +216,10 @@ class LocalServiceManager:
         for service in left:
             logger.error("service.not-stopped", extra={"service": service})
         return left
+
+    async def _stop_for_exit(self, results: dict[ServiceName, bool | None], service: ServiceName) -> None:
+        if (runner := self._runners.get(service)) is not None:
+            await self._collect_probe_result(results, service, runner.stop_without_reporting)
 
     async def _run_startup_probes(
         self, unfence: Callable[[], Awaitable[None]] | None, is_fenced: bool
