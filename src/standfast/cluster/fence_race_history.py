@@ -6,6 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.state import ClusterState
+from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing.two_node_race import RaceHistory, wins_tiebreak
 from standfast.ids import NodeId
 
@@ -60,6 +61,8 @@ def record_responding_router(memory: FenceRaceHistories, router: str) -> FenceRa
 
 
 def has_fence_priority(state: ClusterState, me: NodeId, other: NodeId) -> bool:
-    """Return True if this node has priority in a fence race, based on the services that each node owns."""
-    owned = Counter(service.owner for service in state.services if service.owner is not None)
+    """Return True if this node has priority in a fence race. Primaries count first, then services, and copies not at all."""
+    owned = Counter(r.owner for r in state.services if r.owner is not None and is_primary(r.name))
+    if owned[me] == owned[other]:
+        owned = Counter(r.owner for r in state.services if r.owner is not None and not is_copy(r.name))
     return wins_tiebreak(me, other, owned)

@@ -169,6 +169,12 @@ def record_work_result(
     return put_service_work(own_work, done)
 
 
+def record_notification_end(own_work: NodeWork, service: ServiceName, key: str) -> NodeWork:
+    """Record that the agents of a copy have handled a notification."""
+    work = own_work.get_service(service)
+    return put_service_work(own_work, replace(work, notifying=False)) if work.notified == key else own_work
+
+
 def record_slow_agent(own_work: NodeWork, service: ServiceName, text: str) -> NodeWork:
     """Note a slow agent call. A probe that outlasts the inventory becomes work of its own."""
     work = own_work.get_service(service)
@@ -337,6 +343,9 @@ def mark_task_started(own_work: NodeWork, task: Task) -> NodeWork:
             return put_service_work(own_work, work)
         case tasks.ReleaseService():
             work = replace(own_work.get_service(task.service), phase=Phase.STOPPING)
+            return put_service_work(own_work, work)
+        case tasks.NotifyCopy():
+            work = replace(own_work.get_service(task.service), notified=task.key, notifying=True)
             return put_service_work(own_work, work)
         case tasks.AbortWork():
             work = replace(own_work.get_service(task.service), given_up=True)

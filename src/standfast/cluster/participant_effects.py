@@ -12,7 +12,7 @@ from standfast.cluster.store.durable_store import Store
 from standfast.conf.model import Cluster
 from standfast.fencing.domain import CancelAttempt, StartAttempt
 from standfast.membership.votes import VoteTable
-from standfast.services.tasks import InitializeService, ServiceTask
+from standfast.services.tasks import InitializeService, NotifyCopy, ServiceTask
 
 
 class Send(Struct, frozen=True, tag=True, kw_only=True):
@@ -120,6 +120,7 @@ class Leave(Struct, frozen=True, tag=True):
 Task = (
     ServiceTask
     | InitializeService
+    | NotifyCopy
     | StartAttempt
     | CancelAttempt
     | TakeInventory

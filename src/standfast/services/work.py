@@ -101,6 +101,8 @@ class ServiceWork(Struct, frozen=True, kw_only=True):
         0  # the definition for which the leftovers were stopped ahead of the rest of the change
     )
     retried_for: int = 0  # the definition for which a failed stop was last retried
+    notified: str = ""  # the key of the last notification that began
+    notifying: bool = False
 
 
 def reconcile_service(

@@ -28,6 +28,7 @@ from standfast.cluster.replication.replica import Identity
 from standfast.cluster.scheduler_input import SchedulerContextCache, update_context_cache
 from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.state import ClusterState, Member, MemberStatus, OperatorRequest
+from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing.domain import StartAttempt
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.delta import remove_resources
@@ -35,7 +36,14 @@ from standfast.services.coordinator_decisions import MIN_BATCH_SIZE
 from standfast.services.proposal import KeepPlacement, ServiceFact, Start
 from standfast.services.record import ServiceState, get_migration_target
 from standfast.services.sorted_records import replace_subset, select_by_names
-from standfast.services.tasks import ChangeService, InitializeService, ProbeService, ServiceTask, StartService
+from standfast.services.tasks import (
+    ChangeService,
+    InitializeService,
+    NotifyCopy,
+    ProbeService,
+    ServiceTask,
+    StartService,
+)
 from standfast.services.work import Phase, ServiceWork
 
 ROUNDS_MAX = 10_000  # rounds over all nodes; a cluster that needs more never settles
@@ -146,7 +154,7 @@ class DryRunCluster:
         wanted = reconcile(self.state, me, self.works[nodeid], allowed, services)
         for task in self._iterate_in_batches(nodeid, wanted.tasks, _get_task_service):
             self._schedule_task(nodeid, task)
-            self.works[nodeid] = _complete_disk_task(
+            self.works[nodeid] = _complete_instant_task(
                 node_work.mark_task_started(self.works[nodeid], task), task
             )
         reports = [entry for entry in wanted.entries if isinstance(entry, Observation)]
@@ -268,7 +276,11 @@ def _get_task_service(task: Task) -> ServiceName | None:
 
 
 def _get_report_service(report: Observation) -> ServiceName | None:
-    return report.fact.service if isinstance(report.fact, ServiceFact) else None
+    """Return the only service whose record the report affects. One about a clone may affect all its instances."""
+    fact = report.fact
+    if not isinstance(fact, ServiceFact) or is_copy(fact.service) or is_primary(fact.service):
+        return None
+    return fact.service
 
 
 def _may_have_hit_batch_limit(proposals: tuple[Proposal, ...]) -> bool:
@@ -302,9 +314,11 @@ def _derive_node_work(state: ClusterState, member: Member) -> NodeWork:
     return node_work.mark_services_probed(own_work, [r.name for r in state.services])
 
 
-def _complete_disk_task(own_work: NodeWork, task: Task) -> NodeWork:
-    """Complete a disk write immediately. Agent tasks stay in progress."""
+def _complete_instant_task(own_work: NodeWork, task: Task) -> NodeWork:
+    """Complete a disk write or a notification immediately. Other tasks stay in progress."""
     match task:
+        case NotifyCopy():
+            return node_work.record_notification_end(own_work, task.service, task.key)
         case StageConfig(request=request):
             return node_work.record_config_staged(own_work, request, ok=True, text="")
         case WriteConfig(version=version):

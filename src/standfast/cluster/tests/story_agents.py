@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import assert_never
 
-from standfast.cluster.participant_events import InventoryCompleted, WorkEnded
+from standfast.cluster.participant_events import InventoryCompleted, NotifyEnded, WorkEnded
 from standfast.cluster.tests.story_machine import BROKEN, HALF, RUNNING, Machine
 from standfast.cluster.tests.story_network import StoryNetwork
 from standfast.ids import NodeId, ServiceName
@@ -12,6 +12,7 @@ from standfast.services.tasks import (
     ChangeService,
     InitializeService,
     MigrateService,
+    NotifyCopy,
     ProbeService,
     ReleaseService,
     RepairService,
@@ -31,13 +32,19 @@ class StoryAgents:
         self._network = network
         self._tell = tell
         self.by_hand = False
+        self.slow_notify: set[NodeId] = set()  # nodes whose notifications do not end by themselves
+        self.tasks: list[tuple[NodeId, ServiceTask | InitializeService | NotifyCopy]] = []
         self.start_fails: dict[str, set[NodeId]] = {}
         self.stop_fails: dict[str, set[NodeId]] = {}
         self.stuck: set[tuple[NodeId, str]] = set()
 
-    def begin(self, machine: Machine, task: ServiceTask | InitializeService) -> None:
+    def begin(self, machine: Machine, task: ServiceTask | InitializeService | NotifyCopy) -> None:
         nodeid = machine.nodeid
+        self.tasks.append((nodeid, task))
         match task:
+            case NotifyCopy():
+                if nodeid not in self.slow_notify:
+                    machine.waiting.append(NotifyEnded(task.service, task.key))
             case StartService() | ChangeService() | StopService():
                 self._begin(machine, task)
             case InitializeService(service=service):

@@ -70,6 +70,7 @@ class StoryWorld:
         self.disks_by_hand: set[NodeId] = set()
         self.stages_by_hand: set[NodeId] = set()
         self.offers = 0
+        self.may_overlap: set[str] = set()  # services that a test runs on two nodes on purpose
         self.open_requests: dict[str, NodeId] = {}
         self.corrupted: set[NodeId] = set()
         self.lines: list[str] = []
@@ -391,7 +392,7 @@ class StoryWorld:
             assert state.config.config_version >= before.config.config_version
 
     def _check_owners(self) -> None:
-        for name in {name for m in self.machines.values() for name in m.truth}:
+        for name in {name for m in self.machines.values() for name in m.truth} - self.may_overlap:
             holders = [n for n, m in self.machines.items() if name in m.truth]
             assert len(holders) < 2, f"{name} is on {holders}"
 

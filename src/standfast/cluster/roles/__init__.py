@@ -1,0 +1,1 @@
+"""Primaries and notifications of clones: their part of `apply` and `reconcile`."""

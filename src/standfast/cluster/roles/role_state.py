@@ -1,0 +1,163 @@
+"""Keeps the primaries and the notification barrier of each clone consistent with its copies. Part of `apply`."""
+
+from collections.abc import Callable, Collection
+from functools import wraps
+from typing import Concatenate, ParamSpec
+
+from msgspec.structs import replace
+
+from standfast.cluster.roles.facts import ActionReady, BarrierFact, CopyNotified
+from standfast.cluster.state import ClusterState
+from standfast.conf.instances import get_configured_name, is_primary, make_copy_name, make_primary_name
+from standfast.conf.model import Cluster
+from standfast.conf.policy_model import Clone
+from standfast.ids import NodeId, ServiceName
+from standfast.services.identity_cache import cache_by_identity
+from standfast.services.notify_barrier import CloneSnapshot, NotifyBarrier, advance_barrier
+from standfast.services.operator_advice import format_clusvcadm_command
+from standfast.services.proposal import Stop
+from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.sorted_records import find_incremental_changes, upsert_record
+from standfast.services.transitions import apply_service_proposal
+from standfast.wire.reasons import Reason, ReasonCode
+
+_Arguments = ParamSpec("_Arguments")
+_Apply = Callable[Concatenate[ClusterState, _Arguments], ClusterState]
+_UP = (ServiceState.STARTING, ServiceState.STARTED)
+
+
+def find_barrier(state: ClusterState, instance: ServiceName) -> NotifyBarrier | None:
+    """Return the barrier that an instance is subject to, or None if its service has no notifications."""
+    return state.notifications.get(get_configured_name(instance)) if state.notifications else None
+
+
+def updates_roles(apply: _Apply[_Arguments]) -> _Apply[_Arguments]:
+    """Decorate the application of a log entry, so that the primaries and barriers follow what it has changed."""
+
+    @wraps(apply)
+    def apply_and_update(
+        before: ClusterState, /, *args: _Arguments.args, **kwargs: _Arguments.kwargs
+    ) -> ClusterState:
+        state = apply(before, *args, **kwargs)
+        if before.services is state.services and len(before.members) == len(state.members):
+            return state
+        return _update_roles(before, state)
+
+    return apply_and_update
+
+
+def _update_roles(before: ClusterState, state: ClusterState) -> ClusterState:
+    clones = _index_clones(state.config)
+    if not clones and not state.notifications:
+        return state
+    is_same_cluster = before.config is state.config and _list_members(before) == _list_members(state)
+    changed = find_incremental_changes(before.services, state.services) if is_same_cluster else None
+    names: Collection[ServiceName] = clones
+    if changed is None:
+        kept = {n: barrier for n, barrier in state.notifications.items() if n in clones and clones[n].notify}
+        state = replace(state, notifications=kept)
+    else:
+        names = clones.keys() & {get_configured_name(record.name) for record in changed}
+    for name in sorted(names):
+        state = _demote_failed_copies(state, name)
+        if clones[name].notify:
+            state = _store_advanced_barrier(state, state.notifications.get(name) or NotifyBarrier(name=name))
+    return state
+
+
+def apply_barrier_fact(state: ClusterState, fact: BarrierFact, sender: NodeId) -> ClusterState:
+    """Apply a node's report to the barrier of a clone."""
+    if (barrier := find_barrier(state, fact.service)) is None:
+        return state
+    if isinstance(fact, CopyNotified) and fact.key == barrier.key:
+        name = state.name_of(sender)
+        barrier = replace(barrier, waiting=tuple(node for node in barrier.waiting if node != name))
+        if barrier.waiting:
+            return replace(state, notifications=state.notifications | {barrier.name: barrier})
+    elif isinstance(fact, ActionReady):
+        step = (fact.service, fact.generation)
+        others = tuple(other for other in barrier.ready if other != step)
+        if fact.is_ready:
+            barrier = replace(barrier, ready=(*others, step))
+        else:
+            barrier = replace(barrier, ready=others, steps=tuple(s for s in barrier.steps if s != step))
+    return _store_advanced_barrier(state, barrier)
+
+
+def disable_conflicting_primaries(
+    state: ClusterState, sender: NodeId, running: Collection[ServiceName]
+) -> ClusterState:
+    """Disable each role that a joining node holds although it was also found on another node.
+
+    This cluster state promoted neither of them, so only an operator can tell which has the data to keep.
+    """
+    for record in map(state.service, filter(is_primary, running)):
+        if (
+            record is None
+            or record.owner is None
+            or record.owner == sender
+            or sender not in record.may_run_on
+        ):
+            continue
+        if record.state is ServiceState.STARTED and record.because.code is ReasonCode.FOUND_RUNNING:
+            because = ReasonCode.PRIMARY_CONFLICT(
+                nodes=f"{state.name_of(record.owner)} and {state.name_of(sender)}",
+                command=f"{format_clusvcadm_command('-e', record.name)} -m NODE",
+            )
+            state = _begin_stop(state, record, Goal.DISABLE, because)
+    return state
+
+
+def find_copy(state: ClusterState, instance: ServiceName, nodeid: NodeId) -> ServiceRecord | None:
+    """Return the record of the copy that an instance's clone has on a node."""
+    return state.service(make_copy_name(get_configured_name(instance), state.name_of(nodeid)))
+
+
+def _demote_failed_copies(state: ClusterState, clone: ServiceName) -> ClusterState:
+    """Begin the recovery of each primary whose copy has failed."""
+    for primary in _list_primaries(state, clone):
+        if primary.owner is not None and primary.state in _UP:
+            copy = find_copy(state, clone, primary.owner)
+            if copy is not None and copy.state is ServiceState.RECOVERABLE:
+                state = _begin_stop(state, primary, Goal.RECOVER, copy.because)
+    return state
+
+
+def _begin_stop(state: ClusterState, record: ServiceRecord, goal: Goal, because: Reason) -> ClusterState:
+    request = None if record.intent is None else record.intent.request
+    intent = Intent(goal=goal, origin=record.owner, request=request)
+    stop = Stop(service=record.name, generation=record.generation, intent=intent, because=because)
+    stopping = apply_service_proposal(record, stop, state.wall_s)
+    assert stopping is not None
+    return replace(state, services=upsert_record(state.services, stopping))
+
+
+def _store_advanced_barrier(state: ClusterState, barrier: NotifyBarrier) -> ClusterState:
+    names = dict(state.estranged) | {node.nodeid: node.name for node in state.config.nodes}
+    snapshot = CloneSnapshot(
+        copies=[r for node in names.values() if (r := state.service(make_copy_name(barrier.name, node)))],
+        primaries=_list_primaries(state, barrier.name),
+        names=names,
+        members={names[nodeid] for nodeid in _list_members(state) if nodeid in names},
+        key=f"{state.epoch}.{state.begun_view}.{state.index}",
+    )
+    return replace(
+        state, notifications=state.notifications | {barrier.name: advance_barrier(barrier, snapshot)}
+    )
+
+
+def _list_primaries(state: ClusterState, clone: ServiceName) -> list[ServiceRecord]:
+    """Return the records of a clone's primaries, including those that are being removed."""
+    numbers = range(1, len(state.config.nodes) + len(state.estranged) + 1)
+    return [record for number in numbers if (record := state.service(make_primary_name(clone, number)))]
+
+
+def _list_members(state: ClusterState) -> list[NodeId]:
+    """Return the nodes that a barrier waits for. A node whose daemon is restarting is still a member."""
+    return [member.nodeid for member in state.members]
+
+
+@cache_by_identity
+def _index_clones(config: Cluster) -> dict[ServiceName, Clone]:
+    """Return the clones that have primaries or notifications."""
+    return {s.name: s.clone for s in config.rm.services if s.clone and (s.clone.primaries or s.clone.notify)}
