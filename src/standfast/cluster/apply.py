@@ -20,6 +20,12 @@ from standfast.cluster.replication.releases import (
     STORE_SINCE,
     reset_newer_protocol_fields,
 )
+from standfast.cluster.roles.facts import BarrierFact
+from standfast.cluster.roles.role_state import (
+    apply_barrier_fact,
+    disable_conflicting_primaries,
+    updates_roles,
+)
 from standfast.cluster.rollout_state import RolloutReported, apply_rollout_report
 from standfast.cluster.state import (
     ClusterState,
@@ -61,6 +67,7 @@ from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
+@updates_roles
 def admit_snapshot_joiners(state: ClusterState, snapshot: entries.Snapshot) -> ClusterState:
     """Admit the nodes that join with a snapshot. Only those nodes use the state that the snapshot carries."""
     state = _advance_clock(state, snapshot.now_ms, snapshot.wall_s)
@@ -69,6 +76,7 @@ def admit_snapshot_joiners(state: ClusterState, snapshot: entries.Snapshot) -> C
     return state
 
 
+@updates_roles
 def apply_decision(state: ClusterState, decision: entries.Decision, coordinator: NodeId) -> ClusterState:
     """Apply the proposals of a coordinator's decision in order."""
     state = _advance_clock(state, decision.now_ms, decision.wall_s)
@@ -85,9 +93,11 @@ def apply_decision(state: ClusterState, decision: entries.Decision, coordinator:
     return state
 
 
+@updates_roles
 def apply_inventory(state: ClusterState, inventory: entries.Inventory, sender: NodeId) -> ClusterState:
     """Apply a joining node's report of the services that it runs."""
-    return membership.bring_member_online(_increment_index(state), sender, inventory)
+    state = membership.bring_member_online(_increment_index(state), sender, inventory)
+    return disable_conflicting_primaries(state, sender, inventory.running)
 
 
 def enqueue_operator_request(state: ClusterState, request: entries.Request) -> ClusterState:
@@ -100,6 +110,7 @@ def enqueue_operator_request(state: ClusterState, request: entries.Request) -> C
     return replace(state, requests=(*state.requests, asked))
 
 
+@updates_roles
 def apply_observation(state: ClusterState, observation: entries.Observation, sender: NodeId) -> ClusterState:
     """Apply a node's report, provided that the sending incarnation is a member."""
     state = _increment_index(state)
@@ -107,6 +118,8 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     if member is None or member.incarnation != observation.incarnation or member.status is MemberStatus.AWAY:
         return state
     fact = observation.fact
+    if isinstance(fact, BarrierFact):
+        return apply_barrier_fact(state, fact, sender)
     if isinstance(fact, LockFact):
         return apply_lock_fact(state, fact, sender)
     if isinstance(fact, AttributesWritten):

@@ -14,6 +14,7 @@ from standfast.cluster.proposal import Proposal
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.query_entries import StatelessEntry
 from standfast.cluster.replication.releases import REASONS_SINCE
+from standfast.cluster.roles.facts import BarrierFact
 from standfast.cluster.rollout_state import RolloutReported
 from standfast.cluster.state import (
     PROTOCOL_VERSION_MIN,
@@ -193,7 +194,7 @@ NodeFact = (
     | DlmUseReported
     | RolloutReported
 )
-Fact = ServiceFact | FenceResult | FenceChecked | NodeFact | LockFact | AttributesWritten
+Fact = ServiceFact | FenceResult | FenceChecked | NodeFact | LockFact | BarrierFact | AttributesWritten
 
 
 class Observation(Struct, frozen=True, tag=True, kw_only=True):

@@ -62,6 +62,7 @@ from standfast.services.tasks import StopService
 WorkEvent = (
     events.WorkEnded
     | events.CheckFailed
+    | events.NotifyEnded
     | events.PartStopped
     | events.FenceAttemptEnded
     | events.DevicesChecked
@@ -490,6 +491,8 @@ def apply_work_event(own_work: NodeWork, event: WorkEvent, local_ms: int) -> Nod
             return node_work.allow_resource_change_retry(own_work, event.service)
         case events.CheckFailed():
             return node_work.record_check_failure(own_work, event.service, event.text, event.unseen_ms)
+        case events.NotifyEnded():
+            return node_work.record_notification_end(own_work, event.service, event.key)
         case events.PartStopped():
             return node_work.record_partial_stop(own_work, event.service, event.text)
         case events.FenceAttemptEnded():

@@ -46,10 +46,13 @@ from standfast.cluster.replication.releases import (
     reset_newer_protocol_fields,
 )
 from standfast.cluster.replication.replica import Identity
+from standfast.cluster.roles.facts import BarrierFact
+from standfast.cluster.roles.role_work import add_unannounced_plan, apply_role_rules, reconcile_notifications
 from standfast.cluster.service_order import LocalOrder, OrderGate, get_dependency_graph
 from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, Member, MemberStatus, is_epoch_durable
 from standfast.conf.fencing.self_fencing import find_plan
+from standfast.conf.instances import is_copy, is_primary
 from standfast.conf.model import Cluster
 from standfast.fencing import domain as fencing
 from standfast.fencing.results import is_late_result_expected
@@ -62,7 +65,14 @@ from standfast.services.instance_index import (
 from standfast.services.placement import get_placement_order
 from standfast.services.proposal import PartiallyStopped, ServiceFact
 from standfast.services.record import ServiceRecord, get_migration_target
-from standfast.services.tasks import ChangeService, InitializeService, ProbeService, ServiceTask, StopService
+from standfast.services.tasks import (
+    ChangeService,
+    InitializeService,
+    NotifyCopy,
+    ProbeService,
+    ServiceTask,
+    StopService,
+)
 from standfast.services.work import (
     Phase,
     ServiceWork,
@@ -142,6 +152,8 @@ def _stop_everything(
     tasks: list[Task] = []
     for work in own_work.services:
         task = reconcile_service(None, work, me.nodeid, may_start=False, must_stop=allowed.must_stop)
+        if isinstance(task, StopService) and state is not None:
+            task = add_unannounced_plan(task, state, me.nodeid)
         if isinstance(task, ServiceTask):
             tasks.append(task)
     if own_work.inventory_taken:  # otherwise the inventory itself probes for guests
@@ -300,6 +312,10 @@ def _reconcile_online(  # noqa: PLR0917
         waiting = tuple(order.waiting)
         if member.leaving and (kept := list_exports_to_keep(state, own_work)):
             tasks = [task for task in tasks if not (isinstance(task, StopService) and task.service in kept)]
+    if state.notifications and allowed.may_act:
+        steps = list(reconcile_notifications(state, me.nodeid, own_work))
+        tasks += [step for step in steps if isinstance(step, NotifyCopy)]
+        facts += [step for step in steps if not isinstance(step, NotifyCopy)]
     if state.fence.victims or own_work.attempts:
         tasks.extend(_reconcile_fence_attempts(state, me, own_work, allowed))
     if own_work.attempts or own_work.fenced:
@@ -397,11 +413,13 @@ def _reconcile_services(
                     record, work, must_stop=handovers.must_release_first(record)
                 )
         wanted = wanted or reconcile_service(record, work, me, may_start=may_start, must_stop="")
-        wanted = gate.filter_step(record, work, wanted)
-        if isinstance(wanted, ServiceTask):
-            due.append(wanted)
-        elif wanted is not None and _get_report_min_protocol(wanted) <= protocol:
-            facts.append(wanted)
+        step: ServiceTask | ServiceFact | BarrierFact | None = gate.filter_step(record, work, wanted)
+        if record is not None and (is_copy(record.name) or is_primary(record.name)):
+            step = apply_role_rules(step, record, state, member, order.own_work)
+        if isinstance(step, ServiceTask):
+            due.append(step)
+        elif step is not None and _get_report_min_protocol(step) <= protocol:
+            facts.append(step)
     if len(due) > 1:
         configured = index_instances(state.config)
         due.sort(key=lambda task: get_placement_order(task.service, configured))
@@ -421,7 +439,7 @@ def _reconcile_services(
     return tasks, facts
 
 
-def _get_report_min_protocol(fact: ServiceFact) -> int:
+def _get_report_min_protocol(fact: ServiceFact | BarrierFact) -> int:
     """Return the first protocol version that understands the report."""
     return (
         PART_RECOVERY_SINCE

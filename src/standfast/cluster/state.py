@@ -15,6 +15,7 @@ from standfast.fencing.domain import FenceDomain
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, is_durable_majority
 from standfast.services.dependencies import Edge
+from standfast.services.notify_barrier import NotifyBarrier
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import ServiceRecord
 from standfast.services.repeated_failures import FailCount
@@ -337,6 +338,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     store_index: int = 0  # `index` at the last write to the store that members have to confirm
     tokens: TokenBlock = TokenBlock()
     attributes: tuple[NodeAttribute, ...] = ()  # the transient and private ones, by node and name
+    notifications: dict[ServiceName, NotifyBarrier] = {}  # by clone
 
     @property
     def current_epoch(self) -> Epoch:

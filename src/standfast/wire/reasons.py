@@ -49,6 +49,13 @@ class ReasonCode(Enum):
         """Return a reason with this code. The arguments are the placeholders of its text."""
         return Reason(self, {k: v if isinstance(v, Reason) else str(v) for k, v in arguments.items()})
 
+    # Primaries
+    PROMOTION_AWAITS_FENCING = "no copy is promoted until {node} is fenced"
+    PROMOTION_AWAITS_COPY = "no copy is promoted until the copy on {node} is known to have started or stopped"
+    PROMOTION_BLOCKED = "no copy is promoted while {service} cannot be stopped"
+    NOT_PROMOTABLE = "the copy on {node} cannot be promoted: {text}"
+    PRIMARY_CONFLICT = "{nodes} were both found as primary; compare their data, then run: {command}"
+
     # Failures of a service, and what followed
     START_FAILED = "start failed: {text}"
     CHECK_FAILED = "status check failed: {text}"

@@ -3,14 +3,18 @@
 from itertools import islice
 
 from standfast.cluster.explanation.order_waits import describe_order_wait
+from standfast.cluster.roles.role_state import find_barrier
 from standfast.cluster.state import ClusterState
+from standfast.conf.instances import is_primary
 from standfast.services.handover import Handovers
 from standfast.services.identity_cache import cache_by_identity
+from standfast.services.notify_barrier import describe_barrier_wait
 from standfast.services.operator_advice import (
     explain_blocked_start,
     explain_failed_service,
     format_clusvcadm_command,
 )
+from standfast.services.primaries import find_promotion_obstacle
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.waiting import explain_stopped_service
@@ -36,12 +40,23 @@ def describe_handover_wait(record: ServiceRecord, state: ClusterState) -> str:
     return "; ".join(clauses)
 
 
+def _describe_role_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> str:
+    """Return which notification or other copy an instance of a clone is waiting for, or ""."""
+    is_vacant = record.state in (ServiceState.STOPPED, ServiceState.RECOVERING) and not record.parked
+    if is_vacant and is_primary(record.name):
+        return str(find_promotion_obstacle(record, context))
+    barrier = find_barrier(state, record.name)
+    return "" if barrier is None else describe_barrier_wait(barrier, record)
+
+
 def explain_service_state(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> str:
     """Return why a service is in its current state. `context` and `occupied` must be derived from the same `state`."""
     if record.owner is not None and (wait := describe_handover_wait(record, state)):
         return f"it {wait}"
     if record.owner in context.victims and record.state is not ServiceState.FAILED:
         return f"{state.name_of(record.owner)} is lost and must be fenced first"
+    if wait := _describe_role_wait(record, state, context):
+        return wait
     if record.is_partial and record.state is ServiceState.STARTED:
         return (
             f"a resource is stopped ({record.because}); start it again with: "
