@@ -70,7 +70,10 @@ def build_services(root: Element) -> model.Cluster:
     """Return the services, and the nodes' names, of a file whose <rm> has no errors, whatever the rest of it lacks."""
     nodes = (
         model.ClusterNode(
-            name=node.get("name") or "", nodeid=NodeId(read_number_or_default(node, "nodeid", 0))
+            name=node.get("name") or "",
+            nodeid=NodeId(read_number_or_default(node, "nodeid", 0)),
+            attributes=build_node_attributes(node),
+            capacity=build_amounts(node, "capacity"),
         )
         for node in list_node_elements(root)
     )

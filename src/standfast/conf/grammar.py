@@ -126,6 +126,19 @@ INTERFACE_GENERATED = ("bindnetaddr", "mcastaddr", "mcastport", "broadcast", "tt
 CIPHERS = ("aes256", "aes192", "aes128")
 HASHES = ("sha256", "sha384", "sha512")
 
+_FOR = AttributeSchema(AttributeType.WORD, ("copy", "primary"))
+_CONSTRAINT = {
+    "service": TEXT,
+    "role": AttributeSchema(AttributeType.WORD, ("any", "primary", "secondary")),
+    "required": FLAG,
+    "for": _FOR,
+}
+_ATTRIBUTE_RULE = {
+    **dict.fromkeys(("attribute", "equals", "not_equals", "min", "max"), TEXT),
+    "defined": FLAG,
+    "for": _FOR,
+}
+
 SHAPES = {
     "": ElementSchema({"name": OWN, "config_version": OWN, "alias": OWN}),
     "cman": ElementSchema(
@@ -334,4 +347,17 @@ SHAPES = {
     ),
     "rm/resource-defaults": ElementSchema(is_open=True, once=True),
     "rm/resources": ElementSchema(once=True),
+    "rm/healthchecks": ElementSchema(once=True),
+    "healthchecks/healthcheck": ElementSchema(
+        dict.fromkeys(("attribute", "ping", "link", "script", "interval", "timeout", "damping"), OWN)
+    ),
+    "rm/clone": ElementSchema({"copies": OWN, "primaries": OWN, "notify": FLAG, "ordered": FLAG}),
+    "service/colocate": ElementSchema(_CONSTRAINT),
+    "service/separate": ElementSchema(_CONSTRAINT),
+    "service/after": ElementSchema({**_CONSTRAINT, "local": FLAG}),
+    "service/require": ElementSchema(_ATTRIBUTE_RULE),
+    "service/prefer": ElementSchema(
+        {**_ATTRIBUTE_RULE, "rank": AttributeSchema(AttributeType.WORD, ("highest", "lowest"))}
+    ),
+    "service/demand": ElementSchema(is_open=True),
 }

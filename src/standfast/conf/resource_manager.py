@@ -12,6 +12,7 @@ from standfast.conf.findings import Finding, cite_line, error, warning
 from standfast.conf.grammar import TEXT, ElementSchema
 from standfast.conf.model import Arguments
 from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
+from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS, service_name
 from standfast.conf.settings_without_effect import OBSOLETE, UNIMPLEMENTED
 from standfast.conf.spelling import did_you_mean, suggest_resource_type
 from standfast.conf.values import parse_duration_s, read_exclusive_rank, read_integer
@@ -22,7 +23,7 @@ Agents = Collection[str] | None
 Shared = Mapping[tuple[str, str], Element]
 """What a `ref` leads to, as `index_shared_resources` makes it."""
 
-ACTION_ATTRIBUTES = frozenset({"name", "depth", "interval", "timeout"})
+ACTION_ATTRIBUTES = frozenset({"name", "depth", "interval", "timeout", "role"})
 VM_ATTRIBUTES = frozenset(
     {
         *("hypervisor", "hypervisor_uri", "migrate", "migrate_options", "migration_mapping", "migration_uri"),
@@ -31,11 +32,8 @@ VM_ATTRIBUTES = frozenset(
 )
 """What a <vm> says to its agent, beside the policy that it has like a service."""
 
-GROUPS = ("service", "vm")
-"""The elements below <rm> that are run as a whole: a service, or a virtual machine alone."""
-
 FULL_NAME_MAX = 63  # longest `service:NAME` or `vm:NAME`, in characters
-SECTIONS = frozenset({"failoverdomains", "events", "resources", "resource-defaults"})
+SECTIONS = frozenset({"failoverdomains", "events", "healthchecks", "resources", "resource-defaults"})
 
 _NAMED = frozenset(
     (
@@ -116,12 +114,14 @@ def check_resource_manager(root: Element, agents: Agents) -> Iterator[Finding]:
         if group.name in GROUPS:
             yield from _check_service(group, before, names, known, agents)
             before.add((group.name, service_name(group)))
+        elif group.name in RULE_ELEMENTS:
+            continue  # reported as misplaced
         elif agents is None or group.name.lower() in agents:
             yield grammar_checks.report_ignored_setting(
                 group.spot, f"<{group.name}> outside a service", "rm/*"
             )
         else:
-            meant = suggest_resource_type(group.name, agents)
+            meant = suggest_resource_type(group.name, (*agents, CLONE))
             yield warning(group.spot, "I71", f"<{group.name}>: this machine has no agent for it{meant}")
     yield from _check_duplicate_resources((*shared, *groups))
     yield from _check_depends(groups)
@@ -138,11 +138,6 @@ def index_shared_resources(elements: tuple[Element, ...]) -> dict[tuple[str, str
         for key in _REQUIRED.get(element.name, ()):
             found.setdefault((element.name.lower(), element.get(key) or ""), element)
     return found
-
-
-def service_name(group: Element) -> str:
-    """Return the name of a top-level group without its type; "" where it has none."""
-    return group.get("name") or group.get("ref") or ""
 
 
 def _check_domains(domains: tuple[Element, ...], nodes: set[str]) -> Iterator[Finding]:
@@ -288,11 +283,12 @@ def _check_action(action: Element) -> Iterator[Finding]:
 
 
 def _check_resource(element: Element, where: str, agents: Agents) -> Iterator[Finding]:
-    if agents is not None and element.name.lower() not in agents:
-        why = "this machine has no agent for it, so its service does not start here"
-        yield warning(
-            element.spot, "I71", f"<{element.name}>: {why}{suggest_resource_type(element.name, agents)}"
+    if agents is not None and element.name.lower() not in agents and element.name not in RULE_ELEMENTS:
+        meant = suggest_resource_type(
+            element.name, RULE_ELEMENTS if element.get("service") or element.get("attribute") else agents
         )
+        why = "this machine has no agent for it, so its service does not start here"
+        yield warning(element.spot, "I71", f"<{element.name}>: {why}{meant}")
         return
     if element.get("ref") is not None:
         return
@@ -355,6 +351,8 @@ def find_shared_resource(reference: Element, shared: Shared) -> Element | None:
 def _get_primary_attribute(element: Element) -> str | None:
     """Return the primary attribute of a resource, or None if a third-party agent defines it."""
     kind = element.name.lower()
+    if kind.startswith("ocf.") and element.get("__id") is not None:
+        return "__id"
     return "name" if kind in _NAMED or kind.startswith("ocf.") else _KEYS.get(kind)
 
 

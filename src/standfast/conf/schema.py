@@ -7,13 +7,21 @@ from collections.abc import Iterator, Mapping
 
 from standfast.conf.grammar import SHAPES, AttributeSchema, AttributeType, ElementSchema
 from standfast.conf.resource_manager import SECTIONS, SERVICE
+from standfast.conf.service_elements import CLONE, RULE_ELEMENTS
 from standfast.conf.write import escape_value
 
 NAMESPACE = "http://relaxng.org/ns/structure/1.0"
 DATATYPES = "http://www.w3.org/2001/XMLSchema-datatypes"
 
-_PLACE = ("ref", "__independent_subtree", "__enforce_timeouts", "__max_failures", "__failure_expire_time")
-_RESOURCES = frozenset({"rm", "rm/resources"})  # elements below which any resource may stand
+_PLACE = (
+    "ref",
+    "__id",
+    "__independent_subtree",
+    "__enforce_timeouts",
+    "__max_failures",
+    "__failure_expire_time",
+)
+_RESOURCES = frozenset({"rm", "rm/resources", "rm/clone"})  # elements below which any resource may stand
 _OPEN = (
     '<define name="anything"><zeroOrMore><choice><attribute><anyName/></attribute><text/>'
     '<element><anyName/><ref name="anything"/></element></choice></zeroOrMore></define>'
@@ -104,6 +112,7 @@ def _render_resource_choice(parameters: Mapping[str, frozenset[str]]) -> Iterato
     known = sorted({*parameters, "service"} - {"action"})
     yield '<define name="resource"><choice><ref name="service-element"/>'
     yield from (f'<ref name="resource-{kind}"/>' for kind in known if kind != "service")
-    excepted = "".join(f"<name>{name}</name>" for name in sorted({*known, *SECTIONS}))
+    yield from (f'<element name="{name}"><ref name="service.{name}"/></element>' for name in RULE_ELEMENTS)
+    excepted = "".join(f"<name>{name}</name>" for name in sorted({*known, *SECTIONS, *RULE_ELEMENTS, CLONE}))
     yield f'<element><anyName><except>{excepted}</except></anyName><ref name="anything"/></element>'
     yield "</choice></define>"

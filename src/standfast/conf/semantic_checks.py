@@ -21,8 +21,9 @@ from standfast.conf.messaging_build import (
     read_text_attribute,
 )
 from standfast.conf.redact import HIDDEN, find_embedded_secrets, is_mask, is_secret
-from standfast.conf.resource_manager import SERVICE, service_name
-from standfast.conf.service_checks import check_unloadable_resources, iter_service_elements
+from standfast.conf.resource_manager import SERVICE
+from standfast.conf.service_checks import check_unloadable_resources
+from standfast.conf.service_elements import list_service_elements, service_name
 from standfast.conf.spelling import did_you_mean, find_closest_name
 from standfast.conf.values import parse_duration_s, read_flag, read_integer
 
@@ -45,7 +46,7 @@ def check_eligible_nodes(root: Element) -> Iterator[Finding]:
             (member.get("name") or "").lower() in names for member in domain.elements("failoverdomainnode")
         )
     }
-    for group in iter_service_elements(root):
+    for group in list_service_elements(root):
         domain = (group.get("domain") or "").lower()
         if domain in empty:
             yield warning(
@@ -70,7 +71,7 @@ def check_intervals_and_restart_limits(root: Element, of_rm: Sequence[Element]) 
                     f"status_poll_interval ({poll_s} s), which is used instead; lower status_poll_interval "
                     "too",
                 )
-    for group in iter_service_elements(root):
+    for group in list_service_elements(root):
         name = f"{group.name} {service_name(group)}"
         if parse_duration_s(group.get("restart_expire_time") or "") and not read_integer(
             group.get("max_restarts") or ""

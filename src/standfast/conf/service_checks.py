@@ -6,15 +6,16 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from standfast.conf.document import BLANKS, Element, exclude_actions, walk
 from standfast.conf.findings import Finding, cite_line, error, warning
 from standfast.conf.machine import MachineFacts
-from standfast.conf.resource_manager import parse_bare_address, service_name
+from standfast.conf.resource_manager import parse_bare_address
 from standfast.conf.service_attributes import parse_dependency
+from standfast.conf.service_elements import list_service_elements, service_name
 
 _Parts = Sequence[tuple[Element, Sequence[Element]]]  # each child of <rm>, and it with all resources in it
 
 
 def check_dependency_cycles(root: Element) -> Iterator[Finding]:
     """Yield the services that wait for each other: none of them is ever started."""
-    groups = {f"{group.name}:{service_name(group)}": group for group in iter_service_elements(root)}
+    groups = {f"{group.name}:{service_name(group)}": group for group in list_service_elements(root)}
     following = {name: parse_dependency(group.get("depend") or "") or "" for name, group in groups.items()}
     in_circles = _find_cycle_members(following)
     told: set[str] = set()
@@ -231,9 +232,3 @@ def _check_unique_values(parts: _Parts, machine: MachineFacts) -> Iterator[Findi
                         f'{element.name} {element.get("name") or ""}: {name}="{value}" is also used at line '
                         f"{first.line}, so its service does not start; {remedy}",
                     )
-
-
-def iter_service_elements(root: Element) -> Iterator[Element]:
-    """Yield the top-level <service> and <vm> elements."""
-    for rm in root.elements("rm"):
-        yield from rm.elements("service", "vm")

@@ -11,7 +11,8 @@ from msgspec import Struct
 
 from standfast.conf.document import BLANKS, Element, walk
 from standfast.conf.findings import Finding, cite_line, error, warning
-from standfast.conf.resource_manager import GROUPS, find_shared_resource, index_shared_resources, service_name
+from standfast.conf.resource_manager import find_shared_resource, index_shared_resources
+from standfast.conf.service_elements import GROUPS, service_name
 
 _MOUNTS = ("fs", "clusterfs", "netfs", "bind-mount")
 _DISKS = ("fs", "clusterfs")
@@ -60,12 +61,14 @@ def _iter_storage_uses(rm: Element) -> Iterator[_StorageUse]:
 
 
 def _check_volume_groups(uses: tuple[_StorageUse, ...]) -> Iterator[Finding]:
-    """LVM has no lock between nodes: a group is active on one of them as a whole."""
+    """Without shared activation, a volume group is active on one node as a whole."""
     first: dict[str, _StorageUse] = {}
     for use in uses:
         group = _read_attribute(use.element, "vg_name") if use.kind == "lvm" else ""
         other = first.setdefault(group, use) if group else use
-        if other.group is not use.group:
+        if other.group is not use.group and any(
+            _read_attribute(one.element, "activation") != "shared" for one in (use, other)
+        ):
             yield error(
                 use.element.locate_attribute("vg_name"),
                 "I110",

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from standfast.conf import semantic_checks
 from standfast.conf.build import build_cluster, build_services
+from standfast.conf.clone_resources import check_clone_resources
 from standfast.conf.corosync import corosync_limits
 from standfast.conf.corosync.node_addresses import check_service_addresses
 from standfast.conf.corosync.votequorum import check_quorum_device, check_votequorum
@@ -22,9 +23,11 @@ from standfast.conf.iscsi import check_iscsi
 from standfast.conf.machine import NO_MACHINE_FACTS, MachineFacts
 from standfast.conf.model import Cluster
 from standfast.conf.nodes import check_cluster_name_and_version, check_cman, check_nodes
+from standfast.conf.policy_checks import check_policy
 from standfast.conf.quorumdisk import check_lockspace_and_log_names, check_quorum_disk
 from standfast.conf.redact import redact_findings
 from standfast.conf.resource_manager import Agents, check_resource_manager
+from standfast.conf.rule_conflicts import check_rule_conflicts
 from standfast.conf.service_checks import check_dependency_cycles, check_names_of_resources
 from standfast.conf.service_elements import strip_policy
 from standfast.conf.single_failures import check_link_monitoring, check_quorum_after_node_failure
@@ -55,13 +58,13 @@ def validate(
         )
     root, twice = merge_duplicate_sections(root)
     findings = redact_findings(
-        _sort_and_deduplicate((*twice, *_run_checks(strip_policy(root), document.text, agents, machine))),
+        _sort_and_deduplicate((*twice, *_run_checks(root, document.text, agents, machine))),
         document,
     )
     if has_errors(findings):
         return ValidationResult(None, findings)
     cluster = build_cluster(root)
-    if late := tuple(check_self_fencing(root, cluster)):
+    if late := (*check_self_fencing(root, cluster), *check_rule_conflicts(root, cluster)):
         findings = _sort_and_deduplicate((*findings, *redact_findings(late, document)))
     return ValidationResult(None if has_errors(late) else cluster, findings)
 
@@ -79,13 +82,14 @@ def restrict_to_services(document: Document, verdict: ValidationResult) -> Valid
     return ValidationResult(None if has_errors(findings) else build_services(root), findings)
 
 
-def _run_checks(root: Element, text: str, agents: Agents, machine: MachineFacts) -> Iterator[Finding]:
-    everything, of_rm = walk(root), list_rm_elements(root)
+def _run_checks(written: Element, text: str, agents: Agents, machine: MachineFacts) -> Iterator[Finding]:
+    root = strip_policy(written)
+    everything, of_rm = walk(written), list_rm_elements(root)
     resources = exclude_actions(of_rm)
     yield from check_cluster_name_and_version(root)
     yield from check_grammar(root, everything)
     yield from check_nodes(root)
-    yield from check_invisible_characters(root, text)
+    yield from check_invisible_characters(written, text)
     yield from check_cman(root)
     yield from corosync_limits.check_transport(root)
     yield from corosync_limits.check_timers(root)
@@ -109,6 +113,8 @@ def _run_checks(root: Element, text: str, agents: Agents, machine: MachineFacts)
     yield from check_service_addresses(root, resources, machine)
     yield from check_storage(root, machine.disks)
     yield from check_iscsi(root, resources)
+    yield from check_policy(written, resources)
+    yield from check_clone_resources(written.get_section("rm"))
     yield from check_dependency_cycles(root)
     yield from check_names_of_resources(of_rm)
     yield from semantic_checks.check_eligible_nodes(root)

@@ -5,7 +5,7 @@ Pure.
 
 from collections.abc import Iterator
 
-from standfast.conf.resource_manager import GROUPS
+from standfast.conf.service_elements import GROUPS
 from standfast.manual import roff
 from standfast.resources.agent import Action, AgentMetadata, Parameter
 

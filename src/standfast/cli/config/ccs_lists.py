@@ -50,7 +50,7 @@ def list_domains(root: Element) -> Iterator[str]:
 
 def list_services(root: Element) -> Iterator[str]:
     """Yield the resource trees of services and virtual machines, then the global resources."""
-    for group in (group for rm in root.elements("rm") for group in rm.elements("service", "vm")):
+    for group in (group for rm in root.elements("rm") for group in rm.elements("service", "vm", "clone")):
         yield from _render_tree(group, 0)
     children = tuple(
         child for shared in find_elements(root, "rm", "resources") for child in shared.elements()

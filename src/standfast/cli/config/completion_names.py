@@ -13,7 +13,7 @@ CLUSTER_CONF = "{prefix}/etc/cluster/cluster.conf"  # as in wire/paths.py, which
 BYTES_MAX = 16 * 1024 * 1024
 _PLACES = {
     "nodes": {"cluster/clusternodes/clusternode": ""},
-    "services": {"cluster/rm/service": "", "cluster/rm/vm": "vm:"},
+    "services": {"cluster/rm/service": "", "cluster/rm/clone/service": "", "cluster/rm/vm": "vm:"},
     "devices": {"cluster/fencedevices/fencedevice": ""},
     "domains": {"cluster/rm/failoverdomains/failoverdomain": ""},
 }

@@ -19,6 +19,7 @@ from standfast.conf.edit.ccs_tool_edits import (
     parse_key_value_arguments,
 )
 from standfast.conf.edit.splice import replace_attributes
+from standfast.conf.service_elements import CLONE
 
 _STEP = re.compile(r"([A-Za-z_][\w.-]*)(?:\[([0-9]{1,4})\])?")
 
@@ -28,8 +29,7 @@ def make_add_service_edit(kind: str) -> Edit:
 
     def edit(draft: Draft, words: Sequence[str]) -> str:
         check_name(words[0], kind)
-        rm = draft.root.find_child("rm")
-        if rm and find_named_child(rm, kind, words[0]):
+        if _find_service(draft, kind, words[0]):
             raise make_edit_error(f"{kind} {words[0]} already exists")
         attributes = (("name", words[0]), *parse_key_value_arguments(words[1:], ("name",)))
         return splice_and_increment_version(
@@ -40,9 +40,9 @@ def make_add_service_edit(kind: str) -> Edit:
 
 
 def make_remove_service_edit(kind: str) -> Edit:
-    """Return the edit that removes a service or a vm: NAME."""
+    """Return the edit that removes a service or a vm, with the <clone> around it: NAME."""
     return lambda draft, words: splice_and_increment_version(
-        draft, remove_element(draft, *_require_service(draft, kind, words[0]))
+        draft, remove_element(draft, draft.root.get_section("rm"), _require_service(draft, kind, words[0])[0])
     )
 
 
@@ -112,12 +112,20 @@ def remove_action(draft: Draft, words: Sequence[str]) -> str:
     return splice_and_increment_version(draft, remove_element(draft, parent, action))
 
 
+def _find_service(draft: Draft, kind: str, name: str) -> tuple[Element, Element] | None:
+    """Return the child of <rm> that is or contains the service, and the service."""
+    rm = draft.root.get_section("rm")
+    for parent in (rm, *rm.elements(CLONE)):
+        if group := find_named_child(parent, kind, name):
+            return group if parent is rm else parent, group
+    return None
+
+
 def _require_service(draft: Draft, kind: str, name: str) -> tuple[Element, Element]:
-    rm = draft.root.find_child("rm")
-    group = find_named_child(rm, kind, name) if rm else None
-    if rm is None or group is None:
+    found = _find_service(draft, kind, name)
+    if found is None:
         raise make_edit_error(f"{kind} {name} does not exist")
-    return rm, group
+    return found
 
 
 def _validate_resource_type(text: str) -> str:

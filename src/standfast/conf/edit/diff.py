@@ -1,6 +1,6 @@
 """Compares two versions of cluster.conf element by element, as readable lines with secrets redacted.
 
-The order of elements, comments and layout make no difference.
+Comments, layout and the order of elements other than preferences make no difference.
 """
 
 from collections import Counter
@@ -10,8 +10,20 @@ from typing import TypeVar
 from standfast.conf.document import Document, Element
 from standfast.conf.parse import Outline
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
+from standfast.conf.values import read_flag
 
-_NAMES = ("name", "address", "ref", "addr", "linknumber", "subsys", "domain", "interval")
+_NAMES = (
+    "name",
+    "address",
+    "ref",
+    "addr",
+    "linknumber",
+    "subsys",
+    "domain",
+    "service",
+    "attribute",
+    "interval",
+)
 """Attributes that tell elements of one kind apart, the first that is written."""
 
 _Part = TypeVar("_Part", Element, Outline)
@@ -41,6 +53,16 @@ def _diff_elements(old: _Part, new: _Part, place: str) -> Iterator[str]:
     for name in before:
         if name not in after:
             yield f"{place}{name} is removed"
+    common = [name for name, element in after.items() if name in before and _is_preference(element)]
+    if len(common) > 1 and common != list(filter(set(common).__contains__, before)):
+        yield f"{place.rstrip('/')}: the order of preferences becomes {', '.join(common)}"
+
+
+def _is_preference(element: Element | Outline) -> bool:
+    is_optional = (
+        element.name in {"colocate", "separate"} and read_flag(element.get("required") or "") is False
+    )
+    return is_optional or element.name == "prefer"
 
 
 def _has_identical_xml(old: Element | Outline, new: Element | Outline) -> bool:
@@ -67,7 +89,8 @@ def _index_children(element: _Part) -> Mapping[str, _Part]:
     found: dict[str, _Part] = {}
     seen: Counter[str] = Counter()
     for child in element.elements():
-        key = next((value for name in _NAMES if (value := child.get(name)) is not None), None)
+        named = next(iter(child.elements()), child) if child.name == "clone" else child
+        key = next((value for name in _NAMES if (value := named.get(name)) is not None), None)
         name = child.name if key is None else f"{child.name} {key}"
         seen[name] += 1
         found[name if seen[name] == 1 else f"{name} ({seen[name]})"] = child

@@ -19,7 +19,8 @@ from standfast.conf.edit.splice import (
 )
 from standfast.conf.parse import parse
 from standfast.conf.redact import is_secret, redact_value
-from standfast.conf.resource_manager import GROUPS, SECTIONS
+from standfast.conf.resource_manager import SECTIONS
+from standfast.conf.service_elements import GROUPS
 from standfast.console.composer.element_paths import (
     LocatedElement,
     get_display_name,

@@ -15,7 +15,7 @@ from standfast.conf.fencing.fence_agent_quirks import is_fabric_fencing, needs_u
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, normalize_option_name
 from standfast.conf.machine import NO_MACHINE_FACTS
 from standfast.conf.parse import parse
-from standfast.conf.resource_manager import GROUPS
+from standfast.conf.service_elements import GROUPS
 from standfast.console.composer.domains import (
     KIND as DOMAIN,
 )

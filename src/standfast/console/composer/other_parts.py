@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from standfast.conf.document import Document, Element
 from standfast.conf.grammar import SHAPES, get_grammar_key
 from standfast.conf.redact import redact_arguments
-from standfast.conf.resource_manager import GROUPS
+from standfast.conf.service_elements import GROUPS
 from standfast.conf.settings_without_effect import OBSOLETE, UNIMPLEMENTED
 from standfast.console.composer.element_paths import LocatedElement, get_display_name, iter_located_children
 from standfast.console.composer.fields import Field, build_field_from_rule, populate_fields

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 
 from standfast.conf.document import Document, Element
-from standfast.conf.resource_manager import GROUPS
+from standfast.conf.service_elements import GROUPS
 from standfast.console.composer.element_paths import LocatedElement, get_display_name, iter_descendants
 
 _KINDS = {"fencedevice": "fence device", "failoverdomain": "failover domain", "clusternode": "node"}

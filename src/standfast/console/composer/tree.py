@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from standfast.conf.document import Document
 from standfast.conf.redact import redact_arguments
-from standfast.conf.resource_manager import GROUPS
+from standfast.conf.service_elements import GROUPS
 from standfast.console.composer.edits import MoveDirection, list_move_directions
 from standfast.console.composer.element_paths import (
     LocatedElement,

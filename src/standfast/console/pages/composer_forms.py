@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from starlette.responses import Response
 
 from standfast.conf.document import Document, Element
-from standfast.conf.resource_manager import GROUPS
+from standfast.conf.service_elements import GROUPS
 from standfast.console.composer import forms
 from standfast.console.composer.domains import KIND as DOMAIN
 from standfast.console.composer.domains import MEMBER, PRIORITY

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 from starlette.responses import Response
 
 from standfast.conf.document import Document
-from standfast.conf.resource_manager import GROUPS
+from standfast.conf.service_elements import GROUPS
 from standfast.console.composer import tree
 from standfast.console.composer.domains import list_member_choices
 from standfast.console.composer.edits import MoveDirection, move_element, move_element_to, remove_element

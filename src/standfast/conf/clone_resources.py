@@ -1,0 +1,64 @@
+"""Checks that a clone contains no resource that may be active on only one node."""
+
+from collections.abc import Iterator, Mapping
+
+from standfast.conf.document import BLANKS, Element
+from standfast.conf.findings import Finding, error
+from standfast.conf.resource_manager import find_shared_resource, index_shared_resources
+from standfast.conf.service_elements import CLONE, service_name
+from standfast.conf.values import read_flag
+
+_OCF = "ocf.heartbeat."
+_LOCAL_FILE_SYSTEMS = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "jfs", "f2fs", "vfat", "reiserfs"})
+_MOVE = "move it to a separate service with <colocate>"
+
+
+def check_clone_resources(rm: Element) -> Iterator[Finding]:
+    """Yield an error for each single-node resource that a clone contains or refers to."""
+    groups = rm.find_all(CLONE, "service")
+    shared = index_shared_resources(rm.get_section("resources").elements()) if groups else {}
+    defaults = {one.name.lower(): one.attributes for one in rm.get_section("resource-defaults").elements()}
+    followed: set[int] = set()
+    for group in groups:
+        pending = [group]
+        while pending:
+            place = pending.pop()
+            pending += place.elements()
+            definition = place if place.get("ref") is None else find_shared_resource(place, shared) or place
+            if definition is not place and id(definition) not in followed:
+                followed.add(id(definition))
+                pending += definition.elements()
+            kind = place.name.lower()
+            values = {k: v.strip(BLANKS) for k, v in (*defaults.get(kind, ()), *definition.attributes)}
+            if remedy := _suggest_alternative(kind, values):
+                yield error(
+                    place.spot,
+                    "I407",
+                    f"clone {service_name(group)}: <{place.name}> can be active on only one node; {remedy}",
+                )
+
+
+def _suggest_alternative(kind: str, values: Mapping[str, str]) -> str:
+    """Return what to do instead of cloning a single-node resource, or "" if the resource can be cloned."""
+    agent = kind.removeprefix(_OCF) if kind.startswith(_OCF) else ""
+    if kind in {"ip", "vm", "drbd", "iscsi-export"} or agent in {
+        "ipaddr",
+        "ipv6addr",
+        "virtualdomain",
+        "xen",
+    }:
+        return _MOVE
+    if agent == "ipaddr2" and values.get("nic") != "lo":
+        return _MOVE
+    if kind == "fs" and values.get("fstype") != "tmpfs":
+        return f"use <clusterfs> for a cluster file system, or {_MOVE}"
+    if kind == "lvm" and values.get("activation") != "shared":
+        return f'set activation="shared" for a shared volume group, or {_MOVE}'
+    if agent == "lvm-activate" and values.get("activation_mode") != "shared":
+        return f'set activation_mode="shared" for a shared volume group, or {_MOVE}'
+    is_mount = kind == "clusterfs" or (
+        agent == "filesystem" and not read_flag(values.get("force_clones", ""))
+    )
+    if is_mount and values.get("fstype") in _LOCAL_FILE_SYSTEMS:
+        return f"{values['fstype']} is not a cluster file system, so {_MOVE}"
+    return ""
