@@ -1,13 +1,10 @@
 """Node attributes: named text values that placement rules and resource agents read."""
 
-import re
 from enum import StrEnum
 
 from msgspec import Struct
 
 CLUSTER = ""  # in place of a node name: the attribute is cluster-wide
-NAME_CHARS_MAX = 255
-VALUE_BYTES_MAX = 4096
 
 
 class AttributeKind(StrEnum):
@@ -33,15 +30,26 @@ class NodeAttribute(Struct, frozen=True):
     damped_value: str | None = None
 
 
-def describe_invalid_attribute(name: str, value: str | None = None) -> str:
-    """Return what is wrong with an attribute's name or value, or "" if both are valid."""
-    if len(name) > NAME_CHARS_MAX or not re.fullmatch(r"[\w.:@#/+-]+", name):
-        return (
-            f"{name[:NAME_CHARS_MAX]!r} is not a valid attribute name; "
-            f"use 1 to {NAME_CHARS_MAX} letters, digits and characters from _.:@#/+-"
-        )
-    if value and not value.replace("\n", "").replace("\t", "").isprintable():
-        return f"the value of {name} contains unprintable characters; use plain text"
-    if value and len(value.encode()) > VALUE_BYTES_MAX:
-        return f"the value of {name} is too long; use at most {VALUE_BYTES_MAX} bytes"
-    return ""
+class SetAttribute(Struct, frozen=True, tag="set-attribute"):
+    """Set or delete an attribute. The answer waits until the change is replicated, and stored if it is durable."""
+
+    attribute: NodeAttribute
+
+
+class RunPacemakerCommand(Struct, frozen=True, tag="pacemaker-command"):
+    """Run an emulated Pacemaker command, with the caller's OCF variables."""
+
+    program: str
+    arguments: tuple[str, ...]
+    environment: dict[str, str] = {}
+
+
+class CommandOutput(Struct, frozen=True, tag="command-output"):
+    """The answer to RunPacemakerCommand."""
+
+    stdout: str = ""
+    stderr: str = ""
+    status: int = 0
+
+
+AttributeCall = SetAttribute | RunPacemakerCommand

@@ -38,6 +38,8 @@ _WORDS: Mapping[str, Right] = {  # subcommands of `standfast`
 
 _READ_ONLY_SUBCOMMANDS = frozenset(
     {
+        ("attribute", "get"),
+        ("attribute", "list"),
         ("fence", "history"),
         ("storage", "status"),
         *(("config", word) for word in ("diff", "example", "history", "show")),

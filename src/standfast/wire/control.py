@@ -10,6 +10,7 @@ from msgspec import Struct, json
 
 from standfast.decoding import from_json
 from standfast.ids import NodeId, ServiceName
+from standfast.wire.attributes import AttributeCall, CommandOutput, NodeAttribute
 from standfast.wire.config import ConfigAnswer, ConfigCall
 from standfast.wire.daemon import DaemonCall, DaemonReport
 from standfast.wire.fencing import FenceAnswer, FenceCall
@@ -156,7 +157,7 @@ OperatorCall = (
     | RolloutCall
     | FenceCall
 )
-Call = OperatorCall | ApplicationCall
+Call = OperatorCall | ApplicationCall | AttributeCall
 
 
 class NodeState(StrEnum):
@@ -268,6 +269,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     health: tuple[HealthWarning, ...] = ()  # the warnings about nodes; `worries` includes their lines
     storage: tuple[NodeStorage, ...] = ()  # of the reachable nodes that use shared storage
     locks: LockSummary | None = None  # None if no node uses application locks
+    attributes: tuple[NodeAttribute, ...] = ()  # each after those that it overrides
 
 
 class StatusUpdate(Struct, frozen=True, tag="status-news"):
@@ -364,6 +366,7 @@ Answer = (
     | Monitoring
     | FenceAnswer
     | ApplicationAnswer
+    | CommandOutput
 )
 
 

@@ -13,6 +13,7 @@ class Check(StrEnum):
 
     QUORUM_DEVICE = "quorum-device"
     LINK = "link"
+    HEALTHCHECK = "healthcheck"
     MANAGER = "rgmanager"
     DISK_FAILURE = "disk-failure"
     STORAGE = "storage"
@@ -25,11 +26,12 @@ class Check(StrEnum):
     DNS = "dns"
     NAMES = "names"
     PROGRAMS = "programs"
+    PACEMAKER_COMMANDS = "pacemaker-commands"
     RESTART = "restart"
     ALERT_DELIVERY = "alert-delivery"
 
 
-ADVISORY = frozenset({Check.NAMES, Check.RESTART})
+ADVISORY = frozenset({Check.NAMES, Check.PACEMAKER_COMMANDS, Check.RESTART})
 """Checks whose warnings are displayed but do not send an alert."""
 
 

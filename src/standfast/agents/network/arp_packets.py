@@ -6,6 +6,8 @@ Pure: bytes in, bytes out. Source: RFC 826 and 5227 (ARP), RFC 4861 and 4862 (IP
 import struct
 from ipaddress import IPv4Address, IPv6Address
 
+from standfast.linux.icmp_echo import checksum
+
 ETHERTYPE_ARP = 0x0806
 ETHERTYPE_IPV6 = 0x86DD
 
@@ -105,12 +107,3 @@ def _build_icmpv6_frame(target_mac: bytes, mac: bytes, source: bytes, target: by
     summed = body[:2] + struct.pack("!H", checksum(pseudo_header + body)) + body[4:]
     header = struct.pack("!IHBB", 0x60000000, len(summed), _ICMPV6, 255) + source + target
     return _build_ethernet_frame(target_mac, mac, ETHERTYPE_IPV6, header + summed)
-
-
-def checksum(data: bytes) -> int:
-    """Return the internet checksum (RFC 1071)."""
-    padded = data + b"\x00" * (len(data) % 2)
-    total: int = sum(struct.unpack(f"!{len(padded) // 2}H", padded))
-    total = (total & 0xFFFF) + (total >> 16)
-    total += total >> 16
-    return 0xFFFF - (total & 0xFFFF)

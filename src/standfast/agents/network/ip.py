@@ -14,7 +14,6 @@ from typing import TextIO
 
 from standfast.agents import contract
 from standfast.agents.network import loopback_claims
-from standfast.agents.network.icmp_echo import answers_echo
 from standfast.agents.network.interfaces import (
     Address,
     Interface,
@@ -27,6 +26,7 @@ from standfast.agents.network.interfaces import (
 from standfast.agents.network.iproute import add_address, remove_address
 from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.agents.network.neighbours import REPEAT_GAPS_MS, link_of
+from standfast.linux.icmp_echo import answers_echo
 from standfast.this_machine.own_configuration import (
     is_primary_address,
     is_vip_without_static_address,

@@ -1,5 +1,7 @@
 """The attribute writes of one daemon that the log has not confirmed yet. They wait here while there is no quorum."""
 
+from collections.abc import Collection
+
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -44,14 +46,16 @@ def report_pending_writes(queue: WriteQueue, session: Session) -> tuple[WriteQue
     return queue, (Observation(incarnation=me.incarnation, fact=AttributesWritten(queue.pending)),)
 
 
-def list_local_attributes(queue: WriteQueue, session: Session) -> tuple[NodeAttribute, ...]:
+def list_local_attributes(
+    queue: WriteQueue, session: Session, unsent: Collection[NodeAttribute] = ()
+) -> tuple[NodeAttribute, ...]:
     """Return all attributes as this node's agents see them, which includes their own unconfirmed writes."""
     if session.state is None:
         known = (*list_lasting_attributes(session.config, session.store), *session.me.attributes)
     else:
         known = list_attributes(session.state)
-    if not queue.pending:
+    if not queue.pending and not unsent:
         return known
     written = (write.attribute for write in queue.pending if not write.ends_damping)
-    latest = {get_attribute_key(attribute): attribute for attribute in (*known, *written)}
+    latest = {get_attribute_key(attribute): attribute for attribute in (*known, *written, *unsent)}
     return tuple(attribute for attribute in latest.values() if attribute.value is not None)

@@ -1,5 +1,6 @@
 """Builds the status that clustat shows from one node's view of the cluster."""
 
+from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.explanation.cman_status import (
     Addresses,
     build_cman_node_row,
@@ -85,6 +86,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         alarms=() if state is None else _list_fence_alarms(state, time_s),
         worries=(*(warning.line for warning in health), *list_status_warnings(session, time_s)),
         health=health,
+        attributes=() if state is None else list_attributes(state),
         storage=list_storage_reports(node),
         time_s=time_s,
         election=build_quorum_status(node, config, clients),

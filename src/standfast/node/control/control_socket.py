@@ -20,6 +20,7 @@ from standfast.node.files.log import FailureStreak
 from standfast.node.listener import BackoffListener
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.wire import control
+from standfast.wire.attributes import AttributeCall
 from standfast.wire.locks import ApplicationCall
 
 CLIENTS_MAX = 256  # concurrent connections, not counting streams, which have their own limits
@@ -76,7 +77,7 @@ class ControlServer:
         listener: socket.socket,
         handle_call: HandleCall,
         reserve: DescriptorReserve,
-        handle_application_call: Callable[[ApplicationCall, "ClientConnection"], None],
+        handle_application_call: Callable[[ApplicationCall | AttributeCall, "ClientConnection"], None],
     ) -> None:
         self._path = path
         self._listener = listener
@@ -318,7 +319,7 @@ class ClientConnection(asyncio.Protocol):
             return
         self._is_busy = True
         self._cancel_idle_timer()
-        if isinstance(call, ApplicationCall):
+        if isinstance(call, ApplicationCall | AttributeCall):
             self._server.handle_application_call(call, self)
             return
         asked = current_caller.set(self._operator)

@@ -4,8 +4,10 @@ from msgspec.structs import asdict
 
 from standfast.node.control.control_socket import ClientConnection
 from standfast.node.control.peer_credentials import GROUP, LOCK_GROUP, find_gid
+from standfast.node.daemon.attribute_subsystem import AttributeSubsystem
 from standfast.node.daemon.lock_subsystem import LockSubsystem
 from standfast.node.files.event_history import NodeHistory
+from standfast.wire.attributes import AttributeCall
 from standfast.wire.control import Acknowledged, Failure, HistoryLine
 from standfast.wire.locks import ApplicationCall, ClusterEvent, GetLocks, ReleaseLock, SubscribeEvents
 
@@ -14,21 +16,24 @@ BACKLOG_BYTES_MAX = 1024 * 1024  # a subscriber with more unread events is disco
 
 
 class ApplicationApi:
-    """Handles the calls that docs/locks.md documents, except for the status."""
+    """Handles the calls that docs/locks.md documents, except for the status, and routes those about attributes."""
 
-    def __init__(self, locks: LockSubsystem, history: NodeHistory) -> None:
+    def __init__(self, locks: LockSubsystem, attributes: AttributeSubsystem, history: NodeHistory) -> None:
+        self._attributes = attributes
         self._locks = locks
         self._lock_gid = find_gid(LOCK_GROUP)
         self._subscribers: set[ClientConnection] = set()
         history.listeners.append(self._publish)
 
-    def handle_call(self, call: ApplicationCall, client: ClientConnection) -> None:
+    def handle_call(self, call: ApplicationCall | AttributeCall, client: ClientConnection) -> None:
         """Answer a call, or turn its connection into a stream."""
         if isinstance(call, GetLocks):
             client.reply(self._locks.list_locks())
         elif client.is_streaming and not isinstance(call, ReleaseLock):
             text = "this connection already has a lock or a subscription; open another one"
             client.reply(Failure(code="value-refused", text=text))
+        elif isinstance(call, AttributeCall):
+            self._attributes.handle_call(call, client.access_level, client.reply)
         elif isinstance(call, SubscribeEvents):
             self._subscribe(client)
         elif client.is_operator or self._lock_gid in client.peer.gids:

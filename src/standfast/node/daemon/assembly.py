@@ -34,6 +34,7 @@ from standfast.node.control.status_line import (
     may_have_running_services,
 )
 from standfast.node.daemon.application_api import ApplicationApi
+from standfast.node.daemon.attribute_subsystem import AttributeSubsystem
 from standfast.node.daemon.corosync_subsystem import CorosyncSubsystem, describe_unreachable_nodes
 from standfast.node.daemon.dlm_subsystem import DlmSubsystem
 from standfast.node.daemon.drift_watch import ConfigDriftMonitor
@@ -197,6 +198,7 @@ class Daemon:
             rollout=RolloutSubsystem(runtime).handler,
             peers=peers,
         )
+        self._attributes = AttributeSubsystem(runtime, executor, self._call_handler.handle_call)
         self._override = FenceOverrideFifo(self._call_handler.handle_call, self._history, setup.paths.prefix)
         self._scripts = EventScriptRunner(
             executor, runtime.get_participant, history.add, path=setup.path, prefix=paths.prefix
@@ -240,7 +242,7 @@ class Daemon:
             listener,
             self._call_handler.handle_call,
             self._reserve,
-            ApplicationApi(self._locks, history).handle_call,
+            ApplicationApi(self._locks, self._attributes, history).handle_call,
         )
 
     async def start(self, longest_silence_ms: int | None) -> None:
@@ -263,6 +265,7 @@ class Daemon:
             handler=self._call_handler,
         )
         self._dispatcher.start(actions.perform)
+        self._attributes.start()
         self._reserve.start()
         await self._control.start()
         self._links.start()
@@ -274,6 +277,7 @@ class Daemon:
             corosync=self._corosync,
             boot_copy=self._boot_copy,
             drift=self._drift,
+            list_attribute_warnings=self._attributes.list_warnings,
             list_watcher_items=self._self_fencing.list_storage_items,
             addresses=self._addresses,
             stall_detector=self._stall_detector,
@@ -393,6 +397,7 @@ class Daemon:
         self._dispatcher.close()
         self._fencing.attempts.cancel_all()
         self._links.close()
+        await self._attributes.close(exit_reason)
         self._override.close()
         self._last_status.remove()
         await self._control.close(ANSWERS_S_MAX)
@@ -434,6 +439,7 @@ class Daemon:
         self._rgmanager_log.log_changes()
         self._manager_switch.start_if_old_release_present()
         self._locks.advance()
+        self._attributes.handle_state_change()
         self._call_handler.status_watch.handle_state_change()
         if self._corosync is not None:
             self._corosync.handle_state_change()

@@ -31,7 +31,12 @@ from standfast.wire.paths import paths_under
 from standfast.wire.storage import EVENT_PREFIX, Condition, StorageItem
 
 INTERVAL_S = 2.0
-_UNRECORDED = ADVISORY | {Check.LINK, Check.CONFIG_DRIFT, Check.STORAGE}  # these three have their own events
+_UNRECORDED = ADVISORY | {
+    Check.LINK,
+    Check.HEALTHCHECK,
+    Check.CONFIG_DRIFT,
+    Check.STORAGE,
+}  # these have their own events
 REFRESH_MS = 600_000  # warnings in which only measurements have changed are reported this often
 WARNINGS_MAX = 32  # per node: they are part of the state that every joiner gets
 CHARS_MAX = 400  # per warning
@@ -141,6 +146,7 @@ class HealthSubsystem:
         corosync: CorosyncSubsystem | None,
         boot_copy: BootServerConfigSync,
         drift: ConfigDriftMonitor,
+        list_attribute_warnings: WarningSource,
         addresses: NodeAddressCache,
         stall_detector: StallDetector,
         list_watcher_items: Callable[[], Iterable[StorageItem]],
@@ -154,6 +160,7 @@ class HealthSubsystem:
         self._corosync = corosync
         self._boot_copy = boot_copy
         self._drift = drift
+        self._list_attribute_warnings = list_attribute_warnings
         self._root = SharedRootWatch(read_mount_table())
         self._disks = DiskHealthMonitor(paths_under(setup.paths.prefix), has_corosync=corosync is not None)
         self._probes = ProbeRunner(
@@ -189,6 +196,7 @@ class HealthSubsystem:
             yield from self._corosync.list_warnings()
         yield from self._disks.list_warnings(time.monotonic())
         yield from self._probes.list_warnings()
+        yield from self._list_attribute_warnings()
         yield from list_storage_warnings(self._storage_items)
         yield Check.SHARED_ROOT, self._root.get_warning(read_boottime_ms())
         yield Check.CONFIG_STORAGE, self._boot_copy.warning

@@ -53,7 +53,7 @@ class EventDispatcher:
         self._loop = asyncio.get_running_loop()
         self._events: deque[Event] = deque()
         self._is_stepping = False
-        self._is_closed = False
+        self.is_closed = False
         self._time_slice = TimeSlice()
         self._is_resume_scheduled = False  # processing resumes in the next iteration of the event loop
         self._is_urgent = False  # drain the queue without yielding
@@ -66,7 +66,7 @@ class EventDispatcher:
 
     def dispatch(self, event: Event) -> None:
         """Queue an event and process the queue in order. A stall event drains the queue without yielding."""
-        if self._is_closed:
+        if self.is_closed:
             return
         self._detect_stall()
         self._events.append(event)
@@ -81,7 +81,7 @@ class EventDispatcher:
 
     def close(self) -> None:
         """Stop processing events. Agents may still stop resources, but may not start any."""
-        self._is_closed = True
+        self.is_closed = True
         self._events.clear()
         self._gate.set_start_permission_check(lambda _: False)
         self._gate.open()
@@ -102,7 +102,7 @@ class EventDispatcher:
 
     def _resume_queue_processing(self) -> None:
         self._is_resume_scheduled = False
-        if not self._is_closed:
+        if not self.is_closed:
             self._process_queue()
 
     def _process_event(self, event: Event) -> None:

@@ -51,6 +51,16 @@ class NodePaths(Struct, frozen=True, kw_only=True):
         return self.run_dir / "decisions.json"
 
     @property
+    def attributes(self) -> Path:
+        """The file with this node's transient attributes."""
+        return self.run_dir / "attributes.json"
+
+    @property
+    def pacemaker_commands(self) -> Path:
+        """The directory with the emulated Pacemaker commands, next to the control socket."""
+        return self.run_dir / "pacemaker"
+
+    @property
     def last_status(self) -> Path:
         """The file with the daemon's last known cluster status, for clustat."""
         return self.run_dir / "status.json"

@@ -18,7 +18,7 @@ EVENTS = 3_000
 def test_subscriber_that_never_reads_is_disconnected_without_affecting_another() -> None:
     async def run(directory: Path) -> None:
         history, path = NodeHistory(directory / "history"), directory / "socket"
-        api = ApplicationApi(None, history)  # no other call is made
+        api = ApplicationApi(None, None, history)  # no other call is made
         server = ControlServer(path, open_control_socket(path), None, DescriptorReserve(), api.handle_call)
         await server.start()
         with (

@@ -1,0 +1,1 @@
+"""Node attributes in the daemon: writes, health checks and the emulated Pacemaker commands."""

@@ -1,0 +1,215 @@
+"""Serves attribute writes and the emulated Pacemaker commands on the control socket."""
+
+import shlex
+import shutil
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from standfast.decoding import collapse_to_line
+from standfast.errors import RefusedError
+from standfast.node.agents.executor import AgentExecutor
+from standfast.node.attributes import pacemaker_commands as commands
+from standfast.node.attributes.health_checks import HealthCheckRunner
+from standfast.node.attributes.pacemaker_commands import META_PREFIX, CommandError
+from standfast.node.attributes.writer import AttributeWriter
+from standfast.node.control.call_handler import build_permission_failure
+from standfast.node.control.control_socket import HandleCall, ReplyCallback
+from standfast.node.control.node_lookup import build_unknown_node_failure
+from standfast.node.control.peer_credentials import AccessLevel
+from standfast.node.daemon.exit_reason import ExitReason, Left, Told
+from standfast.node.daemon.runtime import DaemonRuntime
+from standfast.node.daemon.startup_inputs import build_helper_environment
+from standfast.wire.attributes import (
+    CLUSTER,
+    AttributeCall,
+    AttributeKind,
+    CommandOutput,
+    NodeAttribute,
+    RunPacemakerCommand,
+)
+from standfast.wire.control import Acknowledged, Answer, Failure, OperatePermanently, ServiceOperationResult
+from standfast.wire.health import Check
+from standfast.wire.operations import Code
+
+CONFIRM_S_MAX = 10.0
+BEST_EFFORT_S_MAX = 1.0  # for a write that succeeds even if it is not confirmed
+WARNING_S = 3600.0  # how long the status shows a failed call
+WARNINGS_MAX = 5
+
+
+class AttributeSubsystem:
+    """Connects agents, operators and health checks to the node attributes."""
+
+    def __init__(
+        self, runtime: DaemonRuntime, executor: AgentExecutor, handle_operator_call: HandleCall
+    ) -> None:
+        self._runtime = runtime
+        self._handle_operator_call = handle_operator_call
+        self._writer = AttributeWriter(runtime.dispatcher, runtime.setup.paths)
+        self._checks = HealthCheckRunner(
+            runtime.setup.me.name,
+            executor,
+            build_helper_environment(runtime.setup),
+            submit=self._writer.submit,
+            record_event=runtime.record_event,
+            tasks=runtime.tasks,
+        )
+        self._warnings: dict[str, tuple[str, float]] = {}  # text and expiry, by caller and program
+
+    def start(self) -> None:
+        """Create the command directory and resume the previous daemon's writes."""
+        directory = self._runtime.setup.paths.pacemaker_commands
+        try:
+            _link_commands(directory)
+        except OSError as error:
+            self._warn("", f"cannot create {directory}: {error.strerror}; fix that and restart the daemon")
+        self._writer.resubmit_saved_writes()
+
+    async def close(self, exit_reason: ExitReason) -> None:
+        """Stop the checks. Drop this node's transient attributes and the command directory if the node has left."""
+        await self._checks.close()
+        if exit_reason in (Left(), Told(at_once=False)):
+            self._writer.discard_own_attributes()
+            shutil.rmtree(self._runtime.setup.paths.pacemaker_commands, ignore_errors=True)
+
+    def handle_state_change(self) -> None:
+        """Follow the replicated state."""
+        self._writer.handle_state_change()
+        state = self._runtime.get_participant().session.state
+        if state is not None and not self._runtime.dispatcher.is_closed:
+            self._checks.follow_configuration(state.config.rm.checks)
+
+    def list_warnings(self) -> Iterator[tuple[Check, str]]:
+        """Yield the failing health checks, and the recent calls that could not be carried out."""
+        for name, problem in self._checks.problems.items():
+            yield Check.HEALTHCHECK, problem and f"health check {name}: {problem}"
+        for text, until_s in self._warnings.values():
+            if time.monotonic() < until_s:
+                yield Check.PACEMAKER_COMMANDS, text
+
+    def handle_call(self, call: AttributeCall, access_level: AccessLevel, reply: ReplyCallback) -> None:
+        """Answer a call, possibly later."""
+
+        async def answer() -> None:
+            if isinstance(call, RunPacemakerCommand):
+                reply(await self._run_command(call, may_write=access_level is AccessLevel.ALL))
+            elif access_level is AccessLevel.ALL:
+                reply(await self._set_attribute(call.attribute))
+            else:
+                reply(build_permission_failure(AccessLevel.ALL))
+
+        self._runtime.tasks.create_task(answer())
+
+    async def _set_attribute(self, attribute: NodeAttribute) -> Answer:
+        nodes = self._runtime.get_participant().session.config.nodes
+        if attribute.value is not None and attribute.node not in (CLUSTER, *(node.name for node in nodes)):
+            return build_unknown_node_failure(attribute.node, nodes)
+        try:
+            await self._write_confirmed(replace(attribute, damping_ms=0, damped_value=None))
+        except RefusedError as error:
+            return Failure(code=error.code, text=str(error))
+        change = "deleted" if attribute.value is None else f"set to {attribute.value!r}"
+        text = f"{attribute.name} of {attribute.node or 'the cluster'} was {change} by an operator"
+        self._runtime.record_event("attribute.changed", text)
+        return Acknowledged()
+
+    async def _write_confirmed(self, attribute: NodeAttribute) -> None:
+        if reason := self._writer.describe_obstacle():
+            raise RefusedError(f"{attribute.name} was not changed: {reason}", code="request-failed")
+        if reason := await self._writer.write(attribute, CONFIRM_S_MAX):
+            raise RefusedError(f"the change of {attribute.name} may be lost: {reason}", code="request-failed")
+
+    async def _run_command(self, call: RunPacemakerCommand, *, may_write: bool) -> CommandOutput:
+        session = self._runtime.get_participant().session
+        try:
+            result = commands.interpret_command(call, session, self._writer.list_attributes())
+            if isinstance(result, str):
+                return CommandOutput(result and f"{result}\n")
+            if not may_write:
+                raise CommandError(build_permission_failure(AccessLevel.ALL).text, commands.DENIED)
+            if isinstance(result, OperatePermanently):
+                self._ban_copy(call, result)
+            else:
+                await self._write_for_agent(call, result)
+        except CommandError as error:
+            text, status = str(error), error.status
+        except RefusedError as error:
+            text, status = (
+                str(error),
+                commands.USAGE if error.code == "value-refused" else commands.NOT_CONNECTED,
+            )
+        else:
+            return CommandOutput()
+        if status == commands.UNSUPPORTED:
+            text = f"not supported by Standfast: {text}"
+        if may_write and status != commands.NOT_FOUND:
+            self._report_call(call, text)
+        return CommandOutput(stderr=text, status=status)
+
+    async def _write_for_agent(self, call: RunPacemakerCommand, attribute: NodeAttribute) -> None:
+        if attribute.kind is not AttributeKind.DURABLE:
+            await self._writer.write(attribute, BEST_EFFORT_S_MAX)
+            return
+        is_own = attribute.node == self._runtime.setup.me.name
+        if not (_is_stopping(call.environment) or (is_own and _is_probing(call.environment))):
+            await self._write_confirmed(attribute)
+            return
+        is_change = attribute not in self._writer.list_attributes()
+        if (reason := await self._writer.write(attribute, CONFIRM_S_MAX / 2)) and is_change:
+            self._report_call(call, f"the change may be lost: {reason}")
+
+    def _ban_copy(self, call: RunPacemakerCommand, request: OperatePermanently) -> None:
+        """Request that a copy be disabled. Its stop waits for the calling agent, so the outcome is not awaited."""
+
+        def report_outcome(answer: Answer) -> None:
+            if isinstance(answer, Failure | ServiceOperationResult):
+                is_done = answer.code is Code.SUCCESS
+                self._report_call(
+                    call, f"{request.service} is now disabled" if is_done else f"failed: {answer.text}"
+                )
+
+        if reason := self._writer.describe_obstacle():
+            raise CommandError(reason, commands.NOT_CONNECTED)
+        self._handle_operator_call(request, AccessLevel.ALL, report_outcome)
+
+    def _report_call(self, call: RunPacemakerCommand, result: str) -> None:
+        caller = call.environment.get("OCF_RESOURCE_INSTANCE", "a program")
+        line = collapse_to_line(shlex.join((call.program, *call.arguments)), 120)
+        text = f'{caller} called "{line}": {result}; see docs/pacemaker-commands.md'
+        self._warn(f"{caller} {call.program}", collapse_to_line(text, 400))
+
+    def _warn(self, key: str, text: str) -> None:
+        if self._warnings.pop(key, ("", 0))[1] < time.monotonic():
+            self._runtime.record_event("agent.pacemaker-call", text)
+        self._warnings[key] = text, time.monotonic() + WARNING_S
+        if len(self._warnings) > WARNINGS_MAX:
+            del self._warnings[next(iter(self._warnings))]
+
+
+def _is_stopping(environment: Mapping[str, str]) -> bool:
+    action = environment.get(f"{META_PREFIX}name")
+    if action == "notify":
+        action = environment.get(f"{META_PREFIX}notify_operation")
+    return action in ("stop", "demote")
+
+
+def _is_probing(environment: Mapping[str, str]) -> bool:
+    return [environment.get(META_PREFIX + key) for key in ("name", "interval")] == ["monitor", "0"]
+
+
+def _link_commands(directory: Path) -> None:
+    """Fill the command directory with symbolic links, which also work where /run is mounted noexec."""
+    package = Path(commands.__file__).parent
+    targets = {".python": Path(sys.executable), ".client": package / "pacemaker_client.py"}
+    directory.mkdir(mode=0o755, exist_ok=True)
+    for name, target in (
+        targets | dict.fromkeys(commands.PROGRAMS, package / "bin/pacemaker-command")
+    ).items():
+        link = directory / ".new"
+        link.unlink(missing_ok=True)
+        link.symlink_to(target)
+        link.replace(directory / name)
