@@ -16,7 +16,7 @@ from standfast.node.agents.executor import AgentCommand, AgentExecutorProtocol, 
 from standfast.node.agents.installed_agents import AgentProgram
 from standfast.node.agents.output import extract_last_line
 from standfast.node.files.log import FailureStreak
-from standfast.node.files.node_paths import append_own_bin_directory
+from standfast.node.files.node_paths import append_own_bin_directory, build_node_paths
 from standfast.node.services.clone_environment import build_clone_environment
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.resource_warnings import ResourceWarnings
@@ -142,6 +142,7 @@ class ResourceTreeWalker:
         self.resource_warnings = ResourceWarnings()
         self._slow_s = slow_s
         self._path = append_own_bin_directory(agent_call.AGENT_PATH)
+        self._ocf_commands = str(build_node_paths(prefix).pacemaker_commands)
         self._loop = asyncio.get_running_loop()
         self._shortage = FailureStreak()
         self._shortage_s_max = shortage_s_max
@@ -306,6 +307,7 @@ class ResourceTreeWalker:
         action = agent_call.find_action(node, call.operation, call.depth) or Action(name=call.operation)
         return (
             (OCF_TMP_VARIABLE, str(self._output_directory)),
+            ("HA_SBIN_DIR", self._ocf_commands),
             *ocf_agents.build_pacemaker_environment(
                 node.type,
                 agent_call.build_agent_arguments(node, call.operation)[0],
@@ -343,7 +345,9 @@ class ResourceTreeWalker:
             depth=call.depth,
             refcount=agent_call.count_other_instances(node, context.running()),
             agent_directory=program.directory,
-            path=self._path,
+            path=f"{self._ocf_commands}:{self._path}"
+            if node.type.startswith(ocf_agents.PREFIX)
+            else self._path,
             is_builtin=is_served,
         )
         if node.type.startswith(ocf_agents.PREFIX):
