@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
+from standfast.services.claims import Usage, UsageEditor, get_claimed_nodes
 from standfast.services.record import (
     RUNNING_STATES,
     Goal,
@@ -18,6 +19,7 @@ from standfast.services.record import (
     get_drain_target,
     get_migration_target,
 )
+from standfast.services.rule_index import RuleIndex
 from standfast.services.targets import Targets
 
 NAMED_MAX = 2  # names kept per node: enough for the service being placed and one that conflicts with it
@@ -26,7 +28,8 @@ NAMED_MAX = 2  # names kept per node: enough for the service being placed and on
 class PlacementCounts(Struct, frozen=True):
     """Per-node counts of all services (`taken`), exclusive services (`closed`) and migrations in either direction.
 
-    `planned` holds the records that will result from the decision currently being made.
+    `planned` holds the records that will result from the decision currently being made, and `reserved` the nodes
+    that it claims for instances that cannot start yet. `claimed` and `held` are the capacity in use (see `claims`).
     """
 
     records: Mapping[ServiceName, ServiceRecord] = {}
@@ -34,7 +37,20 @@ class PlacementCounts(Struct, frozen=True):
     taken: Mapping[NodeId, int] = {}
     closed: Mapping[NodeId, int] = {}
     migrating: Mapping[NodeId, int] = {}
-    targets: Targets = Targets()
+    rules: RuleIndex = RuleIndex()
+    claimed: Mapping[NodeId, Usage] = {}
+    held: Mapping[NodeId, Usage] = {}
+    reserved: Mapping[ServiceName, NodeId] = {}
+
+    @property
+    def targets(self) -> Targets:
+        """The instances of each clone."""
+        return self.rules.targets
+
+    def get_claims(self, record: ServiceRecord) -> tuple[NodeId, ...]:
+        """Return the nodes that an instance claims, followed by the node that is reserved for it."""
+        nodes, reserved = get_claimed_nodes(record), self.reserved.get(record.name)
+        return nodes if reserved is None else (*nodes, reserved)
 
     def get_record(self, name: ServiceName) -> ServiceRecord | None:
         """Return the service's planned record if it has one, otherwise its current record."""
@@ -77,7 +93,7 @@ def count_placements(
     for record in records:
         counts.replace_record(known.get(record.name), record, services)
         known[record.name] = record
-    return PlacementCounts(known, {}, counts.services, counts.exclusive, counts.migrating, places.targets)
+    return counts.finish(known, {})
 
 
 def count_planned_placement(
@@ -86,13 +102,15 @@ def count_planned_placement(
     """Return the counts updated for a record that the current decision will produce."""
     counts = _Counts(places)
     counts.replace_record(places.get_record(record.name), record, services)
-    return replace(
-        places,
-        planned={**places.planned, record.name: record},
-        taken=counts.services,
-        closed=counts.exclusive,
-        migrating=counts.migrating,
-    )
+    return counts.finish(places.records, {**places.planned, record.name: record})
+
+
+def reserve_node(places: PlacementCounts, name: ServiceName, nodeid: NodeId) -> PlacementCounts:
+    """Return the counts with the node claimed for an instance until the end of the current decision."""
+    record, claimed = places.get_record(name), UsageEditor(places.claimed)
+    if record is not None and (demand := places.rules.units[name].demand):
+        claimed.move(name, demand, places.get_claims(record), (*get_claimed_nodes(record), nodeid))
+    return replace(places, claimed=claimed.finish(), reserved={**places.reserved, name: nodeid})
 
 
 def find_occupants(
@@ -121,6 +139,26 @@ class _Counts:
             dict(counts.closed),
             dict(counts.migrating),
         )
+        self._base = counts
+        self._usage = (UsageEditor(counts.claimed), UsageEditor(counts.held)) if counts.rules.units else None
+
+    def finish(
+        self, records: Mapping[ServiceName, ServiceRecord], planned: Mapping[ServiceName, ServiceRecord]
+    ) -> PlacementCounts:
+        """Return the changed counts for these records."""
+        base, usage = self._base, self._usage
+        claimed, held = (base.claimed, base.held) if usage is None else (usage[0].finish(), usage[1].finish())
+        return PlacementCounts(
+            records,
+            planned,
+            self.services,
+            self.exclusive,
+            self.migrating,
+            base.rules,
+            claimed,
+            held,
+            base.reserved,
+        )
 
     def replace_record(
         self, before: ServiceRecord | None, after: ServiceRecord, services: Mapping[ServiceName, Service]
@@ -131,6 +169,10 @@ class _Counts:
         if before is not None:
             self._count_record(before, -1, is_exclusive=is_exclusive)
         self._count_record(after, 1, is_exclusive=is_exclusive)
+        if self._usage and service is not None and (demand := self._base.rules.units[after.name].demand):
+            (claimed, held), get_claims = self._usage, self._base.get_claims
+            claimed.move(after.name, demand, () if before is None else get_claims(before), get_claims(after))
+            held.move(after.name, demand, () if before is None else before.may_run_on, after.may_run_on)
 
     def _count_record(self, record: ServiceRecord, number: int, *, is_exclusive: bool) -> None:
         for nodeid in get_occupied_nodes(record):

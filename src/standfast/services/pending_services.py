@@ -12,6 +12,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Constraint, Role
 from standfast.ids import ServiceName
+from standfast.services.enforcement import is_well_placed, lacks_requirement
 from standfast.services.failed_stop import is_failed_stop_resolved
 from standfast.services.placement import (
     PlacementContext,
@@ -22,9 +23,9 @@ from standfast.services.placement import (
     update_placement_counts,
 )
 from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.rule_index import RuleIndex
 from standfast.services.scheduler_context import PendingServiceIndex, SchedulerContext
 from standfast.services.sorted_records import find_incremental_changes
-from standfast.services.targets import Targets
 
 _TRANSITIONAL_STATES = frozenset(
     {ServiceState.STARTING, ServiceState.STOPPING, ServiceState.RECOVERABLE, ServiceState.MIGRATING}
@@ -46,9 +47,13 @@ def prepare_scheduler_context(
     new = None if last is None else _find_updated_records(last.placement, placement)
     if last is None or last.overview is None or new is None:
         context = replace(context, placement=cache_placement_counts(placement))
+        rules = get_counts(context.placement).rules
         pending_index = PendingServiceIndex(
             dependents=_index_dependents(context.placement),
-            turns={name: get_placement_order(name, placement.services) for name in placement.services},
+            turns={
+                name: rules.get_order(name) if rules.units else get_placement_order(name, placement.services)
+                for name in placement.services
+            },
         )
         return replace(context, overview=_update_index(context, pending_index, placement.records))
     if placement.attributes is not last.placement.attributes:
@@ -68,16 +73,20 @@ def can_skip_service(record: ServiceRecord, service: Service | None, context: Sc
     the online nodes, the node attributes, and whether new services are still being probed.
     """
     state = record.state
+    unit = get_counts(context.placement).rules.units.get(record.name)
     if state in _TRANSITIONAL_STATES:
-        return True
+        return unit is None or not unit.reserves
     if service is None or record.intent is not None:
         return False
     if state is ServiceState.STARTED:
         is_stable = not record.evaluate and record.owner in context.placement.online
+        is_stable = is_stable and (unit is None or is_well_placed(record, service, context.placement))
         return is_stable and is_dependency_met(service, context.placement)
     if state is ServiceState.STOPPED:
         waits_for_all_new = record.is_new and context.is_probing
-        return record.parked or waits_for_all_new or not is_dependency_met(service, context.placement)
+        if record.parked or waits_for_all_new or not is_dependency_met(service, context.placement):
+            return True
+        return unit is not None and lacks_requirement(record.name, context.placement)
     return state in (ServiceState.DISABLED, ServiceState.FAILED) and not is_failed_stop_resolved(record)
 
 
@@ -116,23 +125,29 @@ def _update_index(
 
 def _index_dependents(placement: PlacementContext) -> Mapping[ServiceName, tuple[ServiceName, ...]]:
     """Map each instance to those that must be examined again when its record changes."""
-    targets = get_counts(placement).targets
+    rules = get_counts(placement).rules
     found: dict[ServiceName, list[ServiceName]] = {}
     for service in placement.services.values():
-        if service.depend is not None or service.rules or service.clone is not None:
-            for name in _list_watched(service, targets):
+        if service.depend is not None or rules.units:
+            for name in _list_watched(service, rules):
                 found.setdefault(name, []).append(service.name)
     return {name: tuple(others) for name, others in found.items()}
 
 
-def _list_watched(service: Service, targets: Targets) -> set[ServiceName]:
+def _list_watched(service: Service, rules: RuleIndex) -> set[ServiceName]:
     """Return the instances that a service depends on or has a constraint on, and all instances of its own clone."""
+    targets, unit = rules.targets, rules.units.get(service.name)
     watched = set(() if service.depend is None else targets.list_instances(service.depend))
     if service.clone is not None:
         watched.update(targets.list_watched(get_configured_name(service.name), Role.SECONDARY))
     for rule in service.rules:
         if isinstance(rule, Constraint):
             watched.update(targets.list_watched(rule.service, rule.role))
+    for target in (
+        () if unit is None else unit.apart
+    ):  # in a cycle, the side that did not declare it may yield
+        others = (name for name in targets.list_watched(*target) if name in rules.units)
+        watched.update(name for name in others if rules.get_order(name) < rules.get_order(service.name))
     return watched
 
 

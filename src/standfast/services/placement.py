@@ -1,4 +1,4 @@
-"""Service placement according to failover domains, exclusive services and dependencies.
+"""Service placement according to failover domains, exclusive services, dependencies and constraints.
 
 `evaluate_nodes` is the only function that applies the rules. The scheduler, operator requests and all explanations
 use its verdicts.
@@ -10,9 +10,12 @@ from enum import Enum, IntEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.instances import get_copy_node
+from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
 from standfast.conf.model import DomainMember, FailoverDomain, Service
+from standfast.conf.policy_model import Amounts
 from standfast.ids import NodeId, ServiceName
+from standfast.services.attribute_rules import Rank
+from standfast.services.constraints import Constraints, Fit
 from standfast.services.dependencies import Dependency, iter_dependencies, iter_providers
 from standfast.services.occupancy import (
     Occupancy,
@@ -22,8 +25,9 @@ from standfast.services.occupancy import (
     find_occupants,
     get_occupied_nodes,
 )
+from standfast.services.promotion_score import compute_promotion_scores
 from standfast.services.record import ServiceRecord, ServiceState
-from standfast.services.targets import index_targets
+from standfast.services.rule_index import index_rules
 from standfast.wire.reasons import Reason, ReasonCode
 
 PRIORITY_NONE = 101  # a member of an ordered domain without priority comes last
@@ -57,6 +61,8 @@ class PlacementContext(Struct, frozen=True):
     places: PlacementCounts | None = None
     without_manager: tuple[NodeId, ...] = ()  # treated as drained because their rgmanager is stopped
     attributes: Mapping[NodeId, Mapping[str, str]] = {}  # the same object until a value changes
+    capacities: Mapping[NodeId, Amounts] = {}
+    score_attributes: Mapping[ServiceName, tuple[str, ...]] = {}  # the promotion scores of each clone
 
 
 def cache_placement_counts(context: PlacementContext) -> PlacementContext:
@@ -87,6 +93,7 @@ class PlacementReason(Enum):
     OFFLINE = Score.ILLEGAL, "the node is offline"
     OTHER_COPY = Score.ILLEGAL, "a copy runs only on its own node"
     EXCLUSIVE = Score.ILLEGAL, "the node runs {other}, and {exclusive} is exclusive"
+    CONSTRAINT = Score.ILLEGAL, "{refusal}"
     NO_DOMAIN = Score.BEST, "the service has no failover domain"
     DOMAIN_OFFLINE = Score.BEST, "no member of unrestricted failover domain {domain} is available"
     RESTRICTED_DOMAIN_OFFLINE = Score.ILLEGAL, "no member of restricted failover domain {domain} is available"
@@ -110,17 +117,37 @@ class NodeVerdict(Struct, frozen=True):
     has_conflict: bool = False  # the node has another service, and one of the two is exclusive
     priority: int = 0  # in an ordered domain; the lowest value is preferred
     load: int = 0  # the number of other services on the node
+    fit: Fit = Fit()
 
     @property
     def reason(self) -> PlacementReason:
         """The first rule that rejects the node or, if none does, the rule that scores it."""
+        if self.fit.refusal is not None:
+            return PlacementReason.CONSTRAINT
         is_excluded = self.has_conflict and self.domain_reason.score is not Score.ILLEGAL
         return PlacementReason.EXCLUSIVE if is_excluded else self.domain_reason
 
     @property
     def score(self) -> Score:
         """The node's suitability under all rules."""
-        return Score.ILLEGAL if self.has_conflict else self.domain_reason.score
+        is_refused = self.has_conflict or self.fit.refusal is not None
+        return Score.ILLEGAL if is_refused else self.domain_reason.score
+
+    @property
+    def sort_key(self) -> tuple[int, int, bool, bool, int, int, tuple[Rank, ...], int, NodeId]:
+        """The key that ranks eligible nodes, best first. `explain_ranking` has a sentence for each part."""
+        fit = self.fit
+        return (
+            -fit.promotion_score,
+            len(fit.stranded),
+            fit.displaces,
+            fit.is_early,
+            -self.domain_reason.score,
+            self.priority,
+            fit.preferences,
+            self.load,
+            self.nodeid,
+        )
 
 
 class _OnlineMembers(Struct, frozen=True):
@@ -148,7 +175,35 @@ def evaluate_nodes(
         if copy_node is not None and context.names.get(nodeid) != copy_node:
             reason = PlacementReason.OTHER_COPY
         verdicts.append(NodeVerdict(nodeid, reason, conflicts > 0, priorities.get(nodeid, 0), load))
-    return verdicts
+    if (constraints := build_constraints(service.name, context)) is None:
+        return verdicts
+    fits = constraints.fit_nodes(service.name, [v.nodeid for v in verdicts if v.domain_reason.score])
+    if is_primary(service.name):
+        scores = get_promotion_scores(service.name, context)
+        for nodeid, fit in fits.items():
+            refusal = fit.refusal or check_promotion_score(scores.get(nodeid))
+            fits[nodeid] = replace(fit, refusal=refusal, promotion_score=scores.get(nodeid, -1))
+    return [replace(v, fit=fits[v.nodeid]) if v.nodeid in fits else v for v in verdicts]
+
+
+def build_constraints(name: ServiceName, context: PlacementContext) -> Constraints | None:
+    """Return the evaluator of constraints, or None if none of them concerns the instance."""
+    counts = get_counts(context)
+    unit = counts.rules.units.get(name)
+    return Constraints(counts, context.attributes) if unit is not None and unit.is_constrained else None
+
+
+def get_promotion_scores(primary: ServiceName, context: PlacementContext) -> dict[NodeId, int]:
+    """Return the score of each node that has one for the primary's clone."""
+    names = context.score_attributes.get(get_configured_name(primary), ())
+    return compute_promotion_scores(names, context.attributes)
+
+
+def check_promotion_score(score: int | None) -> Reason | None:
+    """Return why a copy with this score must not be promoted, or None if it may be."""
+    if score is None:
+        return ReasonCode.NO_PROMOTION_SCORE()
+    return ReasonCode.NEGATIVE_PROMOTION_SCORE(current=score) if score < 0 else None
 
 
 def _apply_domain_rules(
@@ -183,8 +238,10 @@ def _apply_domain_rules(
 def rank_candidate_nodes(
     service: Service, record: ServiceRecord, context: PlacementContext, *, excluding: Collection[NodeId] = ()
 ) -> tuple[NodeId, ...]:
-    """Return the nodes that may start the service now, by score, domain priority, load and node ID."""
+    """Return the nodes that may start the service now, best first."""
     verdicts = evaluate_nodes(service, record, context, (n for n in context.online if n not in excluding))
+    if get_counts(context).rules.units:
+        return tuple(key[-1] for key in sorted([v.sort_key for v in verdicts if v.score]))
     ranks = [(-score, v.priority, v.load, v.nodeid) for v in verdicts if (score := v.score) > Score.ILLEGAL]
     return tuple(rank[-1] for rank in sorted(ranks))
 
@@ -197,14 +254,51 @@ def find_failback_node(
     leaving: Collection[NodeId] = (),
 ) -> NodeId | None:
     """Return a better node for a started service, or its equally good node from before a drain; None to stay."""
-    here = evaluate_nodes(service, record, context, (owner,))[0].domain_reason.score
+    if service.clone is not None:
+        return None
+    here = _apply_domain_rules(record, owner, _find_online_members(service, context), context).score
     if record.home is None and here is Score.BEST:
         return None  # fast path for nearly all services at each membership change
-    usable = rank_candidate_nodes(service, record, context, excluding=(owner, *leaving))
-    for verdict in evaluate_nodes(service, record, context, usable):
-        if verdict.score > here or (verdict.nodeid == record.home and verdict.score == here):
+    nodes = (nodeid for nodeid in context.online if nodeid != owner and nodeid not in leaving)
+    current, *others = evaluate_nodes(service, record, context, (owner, *nodes))
+    for verdict in list_harmless_moves(current, others):
+        is_home = verdict.nodeid == record.home and verdict.fit.preferences <= current.fit.preferences
+        if verdict.score > here or (is_home and verdict.score == here):
             return verdict.nodeid
     return None
+
+
+def list_harmless_moves(here: NodeVerdict, others: Iterable[NodeVerdict]) -> list[NodeVerdict]:
+    """Return the eligible nodes, best first, to which a service can move without displacing or losing another one."""
+    stranded = set(here.fit.stranded)
+    usable = (v for v in others if v.score and not v.fit.displaces and stranded.issuperset(v.fit.stranded))
+    return sorted(usable, key=lambda verdict: verdict.sort_key)
+
+
+def list_preferred_nodes(
+    service: Service, record: ServiceRecord, context: PlacementContext
+) -> tuple[NodeId, ...]:
+    """Return the nodes that a running service's preferences rank above its own, whether or not they have room."""
+    constraints, owner = build_constraints(service.name, context), record.owner
+    if constraints is None or owner is None or service.clone is not None:
+        return ()
+    if not (rules := get_counts(context).rules.units[service.name].preferences):
+        return ()
+    ranks = constraints.rank_preferences(service.name, rules, (owner, *context.online))
+    members = _find_online_members(service, context)
+    priorities = {} if members is None else members.priorities
+
+    def rank_by_domain(nodeid: NodeId) -> tuple[int, int]:
+        return -_apply_domain_rules(record, nodeid, members, context).score, priorities.get(nodeid, 0)
+
+    better = [
+        n for n in context.online if ranks[n] < ranks[owner] and rank_by_domain(n) <= rank_by_domain(owner)
+    ]
+    return (
+        tuple(sorted(better - constraints.find_unmet_requirements(service.name, better).keys()))
+        if better
+        else ()
+    )
 
 
 def get_placement_order(name: ServiceName, services: Mapping[ServiceName, Service]) -> PlacementOrder:
@@ -219,8 +313,61 @@ def describe_verdict(service: Service, verdict: NodeVerdict, get_occupancy: Call
         get_occupancy().find_conflicting_service(service, verdict.nodeid) if verdict.has_conflict else None
     )
     return verdict.reason.text.format(
-        domain=f'"{service.domain}"', other=other, exclusive=service.name if service.exclusive else other
+        domain=f'"{service.domain}"',
+        other=other,
+        exclusive=service.name if service.exclusive else other,
+        refusal=verdict.fit.refusal,
     )
+
+
+def explain_ranking(
+    service: Service, worse: NodeVerdict, better: NodeVerdict, context: PlacementContext
+) -> str:
+    """Return the constraint that ranks one eligible node below another, or "" if something else decides."""
+    constraints, fit, best = build_constraints(service.name, context), worse.fit, better.fit
+    if constraints is None or not worse.score or not better.score or worse.sort_key < better.sort_key:
+        return ""
+    name = context.names.get(better.nodeid, better.nodeid)
+    if fit.promotion_score != best.promotion_score:
+        return f"its promotion score is {fit.promotion_score}, and that of {name} is {best.promotion_score}"
+    if len(fit.stranded) != len(best.stranded) or fit.displaces != best.displaces:
+        return explain_harm(fit, best)
+    if fit.is_early != best.is_early:
+        return f"what the service must run with is still starting there, and has started on {name}"
+    if (worse.score, worse.priority) != (
+        better.score,
+        better.priority,
+    ) or fit.preferences == best.preferences:
+        return ""
+    return f"the service prefers {constraints.describe_advantage(service.name, best, fit)}"
+
+
+def explain_harm(there: Fit, here: Fit) -> str:
+    """Return what it would cost other services to use one node instead of another, or "" if nothing."""
+    if lost := [name for name in there.stranded if name not in here.stranded]:
+        return f"{lost[0]} must run with the service, and cannot run there"
+    return "another service would have to leave it" if there.displaces else ""
+
+
+def explain_refused_target(
+    service: Service, record: ServiceRecord, target: NodeId, context: PlacementContext
+) -> Reason | None:
+    """Return the constraint that forbids the node which an operator has chosen, if any."""
+    if build_constraints(service.name, context) is None:
+        return None
+    refusal = evaluate_nodes(service, record, context, (target,))[0].fit.refusal
+    return refusal and ReasonCode.TARGET_REFUSED(node=context.names.get(target, target), reason=refusal)
+
+
+def list_refusals(service: Service, record: ServiceRecord, context: PlacementContext) -> str:
+    """Return the constraints that exclude online nodes, each with these nodes, or "" if there are none."""
+    nodes: dict[Reason, list[str]] = {}
+    for verdict in evaluate_nodes(service, record, context, context.online):
+        if verdict.fit.refusal is not None:
+            nodes.setdefault(verdict.fit.refusal, []).append(
+                context.names.get(verdict.nodeid, str(verdict.nodeid))
+            )
+    return "; ".join(f"{reason} ({', '.join(names)})" for reason, names in nodes.items())
 
 
 def explain_no_eligible_node(service: Service, record: ServiceRecord, context: PlacementContext) -> Reason:
@@ -230,6 +377,8 @@ def explain_no_eligible_node(service: Service, record: ServiceRecord, context: P
         if stopped := [context.names.get(n, str(n)) for n in able if n in context.without_manager]:
             return ReasonCode.MANAGERS_STOPPED(nodes=", ".join(stopped))
         return ReasonCode.ALL_DRAINED(nodes=names)
+    if refusals := list_refusals(service, record, context):
+        return ReasonCode.ALL_REFUSED(text=refusals)
     if PlacementReason.EXCLUSIVE in (
         v.reason for v in evaluate_nodes(service, record, context, context.online)
     ):
@@ -283,7 +432,9 @@ def get_counts(context: PlacementContext) -> PlacementCounts:
     """Return the context's cached counts, or compute them."""
     if context.places is not None:
         return context.places
-    empty = PlacementCounts(targets=index_targets(context.services.values()))
+    empty = PlacementCounts(
+        rules=index_rules(context.services, context.names, context.domains, context.capacities)
+    )
     return count_placements(empty, context.records, context.services)
 
 

@@ -9,6 +9,7 @@ from standfast.conf.model import Service
 from standfast.conf.policy_model import Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.record import ServiceRecord, ServiceState
+from standfast.wire.reasons import ReasonCode
 
 RecordLookup = Callable[[ServiceName], ServiceRecord | None]
 
@@ -37,13 +38,22 @@ class Targets(Struct, frozen=True):
         records = [record for name in self.list_instances(service, role) if (record := lookup(name))]
         if role is not Role.SECONDARY:
             return records
-        promoted = {n for r in self.list_records(lookup, service, Role.PRIMARY) for n in r.may_run_on}
+        primaries = self.list_records(lookup, service, Role.PRIMARY)
+        promoted = {r.last_owner if is_stuck(r) else r.owner for r in primaries}
         return [record for record in records if promoted.isdisjoint(record.may_run_on)]
 
     def find_started_nodes(self, lookup: RecordLookup, service: ServiceName, role: Role) -> set[NodeId]:
         """Return the nodes on which the service has finished starting in the role."""
         records = self.list_records(lookup, service, role)
         return {r.owner for r in records if r.owner is not None and r.state in AVAILABLE_STATES}
+
+
+def is_stuck(record: ServiceRecord) -> bool:
+    """Return True if the instance has failed and may remain on its last node until an operator or fencing acts."""
+    if record.owner is not None or record.last_owner not in record.may_run_on:
+        return False
+    is_forced_off = record.state is ServiceState.DISABLED and record.because.code is ReasonCode.STOP_FAILED
+    return record.state is ServiceState.FAILED or is_forced_off
 
 
 def index_targets(instances: Iterable[Service]) -> Targets:

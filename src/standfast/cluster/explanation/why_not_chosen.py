@@ -82,6 +82,8 @@ def _explain_rejection(nodeid: NodeId, choice: _PlacementChoice, context: placem
     if nodeid in intent.tried:
         return "the service failed to start there"
     other, winner = placement.evaluate_nodes(service, record, context, (nodeid, owner))
+    if ranking := placement.explain_ranking(service, other, winner, context):
+        return ranking
     if other.score is placement.Score.ILLEGAL or other.score < winner.score:
         return placement.describe_verdict(service, other, lambda: placement.compute_occupancy(context))
     chosen = context.names.get(owner, str(owner))

@@ -19,8 +19,11 @@ from standfast.services.placement import (
     compute_occupancy,
     describe_verdict,
     evaluate_nodes,
+    explain_harm,
+    explain_ranking,
     find_failback_node,
     is_dependency_met,
+    list_preferred_nodes,
 )
 from standfast.services.record import ServiceRecord, ServiceState, get_migration_target
 from standfast.services.scheduler_context import SchedulerContext
@@ -96,6 +99,14 @@ def _explain_why_not_moved(
     if here not in placement.online:
         return AlternativeNode(name, f"it is still assigned to {owner}")
     other, current = evaluate_nodes(service, record, placement, nodes)
+    if ranking := explain_ranking(service, other, current, placement) or explain_harm(other.fit, current.fit):
+        return AlternativeNode(name, ranking, could=True)
+    if there in list_preferred_nodes(service, record, placement):
+        return AlternativeNode(name, _explain_delayed_preference(record, there, context), could=True)
+    if other.fit != current.fit and explain_ranking(service, current, other, placement):
+        return AlternativeNode(
+            name, f"it ranks above {owner}, but not for a reason that moves a running service", could=True
+        )
     if other.score < current.domain_reason.score:
         return AlternativeNode(name, describe_verdict(service, other, lambda: compute_occupancy(placement)))
     if find_failback_node(service, record, here, placement, context.leaving) == there:
@@ -107,6 +118,17 @@ def _explain_why_not_moved(
     return AlternativeNode(
         name, f"it is as suitable as {owner}, and a running service stays where it is", could=True
     )
+
+
+def _explain_delayed_preference(record: ServiceRecord, there: NodeId, context: SchedulerContext) -> str:
+    """Return why a service has not moved to a node that it prefers."""
+    if record.frozen:
+        return "the service prefers it, but is frozen"
+    if context.locked:
+        return "the service prefers it, but the services are locked"
+    if there in record.passed_over:
+        return "the service prefers it, but after a failure or a manual move it stays until a node joins or leaves"
+    return "the service prefers it, and will move as soon as possible"
 
 
 def _explain_delayed_failback(record: ServiceRecord, owner: str, context: SchedulerContext) -> str:

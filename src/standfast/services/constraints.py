@@ -1,0 +1,323 @@
+"""Evaluates colocation, separation, attribute rules and capacity for `placement.evaluate_nodes`.
+
+See docs/constraints.md for the rules, and `claims` for the terms "claim" and "hold".
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.conf.instances import is_copy, is_primary
+from standfast.conf.policy_model import AttributeRule, Constraint, Relation, Role
+from standfast.ids import NodeId, ServiceName
+from standfast.services.attribute_rules import Rank, describe_condition, rank_value
+from standfast.services.claims import NO_USAGE, get_active_node
+from standfast.services.occupancy import PlacementCounts
+from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.targets import is_stuck
+from standfast.wire.reasons import Reason, ReasonCode
+
+_NO_ATTRIBUTES: Mapping[str, str] = {}
+_IDLE_STATES = frozenset({ServiceState.DISABLED, ServiceState.FAILED})
+
+
+class Fit(Struct, frozen=True):
+    """The result of the constraints for one instance on one node."""
+
+    refusal: Reason | None = None  # the first requirement that the node fails
+    stranded: tuple[ServiceName, ...] = ()  # followers that could not run there
+    displaces: bool = False  # another service would have to leave the node
+    is_early: bool = False  # a leader is still starting there
+    preferences: tuple[Rank, ...] = ()
+    promotion_score: int = 0
+
+
+class Constraints:
+    """Answers questions about the constraints in one state of the cluster."""
+
+    def __init__(self, counts: PlacementCounts, attributes: Mapping[NodeId, Mapping[str, str]]) -> None:
+        self._counts, self._attributes = counts, attributes
+        self._index, self._units = counts.rules, counts.rules.units
+
+    def fit_nodes(self, name: ServiceName, nodes: Sequence[NodeId]) -> dict[NodeId, Fit]:
+        """Evaluate the nodes for placing the instance together with its followers."""
+        unit = self._units[name]
+        refusals = self.find_unmet_requirements(name, nodes)
+        for follower in filter(None, map(self._counts.get_record, unit.followers)):
+            if not self._is_movable(follower.name) and (pinned := self._counts.get_claims(follower)):
+                reason = ReasonCode.HELD_BY_FOLLOWER(service=follower.name)
+                refusals = {nodeid: reason for nodeid in nodes if nodeid not in pinned} | refusals
+        fits = {nodeid: Fit(reason) for nodeid, reason in refusals.items()}
+        nodes = [nodeid for nodeid in nodes if nodeid not in refusals]
+        if not nodes:
+            return fits
+        followers, rivals = self.list_followers(name), self._find_rivals(name)
+        group = {name, *followers}
+        ready = set(nodes).intersection(*map(self._find_started_nodes, unit.leaders))
+        ranks = self.rank_preferences(name, unit.preferences + unit.tie_breakers, nodes)
+        for nodeid in nodes:
+            refusal, displaces = self._find_room(name, nodeid, rivals.get(nodeid, ()), group)
+            fits[nodeid] = Fit(refusal, (), displaces, nodeid not in ready, ranks[nodeid])
+        if followers:
+            self._fit_followers(name, followers, fits)
+        return fits
+
+    def find_unmet_requirements(self, name: ServiceName, nodes: Sequence[NodeId]) -> dict[NodeId, Reason]:
+        """Return the nodes that lack a leader or an attribute that the instance needs to start, with the reason."""
+        unit = self._units[name]
+        refusals: dict[NodeId, Reason] = {}
+        for rule in unit.leaders:
+            hosts = self._find_leader_nodes(rule, name)
+            if others := [n for n in nodes if n not in hosts and n not in refusals]:
+                refusals |= dict.fromkeys(others, ReasonCode.NEEDS_COLOCATION(service=describe_target(rule)))
+        for nodeid in nodes if unit.attributes else ():
+            if nodeid not in refusals and (reason := self._check_attributes(name, nodeid)) is not None:
+                refusals[nodeid] = reason
+        return refusals
+
+    def rank_preferences(
+        self, name: ServiceName, rules: Sequence[Constraint | AttributeRule], nodes: Sequence[NodeId]
+    ) -> dict[NodeId, tuple[Rank, ...]]:
+        """Return each node's rank under each of these preferences."""
+        columns = []
+        for rule in rules:
+            if isinstance(rule, AttributeRule):
+                columns.append([rank_value(rule, self._get_value(rule, n)) for n in nodes])
+            else:
+                hosts = self._find_claimed_nodes(rule, name)
+                avoids = rule.relation is Relation.SEPARATE
+                columns.append([((n in hosts) == avoids, 0) for n in nodes])
+        return (
+            dict(zip(nodes, zip(*columns, strict=True), strict=True)) if rules else dict.fromkeys(nodes, ())
+        )
+
+    def describe_advantage(self, name: ServiceName, better: Fit, worse: Fit) -> str:
+        """Return the first preference in which two nodes differ, as the object of "prefers"."""
+        unit = self._units[name]
+        ranks = zip(unit.preferences + unit.tie_breakers, better.preferences, worse.preferences, strict=True)
+        rule = next(rule for rule, one, other in ranks if one != other)
+        if isinstance(rule, AttributeRule):
+            return describe_condition(rule)
+        return f"a node {'with' if rule.relation is Relation.COLOCATE else 'without'} {describe_target(rule)}"
+
+    def find_violation(self, name: ServiceName, nodeid: NodeId) -> Reason | None:
+        """Return the requirement, other than capacity, for which a running instance must leave its node."""
+        unit = self._units[name]
+        for rule in unit.leaders:
+            if rule.relation is Relation.COLOCATE and not self._may_lead_on(rule, nodeid):
+                return ReasonCode.NEEDS_COLOCATION(service=describe_target(rule))
+        for rival in self._list_separated(name):
+            if self._index.get_order(rival.name) < (
+                unit.position,
+                name,
+            ) and nodeid in self._counts.get_claims(rival):
+                return ReasonCode.NEEDS_SEPARATION(service=rival.name)
+        return self._check_attributes(name, nodeid)
+
+    def find_overflow(self, nodeid: NodeId) -> dict[ServiceName, Reason]:
+        """Return the instances that must leave the node so that the claims fit its capacity, with the reason."""
+        usage, capacity = self._counts.claimed.get(nodeid, NO_USAGE), self._index.capacities.get(nodeid)
+        if capacity is None or all(total <= capacity.get(kind, 0) for kind, total in usage.amounts.items()):
+            return {}
+        used: Counter[str] = Counter()
+        overflow = {}
+        for name in sorted(usage.names, key=lambda n: (self._is_movable(n), self._index.get_order(n))):
+            reason = self.find_violation(name, nodeid) if self._is_on(name, nodeid) else None
+            reason = reason or self._check_capacity(name, nodeid, used)
+            if reason is not None and self._is_movable(name):
+                overflow[name] = reason
+            else:
+                used.update(dict(self._units[name].demand))
+        return overflow
+
+    def list_displaced(self, name: ServiceName, nodeid: NodeId) -> list[ServiceName]:
+        """Return the instances that are in the way of this one, which has just claimed the node."""
+        return [*self._find_rivals(name).get(nodeid, ()), *self.find_overflow(nodeid)]
+
+    def find_blocker(self, name: ServiceName, nodeid: NodeId) -> ServiceName | None:
+        """Return an instance that may still run on the node and must be gone before this one starts there."""
+        for rival in self._list_separated(name):
+            if nodeid in rival.may_run_on:
+                return rival.name
+        held = self._counts.held.get(nodeid, NO_USAGE)
+        if name in held.names or self._check_capacity(name, nodeid, held.amounts) is None:
+            return None
+        staying = self._counts.claimed.get(nodeid, NO_USAGE).names
+        return max(held.names - staying or held.names, key=self._index.get_order, default=name)
+
+    def list_followers(self, name: ServiceName) -> list[ServiceName]:
+        """Return the enabled instances that directly or indirectly require this one's node, in placement order."""
+        found: set[ServiceName] = set()
+        stack = list(self._units[name].followers)
+        while stack:
+            record = self._counts.get_record(stack.pop())
+            if record is None or record.name in found or record.name == name or record.parked:
+                continue
+            if record.state not in _IDLE_STATES and not record.frozen:
+                found.add(record.name)
+                stack += self._units[record.name].followers
+        return sorted(found, key=self._index.get_order)
+
+    def _fit_followers(
+        self, name: ServiceName, followers: list[ServiceName], fits: dict[NodeId, Fit]
+    ) -> None:
+        """Update `fits` by placing the followers, one after another, beside their leader on each eligible node."""
+        group = {name, *followers}
+        placed = {nodeid: [name] for nodeid, fit in fits.items() if fit.refusal is None}
+        for follower in followers:
+            rivals, allowed = self._find_rivals(follower), self._index.confined.get(follower, placed)
+            hosts = self._narrow_to_leaders(follower, set(allowed), group, placed)
+            apart = {rival.name for rival in self._list_separated(follower)}
+            for nodeid, members in placed.items():
+                fit = fits[nodeid]
+                if (
+                    nodeid in hosts
+                    and apart.isdisjoint(members)
+                    and self._check_attributes(follower, nodeid) is None
+                ):
+                    refusal, displaces = self._find_room(
+                        follower, nodeid, rivals.get(nodeid, ()), group, members
+                    )
+                    if refusal is None:
+                        members.append(follower)
+                        fits[nodeid] = replace(fit, displaces=fit.displaces or displaces)
+                        continue
+                if nodeid in allowed or not is_copy(follower):
+                    fits[nodeid] = replace(fit, stranded=(*fit.stranded, follower))
+
+    def _narrow_to_leaders(
+        self,
+        follower: ServiceName,
+        nodes: set[NodeId],
+        group: set[ServiceName],
+        placed: Mapping[NodeId, list[ServiceName]],
+    ) -> set[NodeId]:
+        """Return the nodes that would have all leaders of a follower. A leader without a node may yet go anywhere."""
+        for rule in self._units[follower].leaders:
+            if inside := group.intersection(self._index.targets.list_instances(rule.service, rule.role)):
+                nodes &= {nodeid for nodeid, members in placed.items() if not inside.isdisjoint(members)}
+            else:
+                nodes &= self._find_claimed_nodes(rule, follower) or nodes
+        return nodes
+
+    def _find_room(
+        self,
+        name: ServiceName,
+        nodeid: NodeId,
+        rivals: Collection[ServiceName],
+        group: set[ServiceName],
+        beside: Sequence[ServiceName] = (),
+    ) -> tuple[Reason | None, bool]:
+        """Return why the node's claimants exclude the instance, or else whether it would displace one of them.
+
+        The present claims of `group` do not count; `beside` are its members that are assumed to be on the node.
+        """
+        unit = self._units[name]
+        rivals = [rival for rival in rivals if rival not in group]
+        for rival in rivals:
+            if self._units[rival].position <= unit.position or not self._is_movable(rival):
+                return ReasonCode.NEEDS_SEPARATION(service=rival), False
+        if not unit.demand:
+            return None, bool(rivals)
+        usage = self._counts.claimed.get(nodeid, NO_USAGE)
+        gone = usage.names & group.union(rivals)
+        used = self._add_demands(self._add_demands(usage.amounts, gone, -1), beside, 1)
+        if self._check_capacity(name, nodeid, used) is None:
+            return None, bool(rivals)
+        lesser = [
+            n for n in usage.names - gone if self._units[n].priority > unit.priority and self._is_movable(n)
+        ]
+        return self._check_capacity(name, nodeid, self._add_demands(used, lesser, -1)), True
+
+    def _add_demands(
+        self, amounts: Mapping[str, int], names: Iterable[ServiceName], sign: int
+    ) -> Mapping[str, int]:
+        if not names:
+            return amounts
+        total = dict(amounts)
+        for name in names:
+            for kind, amount in self._units[name].demand:
+                total[kind] = total.get(kind, 0) + sign * amount
+        return total
+
+    def _check_capacity(self, name: ServiceName, nodeid: NodeId, used: Mapping[str, int]) -> Reason | None:
+        for kind, amount in self._units[name].demand:
+            free = self._index.capacities.get(nodeid, {}).get(kind, 0) - used.get(kind, 0)
+            if free < amount:
+                return ReasonCode.NEEDS_CAPACITY(
+                    name=kind, text=format_amount(amount), current=format_amount(max(0, free))
+                )
+        return None
+
+    def _check_attributes(self, name: ServiceName, nodeid: NodeId) -> Reason | None:
+        for rule in self._units[name].attributes:
+            value = self._get_value(rule, nodeid)
+            if rank_value(rule, value)[0]:
+                current = "no value" if value is None else f'"{value}"'
+                return ReasonCode.NEEDS_ATTRIBUTE(text=describe_condition(rule), current=current)
+        return None
+
+    def _get_value(self, rule: AttributeRule, nodeid: NodeId) -> str | None:
+        return self._attributes.get(nodeid, _NO_ATTRIBUTES).get(rule.attribute)
+
+    def _list_records(self, service: ServiceName, role: Role) -> list[ServiceRecord]:
+        return self._index.targets.list_records(self._counts.get_record, service, role)
+
+    def _list_separated(self, name: ServiceName) -> list[ServiceRecord]:
+        return [
+            r for target in self._units[name].apart for r in self._list_records(*target) if r.name != name
+        ]
+
+    def _find_rivals(self, name: ServiceName) -> dict[NodeId, list[ServiceName]]:
+        """Return, by node, the claimants that must not share a node with the instance."""
+        rivals: dict[NodeId, list[ServiceName]] = {}
+        for record in self._list_separated(name):
+            for nodeid in self._counts.get_claims(record):
+                rivals.setdefault(nodeid, []).append(record.name)
+        return rivals
+
+    def _find_started_nodes(self, rule: Constraint) -> set[NodeId | None]:
+        return {
+            r.owner for r in self._list_records(rule.service, rule.role) if r.state is ServiceState.STARTED
+        }
+
+    def _find_leader_nodes(self, rule: Constraint, name: ServiceName) -> set[NodeId | None]:
+        """Return the nodes on which the follower `name` can join the rule's target."""
+        if rule.local and is_primary(name):
+            return self._find_started_nodes(rule)
+        own = self._counts.records.get(name)
+        runs = own is not None and own.owner is not None  # only then can it migrate along with its leader
+        records = self._list_records(rule.service, rule.role)
+        return {get_active_node(r) for r in records if runs or r.state is not ServiceState.MIGRATING}
+
+    def _find_claimed_nodes(self, rule: Constraint, name: ServiceName) -> set[NodeId]:
+        records = self._list_records(rule.service, rule.role)
+        return {nodeid for r in records if r.name != name for nodeid in self._counts.get_claims(r)}
+
+    def _may_lead_on(self, rule: Constraint, nodeid: NodeId) -> bool:
+        """Return True if the target is on the node, or is new and the node has yet to report on it."""
+        records = self._list_records(rule.service, rule.role)
+        return any(nodeid in r.may_run_on and (r.is_new or get_active_node(r) == nodeid) for r in records)
+
+    def _is_on(self, name: ServiceName, nodeid: NodeId) -> bool:
+        record = self._counts.get_record(name)
+        return record is not None and record.owner == nodeid
+
+    def _is_movable(self, name: ServiceName) -> bool:
+        record = self._counts.get_record(name)
+        return record is not None and not record.frozen and not is_stuck(record)
+
+
+def describe_target(rule: Constraint) -> str:
+    """Return the target of a constraint as a noun phrase."""
+    return rule.service if rule.role is Role.ANY else f"a {rule.role.value} of {rule.service}"
+
+
+def format_amount(amount: int) -> str:
+    """Return an amount with the largest of the suffixes M, G and T that expresses it exactly."""
+    for suffix, bits in (("T", 40), ("G", 30), ("M", 20)):
+        if amount and not amount % (1 << bits):
+            return f"{amount >> bits}{suffix}"
+    return str(amount)
