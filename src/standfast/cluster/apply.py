@@ -14,6 +14,7 @@ from standfast.cluster.health_entries import HealthReported, LinksAndMountsRepor
 from standfast.cluster.locks.facts import LockFact, apply_lock_fact
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.replication.releases import (
+    CLONES_SINCE,
     EXCLUSION_SINCE,
     HEALTH_SINCE,
     ROLLOUT_SINCE,
@@ -27,6 +28,7 @@ from standfast.cluster.roles.role_state import (
     updates_roles,
 )
 from standfast.cluster.rollout_state import RolloutReported, apply_rollout_report
+from standfast.cluster.scheduler_input import build_scheduler_context, has_placement_rules
 from standfast.cluster.state import (
     ClusterState,
     FencedRequest,
@@ -57,6 +59,7 @@ from standfast.fencing.results import (
 from standfast.ids import NodeId
 from standfast.services import proposal as service_proposal
 from standfast.services import transitions
+from standfast.services.enforcement import drop_unsafe_starts
 from standfast.services.on_fail import apply_on_fail
 from standfast.services.proposal import ServiceFact, ServiceProposal
 from standfast.services.record import ServiceRecord
@@ -80,17 +83,16 @@ def admit_snapshot_joiners(state: ClusterState, snapshot: entries.Snapshot) -> C
 def apply_decision(state: ClusterState, decision: entries.Decision, coordinator: NodeId) -> ClusterState:
     """Apply the proposals of a coordinator's decision in order."""
     state = _advance_clock(state, decision.now_ms, decision.wall_s)
-    if len(decision.proposals) > 1:
-        placements = [
-            proposal
-            for proposal in decision.proposals
-            if isinstance(proposal, service_proposal.Start | service_proposal.KeepPlacement)
-        ]
-        if len(placements) == len(decision.proposals):
-            return _apply_placements(state, placements)
+    steps: list[ServiceProposal] = []
     for proposal in decision.proposals:
-        state = _apply_proposal(state, proposal, coordinator, decision.view_id)
-    return state
+        if isinstance(proposal, ServiceProposal):
+            steps.append(proposal)
+        else:
+            state = _apply_proposal(
+                _apply_service_steps(state, steps), proposal, coordinator, decision.view_id
+            )
+            steps = []
+    return _apply_service_steps(state, steps)
 
 
 @updates_roles
@@ -258,6 +260,19 @@ def _apply_proposal(
             return finish_request(state, proposal.request, Code.SUCCESS)
         case _:
             return _apply_service_proposal(state, proposal)
+
+
+def _apply_service_steps(state: ClusterState, steps: list[ServiceProposal]) -> ClusterState:
+    """Apply consecutive proposals for services, except starts that would now break a constraint."""
+    starts = any(isinstance(step, service_proposal.Start | service_proposal.Migrate) for step in steps)
+    if starts and state.protocol >= CLONES_SINCE and has_placement_rules(state.config):
+        steps = list(drop_unsafe_starts(steps, build_scheduler_context(state, state.now_ms).placement))
+    placements = [s for s in steps if isinstance(s, service_proposal.Start | service_proposal.KeepPlacement)]
+    if len(placements) == len(steps) > 1:
+        return _apply_placements(state, placements)
+    for step in steps:
+        state = _apply_service_proposal(state, step)
+    return state
 
 
 def _apply_placements(

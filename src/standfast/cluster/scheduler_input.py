@@ -15,12 +15,15 @@ from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import Store
 from standfast.conf.model import Cluster
 from standfast.fencing.requested_fencing import is_fence_request_active
+from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import (
     index_instances,
 )
 from standfast.services.pending_services import prepare_scheduler_context
 from standfast.services.placement import PlacementContext, cache_placement_counts
+from standfast.services.promotion_score import index_score_attributes
 from standfast.services.proposal import ServiceRequest
+from standfast.services.rule_index import index_rules
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.wire.attributes import NodeAttribute
 
@@ -66,16 +69,27 @@ def build_scheduler_context(state: ClusterState, now_ms: int) -> SchedulerContex
     )
 
 
+def has_placement_rules(config: Cluster) -> bool:
+    """Return True if the configuration has clones, constraints or demands."""
+    context = _index_configuration(config)
+    return bool(index_rules(context.services, context.names, context.domains, context.capacities).units)
+
+
 def _build_placement_context(state: ClusterState) -> PlacementContext:
     """Return the parts of the placement context that depend only on the configuration and the attributes."""
-    config = state.config
+    return replace(_index_configuration(state.config), attributes=build_placement_attributes(state, {}))
+
+
+@cache_by_identity
+def _index_configuration(config: Cluster) -> PlacementContext:
     return PlacementContext(
         online=(),
         names={n.nodeid: n.name for n in config.nodes},
         domains={d.name: d for d in config.rm.domains},
         services=index_instances(config),
         records=(),
-        attributes=build_placement_attributes(state, {}),
+        capacities={n.nodeid: n.capacity for n in config.nodes},
+        score_attributes=index_score_attributes(config.rm),
     )
 
 

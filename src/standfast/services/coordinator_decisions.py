@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
+from standfast.services.enforcement import Enforcer, explain_eviction, propose_preferred_move
 from standfast.services.failed_stop import is_failed_stop_resolved, recover_failed_stop
 from standfast.services.migration import (
     get_request_result,
@@ -72,13 +73,14 @@ def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
         context = prepare_scheduler_context(context)
     assert context.overview is not None
     assert context.placement.places is not None
-    if not context.overview.open and not context.requests:
+    enforcer = Enforcer(context.placement) if context.placement.places.rules.units else None
+    if not context.overview.open and not context.requests and enforcer is None:
         return ()
     proposals: list[ServiceProposal] = []
     records, services = context.placement.places.records, context.placement.services
     batch_size = max(MIN_BATCH_SIZE, len(records) // DECISIONS_MAX)
     asked = {request.service for request in context.requests if request.service in records}
-    for name in _iter_pending_services(context.overview, asked):
+    for name in _iter_pending_services(context.overview, asked, enforcer):
         record, service = records[name], services.get(name)
         head = _find_next_request(record, context.requests)
         proposal = decide_next_step(record, service, head, context)
@@ -98,20 +100,23 @@ def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
         ):
             # A placement chosen while a node is about to rejoin is evaluated again once that node is back.
             proposal = replace(proposal, seen=record.evaluate - int(context.returning))
-        if proposal is not None:
+        if enforcer is not None:
+            steps, context = enforcer.review(record, proposal, context)
+            proposals += steps
+        elif proposal is not None:
             proposals.append(proposal)
             if isinstance(proposal, Start | Migrate) or (
                 isinstance(proposal, Stop) and get_drain_target(proposal.intent)
             ):
                 context = _count_proposed_placement(context, proposal)
-        if len(proposals) == batch_size:
+        if len(proposals) >= batch_size:
             break
     proposals.extend(reject_unknown_services(context.requests, records))
     return tuple(proposals)
 
 
 def _iter_pending_services(
-    pending_index: PendingServiceIndex, asked: set[ServiceName]
+    pending_index: PendingServiceIndex, asked: set[ServiceName], enforcer: Enforcer | None
 ) -> Iterator[ServiceName]:
     """Yield the services that may need a decision, in order; lazily, since most may not fit in this batch."""
     sort_keys = (
@@ -119,7 +124,7 @@ def _iter_pending_services(
         if asked
         else pending_index.open
     )
-    for (_, name), _ in groupby(sort_keys):
+    for (_, name), _ in groupby(sort_keys if enforcer is None else enforcer.add_displaced(sort_keys)):
         yield name
 
 
@@ -247,7 +252,7 @@ def _decide_started(
         )
         can_start = isinstance(step, Migrate) or is_dependency_met(service, context.placement)
         return step if can_start else None
-    return None
+    return None if service is None else propose_preferred_move(record, service, context)
 
 
 def _stop_after_failed_migration(
@@ -283,6 +288,8 @@ def _reason_to_stop(
         return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.OWNER_DRAINED()
     if unmet := find_unmet_dependency(service, context.placement, hard_only=True):
         return Intent(goal=Goal.RECONFIGURE, origin=owner), ReasonCode.DEPENDENCY_DOWN(service=str(unmet))
+    if because := explain_eviction(service.name, owner, context.placement):
+        return Intent(goal=Goal.RELOCATE, origin=owner), because
     return None
 
 

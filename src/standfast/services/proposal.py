@@ -126,6 +126,7 @@ class KeepPlacement(Struct, frozen=True, tag="Evaluated", kw_only=True):
     generation: int
     because: Reason
     seen: int = 0
+    passed_over: tuple[NodeId, ...] = ()
 
 
 ServiceProposal = (

@@ -111,6 +111,9 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     evaluate: int = 0  # number of events since the last search for a better node
     # The node from which the service was drained; the service returns once, if that node scores no worse.
     home: NodeId | None = None
+    passed_over: tuple[
+        NodeId, ...
+    ] = ()  # preferred nodes where it failed, or that an operator did not choose
     failures_ms: tuple[int, ...] = ()  # recent recoveries, for max_restarts
     definition: int = 0
     running_definition: int = 0

@@ -8,6 +8,7 @@ from standfast.conf.model import Recovery, Service
 from standfast.ids import NodeId
 from standfast.services.operator_advice import format_clusvcadm_command
 from standfast.services.placement import (
+    build_constraints,
     evaluate_nodes,
     explain_no_eligible_node,
     explain_unmet_dependency,
@@ -126,7 +127,8 @@ def _start_on_best_node(
             intent = replace(intent, last_resort=True)
     if chosen is None:
         text = _explain_no_candidate(service, record, intent, context)
-        return abandon_start(record, context.now_ms, Code.FAIL, text)
+        is_waiting = not intent.tried and build_constraints(record.name, context.placement) is not None
+        return abandon_start(record, None if is_waiting else context.now_ms, Code.FAIL, text)
     code = _START_REASONS.get(intent.goal) or partial(ReasonCode.START_AFTER_STOP, goal=intent.goal.value)
     return Start(
         service=record.name,

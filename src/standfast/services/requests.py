@@ -16,10 +16,13 @@ from standfast.services.operator_advice import (
 from standfast.services.placement import (
     PlacementContext,
     Score,
+    build_constraints,
     evaluate_nodes,
     explain_no_eligible_node,
+    explain_refused_target,
     explain_unmet_dependency,
     is_dependency_met,
+    list_refusals,
     rank_candidate_nodes,
 )
 from standfast.services.proposal import (
@@ -101,6 +104,12 @@ def handle_service_request(
             if request.target in context.without_manager:
                 text = ReasonCode.TARGET_MANAGER_STOPPED(node=name)
             return answer_request(request, Code.DOMAIN, text)
+        if (
+            request.target is not None
+            and _would_start(record, request.operation)
+            and (refusal := explain_refused_target(service, record, request.target, context))
+        ):
+            return answer_request(request, Code.DEPEND, refusal, record.owner)
     match request.operation:
         case Operation.ENABLE:
             return _decide_enable(record, service, request, context, restrictions)
@@ -149,7 +158,7 @@ def _decide_enable(
         (verdict,) = evaluate_nodes(service, record, context, (target,))
         if verdict.domain_reason.score is Score.ILLEGAL:
             return answer_request(request, Code.FAIL, ReasonCode.TARGET_OUTSIDE_DOMAIN(domain=service.domain))
-    elif not request.by_domain:
+    elif not request.by_domain and build_constraints(record.name, context) is None:
         target = request.asked_by
     return _propose_start(
         record, service, request, context, Intent(goal=Goal.START, request=request.id, target=target)
@@ -184,13 +193,21 @@ def _decide_relocate(
         service, record, context, excluding=(record.owner,) if record.owner is not None else ()
     ):
         # Differs from rgmanager: nothing is stopped when no other node could take it; the answer is the same.
-        return answer_request(request, Code.RELOCATE_FAILED, ReasonCode.NO_OTHER_NODE(), record.owner)
+        return _reject_move(record, service, request, context)
     return Stop(
         service=record.name,
         generation=record.generation,
         intent=Intent(goal=Goal.RELOCATE, request=request.id, target=target, origin=record.owner),
         because=ReasonCode.REQUESTED(operation=Operation.RELOCATE.value),
     )
+
+
+def _reject_move(
+    record: ServiceRecord, service: Service, request: ServiceRequest, context: PlacementContext
+) -> Answer:
+    refusals = list_refusals(service, record, context)
+    text = ReasonCode.OTHERS_REFUSED(text=refusals) if refusals else ReasonCode.NO_OTHER_NODE()
+    return answer_request(request, Code.RELOCATE_FAILED, text, record.owner)
 
 
 def _decide_restart(
@@ -231,7 +248,7 @@ def _decide_migrate(
     if target is None:
         target = next(iter(rank_candidate_nodes(service, record, context, excluding=record.may_run_on)), None)
     if target is None:
-        return answer_request(request, Code.RELOCATE_FAILED, ReasonCode.NO_OTHER_NODE(), record.owner)
+        return _reject_move(record, service, request, context)
     if target not in context.online:
         return answer_request(request, Code.NODE_DEAD, ReasonCode.TARGET_OFFLINE())
     (verdict,) = evaluate_nodes(service, record, context, (target,))

@@ -107,7 +107,9 @@ def apply_service_proposal(
             return None
         case service_proposal.KeepPlacement():
             rest = record.evaluate - proposal.seen
-            return replace(record, evaluate=rest, home=record.home if rest else None)
+            return replace(
+                record, evaluate=rest, home=record.home if rest else None, passed_over=proposal.passed_over
+            )
         case _:
             assert_never(proposal)
 

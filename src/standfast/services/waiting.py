@@ -1,12 +1,16 @@
 """Explains what a stopped service is waiting for and what an operator can do about it."""
 
+from standfast.services.coordinator_decisions import decide_next_step
+from standfast.services.enforcement import find_start_obstacle
 from standfast.services.operator_advice import explain_blocked_start, format_clusvcadm_command
 from standfast.services.placement import (
+    build_constraints,
     explain_no_eligible_node,
     explain_unmet_dependency,
     is_dependency_met,
     rank_candidate_nodes,
 )
+from standfast.services.proposal import Start
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 
@@ -15,6 +19,11 @@ def explain_stopped_service(record: ServiceRecord, context: SchedulerContext) ->
     """Return what a stopped service is waiting for, or "" if it is not stopped or is about to start."""
     placement = context.placement
     service = placement.services.get(record.name)
+    if record.owner is None and build_constraints(record.name, placement) is not None:
+        head = next((r for r in context.requests if r.service == record.name and record.intent is None), None)
+        step = decide_next_step(record, service, head, context)
+        if isinstance(step, Start) and (obstacle := find_start_obstacle(record.name, step.owner, placement)):
+            return str(obstacle)
     if record.state is not ServiceState.STOPPED or record.intent is not None or service is None:
         return ""
     if record.parked:

@@ -130,6 +130,21 @@ class ReasonCode(Enum):
     ALL_OFFLINE = "no node that could run it is online"
     NO_OTHER_NODE = "no other node can run it"
 
+    # Constraints
+    NEEDS_ATTRIBUTE = "the service requires {text}, and the node has {current}"
+    NEEDS_COLOCATION = "the service must share a node with {service}"
+    NEEDS_SEPARATION = "the service must not share a node with {service}"
+    NEEDS_CAPACITY = "the service needs {name} {text}, and the node has {current} free"
+    HELD_BY_FOLLOWER = "the service must stay with {service}, which is frozen or failed"
+    NO_PROMOTION_SCORE = "the copy has no promotion score"
+    NEGATIVE_PROMOTION_SCORE = "the copy has the negative promotion score {current}"
+    ALL_REFUSED = "no node meets its requirements: {text}"
+    OTHERS_REFUSED = "no other node meets its requirements: {text}"
+    TARGET_REFUSED = "it cannot run on {node}: {reason}"
+    MUST_LEAVE = "it cannot stay on {node}: {reason}"
+    PREFERRED_NODE = "it moves to {node} because it prefers {text}"
+    AWAITS_DEPARTURE = "it waits until {service} has left {node}"
+
     # Answers to requests for a service
     NO_SUCH_SERVICE = "no such service"
     NOT_CONFIGURED = 'no service "{name}" is configured'
