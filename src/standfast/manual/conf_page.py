@@ -8,8 +8,9 @@ from collections.abc import Iterable, Iterator
 from standfast.conf.example import EXAMPLE
 from standfast.conf.grammar import CIPHERS, HASHES, SHAPES, AttributeSchema, AttributeType
 from standfast.conf.settings_without_effect import OBSOLETE, UNIMPLEMENTED
+from standfast.console.composer.element_help import ElementDescription
 from standfast.manual import roff
-from standfast.manual.conf_elements import ELEMENTS, LEGACY_NETWORK_SETTINGS, ElementDescription
+from standfast.manual.conf_elements import ELEMENTS, LEGACY_NETWORK_SETTINGS
 
 NAME = "cluster.conf"
 SECTION = 5

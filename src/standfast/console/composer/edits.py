@@ -20,7 +20,7 @@ from standfast.conf.edit.splice import (
 from standfast.conf.parse import parse
 from standfast.conf.redact import is_secret, redact_value
 from standfast.conf.resource_manager import SECTIONS
-from standfast.conf.service_elements import GROUPS
+from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS, list_service_elements
 from standfast.console.composer.element_paths import (
     LocatedElement,
     get_display_name,
@@ -53,6 +53,13 @@ def add_element(
 ) -> str:
     """Add an element below the sections `path` of the element `into`, creating missing sections."""
     child = Element(name=kind, attributes=tuple((name, value) for name, value in values.items() if value))
+    if kind == CLONE:  # the name belongs to the service inside
+        service = Element(name="service", attributes=(("name", values.get("name", "")),))
+        child = Element(
+            name=kind,
+            attributes=tuple(pair for pair in child.attributes if pair[0] != "name"),
+            children=(service,),
+        )
     splice = added_child(Draft(FILE, document), locate_element(document, into).element, path, child)
     return apply_splices(document.text, (splice,))
 
@@ -93,6 +100,8 @@ def remove_element(document: Document, place: str) -> str:
             f"{describe_element(found.element)} is still used by {users}; remove those references first",
             code="part-used",
         )
+    if found.parent.name == CLONE:
+        found = locate_element(document, found.parent_path)
     return apply_splices(document.text, (remove_child(document, found.parent, found.element),))
 
 
@@ -107,7 +116,7 @@ def list_move_directions(found: LocatedElement, top: str) -> frozenset[MoveDirec
         for way, is_open in (
             (MoveDirection.UP, number > 0),
             (MoveDirection.DOWN, number + 1 < len(siblings)),
-            (MoveDirection.IN, number > 0),
+            (MoveDirection.IN, number > 0 and found.element.name not in RULE_ELEMENTS),
             (MoveDirection.OUT, found.parent_path != top),
         )
         if is_open
@@ -157,10 +166,15 @@ def _apply_move(document: Document, found: LocatedElement, into: Element, after:
 
 
 def _list_movable_siblings(found: LocatedElement) -> tuple[LocatedElement, ...]:
-    """Return the siblings that can be reordered, which excludes sections and <action> elements."""
+    """Return the siblings that can be reordered, which are other rules for a rule, and never sections or actions."""
     around = iter_located_children(found.parent, found.parent_path)
     fixed = SECTIONS if found.parent.name == "rm" else frozenset({"action"})
-    return tuple(one for one in around if one.element.name not in fixed)
+    is_rule = found.element.name in RULE_ELEMENTS
+    return tuple(
+        one
+        for one in around
+        if one.element.name not in fixed and (one.element.name in RULE_ELEMENTS) == is_rule
+    )
 
 
 def _find_sibling_index(siblings: tuple[LocatedElement, ...], found: LocatedElement) -> int | None:
@@ -170,7 +184,11 @@ def _find_sibling_index(siblings: tuple[LocatedElement, ...], found: LocatedElem
 def may_be_shared(found: LocatedElement) -> bool:
     """Whether the element is a resource within a service's tree."""
     is_in_tree = found.place.count("/") > 1 and found.parent.name != "resources"
-    return is_in_tree and found.place.startswith("rm:") and found.element.name not in {*GROUPS, _ACTION}
+    return (
+        is_in_tree
+        and found.place.startswith("rm:")
+        and found.element.name not in {*GROUPS, *RULE_ELEMENTS, _ACTION}
+    )
 
 
 def share_resource(document: Document, place: str) -> str:
@@ -206,7 +224,7 @@ def inline_shared_resource(document: Document, place: str) -> str:
     if not known:
         raise ConflictError(f"{describe_element(element)} is no longer a shared resource", code="part-gone")
     shared, section = known[0]
-    services = (group for rm in document.root.elements("rm") for group in rm.elements(*GROUPS))
+    services = list_service_elements(document.root)
     uses = [
         one
         for group in services

@@ -9,6 +9,7 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from standfast.conf.document import Document, Element
+from standfast.conf.service_elements import CLONE, RULE_ELEMENTS
 from standfast.console.http_errors import ConflictError
 
 _NAMES = ("name", "ref", "address", "addr", "linknumber", "subsys")
@@ -29,6 +30,10 @@ class LocatedElement(Struct, frozen=True):
 
 def get_display_name(element: Element) -> str:
     """Return an element's display name, or "" if it has none."""
+    if element.name == CLONE:
+        return get_display_name(element.get_section("service"))
+    if element.name in {*RULE_ELEMENTS, "healthcheck"}:
+        return element.get("service") or element.get("attribute") or ""
     return next((value for name in _NAMES if (value := element.get(name))), "")
 
 
@@ -40,6 +45,13 @@ def iter_located_children(element: Element, place: str) -> Iterator[LocatedEleme
         seen[own] = seen.get(own, 0) + 1
         word = own if seen[own] == 1 else f"{own};{seen[own]}"
         yield LocatedElement(f"{place}/{word}" if place else word, child, element)
+
+
+def get_service_path(place: str) -> str:
+    """Return the path of the top-level service that contains a place, or that the clone at this place contains."""
+    steps = place.split("/")[:2]
+    kind, _, name = steps[-1].partition(":")
+    return "/".join([*steps, f"service:{name}"] if kind == CLONE else steps)
 
 
 def iter_descendants(element: Element, place: str = "") -> Iterator[LocatedElement]:

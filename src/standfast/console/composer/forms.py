@@ -15,7 +15,7 @@ from standfast.conf.fencing.fence_agent_quirks import is_fabric_fencing, needs_u
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, normalize_option_name
 from standfast.conf.machine import NO_MACHINE_FACTS
 from standfast.conf.parse import parse
-from standfast.conf.service_elements import GROUPS
+from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer.domains import (
     KIND as DOMAIN,
 )
@@ -35,7 +35,7 @@ from standfast.console.composer.fence_forms import (
     find_fence_device,
 )
 from standfast.console.composer.fields import Field, apply_submitted_values, validate_fields
-from standfast.console.composer.other_parts import build_element_form, explain_ignored_element
+from standfast.console.composer.other_parts import build_element_form, explain_element
 from standfast.console.composer.references import describe_element
 from standfast.console.composer.resource_forms import build_reference_form, build_resource_form
 from standfast.console.composer.settings import Section, build_settings_form, find_section, set_settings
@@ -44,9 +44,9 @@ from standfast.resources.builtin import BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS
 
 SETTINGS = "settings"
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")  # of an element or attribute that is new
-_IN_TREE = ("rm:/service:", "rm:/vm:", "rm:/resources:")
+_IN_TREE = ("rm:/service:", "rm:/vm:", "rm:/clone:", "rm:/resources:")
 _SECTIONS = {
-    **dict.fromkeys(GROUPS, ("rm",)),
+    **dict.fromkeys((*GROUPS, CLONE), ("rm",)),
     DOMAIN: ("rm", "failoverdomains"),
     "fencedevice": ("fencedevices",),
     "method": ("fence",),
@@ -113,7 +113,11 @@ def build_metadata_query(subject: FormTarget) -> AgentMetadataQuery | None:
     """Return the agent metadata query that a form requires, or None."""
     if subject.kind in {"fencedevice", "device"}:
         return AgentMetadataQuery(subject.agent, True) if subject.agent else None
-    if subject.kind in {DOMAIN, "method", "action"} or subject.section == SETTINGS or subject.ref:
+    if (
+        subject.kind in {DOMAIN, "method", "action", CLONE, *RULE_ELEMENTS}
+        or subject.section == SETTINGS
+        or subject.ref
+    ):
         return None
     is_resource = subject.section == "resources" or (subject.place or subject.into).startswith(_IN_TREE)
     return (
@@ -168,7 +172,7 @@ def build_form(document: Document, subject: FormTarget, said: AgentMetadata | No
             about = "All devices of a method must succeed; if one fails, the next method is tried"
             fields = (replace(name, value=value),)
         case kind if _is_non_resource(subject, around):
-            about = explain_ignored_element(kind, around)
+            about = explain_element(kind, around)
             fields = build_element_form(kind, around, element)
         case kind:
             agent = said or BUILTIN_AGENTS.get(kind.lower())
@@ -241,11 +245,11 @@ def _get_section_path(subject: FormTarget) -> tuple[str, ...]:
 
 
 def _is_non_resource(subject: FormTarget, around: str) -> bool:
-    """Whether a part is neither a service nor in one, nor a shared resource."""
+    """Whether an element is neither a service nor a resource."""
     is_group = subject.kind in GROUPS and around in {"rm", "cluster"}
     above = (subject.place or subject.into).split("/")[1:2]
-    return not (
-        is_group or subject.section or (above and above[0].partition(":")[0] in {*GROUPS, "resources"})
+    return subject.kind in {CLONE, *RULE_ELEMENTS} or not (
+        is_group or subject.section or (above and above[0].partition(":")[0] in {*GROUPS, CLONE, "resources"})
     )
 
 

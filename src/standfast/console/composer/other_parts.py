@@ -11,15 +11,18 @@ from msgspec.structs import replace
 from standfast.conf.document import Document, Element
 from standfast.conf.grammar import SHAPES, get_grammar_key
 from standfast.conf.redact import redact_arguments
-from standfast.conf.service_elements import GROUPS
+from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.conf.settings_without_effect import OBSOLETE, UNIMPLEMENTED
+from standfast.console.composer.element_help import POLICY_ELEMENTS
 from standfast.console.composer.element_paths import LocatedElement, get_display_name, iter_located_children
 from standfast.console.composer.fields import Field, build_field_from_rule, populate_fields
 from standfast.console.composer.settings import find_section
 from standfast.resources.builtin import BUILTIN_AGENTS
 
 DEFAULTS = "resource-defaults"
-_ELSEWHERE = frozenset({*GROUPS, "resources", "failoverdomains", "fencedevices", "fence", "unfence"})
+_ELSEWHERE = frozenset(
+    {*GROUPS, CLONE, *RULE_ELEMENTS, "resources", "failoverdomains", "fencedevices", "fence", "unfence"}
+)
 _ABOUT = {
     "clusternode/name": "Host name of the node",
     "clusternode/nodeid": "Unique node id",
@@ -62,7 +65,10 @@ def build_element_form(kind: str, parent: str, element: Element | None) -> tuple
         agent = BUILTIN_AGENTS.get(kind.lower())
         known = tuple(Field(name=one.name, about=one.shortdesc) for one in agent.parameters) if agent else ()
         return populate_fields(known, element, kind)
-    shape = SHAPES.get(_get_element_grammar_key(kind, parent))
+    key = _get_element_grammar_key(kind, parent)
+    if key in POLICY_ELEMENTS:
+        return populate_fields(_build_policy_fields(key, element), element, kind)
+    shape = SHAPES.get(key)
     fields = tuple(
         replace(
             build_field_from_rule(name, rule),
@@ -75,9 +81,25 @@ def build_element_form(kind: str, parent: str, element: Element | None) -> tuple
     return populate_fields(fields, element, kind)
 
 
-def explain_ignored_element(kind: str, parent: str) -> str:
-    """Return why a part has no effect, if that is so."""
-    why = _get_ignored_reason(_get_element_grammar_key(kind, parent))
+def _build_policy_fields(key: str, element: Element | None) -> Iterator[Field]:
+    if key == "rm/clone" and element is None:
+        yield Field(name="name", about="The name of the new service", is_required=True)
+    if SHAPES[key].is_open:
+        names = ("cpu", "memory", *dict(element.attributes if element else ()))
+        yield from (Field(name=name, about="An amount, such as 2 or 4G") for name in names)
+    for name, (about, default) in POLICY_ELEMENTS[key].attributes.items():
+        field = build_field_from_rule(name, SHAPES[key].attributes[name])
+        yield replace(
+            field, about=about, default=default, is_required=name in {"name", "value", "service", "attribute"}
+        )
+
+
+def explain_element(kind: str, parent: str) -> str:
+    """Return what an element does or why it has no effect, or "" if there is no such text."""
+    key = _get_element_grammar_key(kind, parent)
+    if key in POLICY_ELEMENTS:
+        return POLICY_ELEMENTS[key].about
+    why = _get_ignored_reason(key)
     return f"Ignored: {why}" if why else ""
 
 
@@ -121,6 +143,7 @@ def _list_allowed_children(kind: str) -> Iterator[str]:
 
 
 def _get_element_grammar_key(kind: str, parent: str) -> str:
+    parent = "service" if kind in RULE_ELEMENTS else "rm" if kind == CLONE else parent
     return get_grammar_key(kind if parent == "cluster" else f"{parent}/{kind}")
 
 

@@ -8,7 +8,8 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 
 from standfast.conf.document import Document, Element
-from standfast.conf.service_elements import GROUPS
+from standfast.conf.service_attributes import parse_dependency
+from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer.element_paths import LocatedElement, get_display_name, iter_descendants
 
 _KINDS = {"fencedevice": "fence device", "failoverdomain": "failover domain", "clusternode": "node"}
@@ -62,10 +63,11 @@ def _iter_references(document: Document, thing: Element, section: str) -> Iterat
                 yield Reference(element, "name", element.get("name") or "", by)
         elif section == "resources" and element.name == kind and element.get("ref") == name:
             yield Reference(element, "ref", name, by)
-        elif kind in GROUPS and element.name in GROUPS and section == "rm":
-            needed = element.get("depend") or ""
-            if needed in {name, f"{kind}:{name}"}:
-                yield Reference(element, "depend", needed, by)
+        elif kind in GROUPS and element.name in {*GROUPS, *RULE_ELEMENTS} and section in {"rm", CLONE}:
+            key = "depend" if element.name in GROUPS else "service"
+            needed = element.get(key) or ""
+            if parse_dependency(needed) == f"{kind}:{name}":
+                yield Reference(element, key, needed.strip(), by)
 
 
 def _iter_elements_with_owners(root: Element) -> Iterator[tuple[LocatedElement, str]]:

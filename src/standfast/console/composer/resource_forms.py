@@ -12,7 +12,7 @@ from standfast.conf.edit.amend import find_elements
 from standfast.conf.grammar import TEXT
 from standfast.conf.resource_manager import SERVICE as SERVICE_SHAPE
 from standfast.conf.service_attributes import NO_EFFECT
-from standfast.conf.service_elements import GROUPS
+from standfast.conf.service_elements import GROUPS, list_service_elements
 from standfast.console.composer.element_paths import get_display_name
 from standfast.console.composer.fields import FLAG, Choice, Field, build_field_from_rule, populate_fields
 from standfast.resources.agent import AgentMetadata, Parameter
@@ -167,7 +167,7 @@ def _list_reference_choices(document: Document, kind: str, name: str) -> tuple[C
         domains = find_elements(document.root, "rm", "failoverdomains", "failoverdomain")
         return tuple((label, label) for domain in domains if (label := get_display_name(domain)))
     if name == "depend":
-        groups = (group for rm in document.root.elements("rm") for group in rm.elements(*GROUPS))
+        groups = list_service_elements(document.root)
         return tuple((f"{group.name}:{get_display_name(group)}",) * 2 for group in groups)
     return None
 

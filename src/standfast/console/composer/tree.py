@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from standfast.conf.document import Document
 from standfast.conf.redact import redact_arguments
-from standfast.conf.service_elements import GROUPS
+from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer.edits import MoveDirection, list_move_directions
 from standfast.console.composer.element_paths import (
     LocatedElement,
@@ -34,6 +34,8 @@ class ResourceRow(Struct, frozen=True, kw_only=True):
     is_shared: bool = False
     ways: frozenset[MoveDirection] = frozenset()
     rows: tuple["ResourceRow", ...] = ()
+    rules: tuple["ResourceRow", ...] = ()
+    clone: "ResourceRow | None" = None  # the <clone> around a service
 
     @property
     def name(self) -> str:
@@ -50,7 +52,13 @@ def list_resource_groups(document: Document) -> tuple[ResourceRow, ...]:
     """Return all services and virtual machines, each without its resources."""
     rms = (found for found in iter_located_children(document.root, "") if found.element.name == "rm")
     found = (
-        one for rm in rms for one in iter_located_children(rm.element, rm.place) if one.element.name in GROUPS
+        one
+        for rm in rms
+        for child in iter_located_children(rm.element, rm.place)
+        for one in (
+            iter_located_children(child.element, child.place) if child.element.name == CLONE else [child]
+        )
+        if one.element.name in GROUPS
     )
     return tuple(_build_row(one, one.place) for one in found)
 
@@ -88,6 +96,11 @@ def _build_row(found: LocatedElement, top: str) -> ResourceRow:
         for name, value in redact_arguments(element.attributes, element.name)
         if value != label and value
     ]
+    rows = [_build_row(one, top) for one in iter_located_children(element, found.place)]
+    clone = None
+    if found.parent.name == CLONE:
+        settings = tuple(f"{name} {value}" for name, value in found.parent.attributes)
+        clone = ResourceRow(place=found.parent_path, kind=CLONE, label=label, about="", attributes=settings)
     return ResourceRow(
         place=found.place,
         kind=element.name,
@@ -98,5 +111,7 @@ def _build_row(found: LocatedElement, top: str) -> ResourceRow:
         ways=frozenset()
         if found.place == top or element.name == ACTION
         else list_move_directions(found, top),
-        rows=tuple(_build_row(one, top) for one in iter_located_children(element, found.place)),
+        rows=tuple(row for row in rows if row.kind not in RULE_ELEMENTS),
+        rules=tuple(row for row in rows if row.kind in RULE_ELEMENTS),
+        clone=clone,
     )

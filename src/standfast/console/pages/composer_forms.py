@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from starlette.responses import Response
 
 from standfast.conf.document import Document, Element
-from standfast.conf.service_elements import GROUPS
+from standfast.conf.service_elements import CLONE, GROUPS
 from standfast.console.composer import forms
 from standfast.console.composer.domains import KIND as DOMAIN
 from standfast.console.composer.domains import MEMBER, PRIORITY
@@ -133,13 +133,13 @@ def _build_return_url(
         return build_editor_url(visit, FENCING)
     if subject.kind == DOMAIN:
         return build_editor_url(visit, DOMAINS)
-    if subject.kind in GROUPS:
+    if subject.kind in GROUPS or (subject.kind == CLONE and not subject.place):
         name = typed.get("name", "")
         own = next(
             (
                 one.place
                 for one in list_resource_groups(document)
-                if (one.kind, one.label) == (subject.kind, name)
+                if one.label == name and subject.kind in {one.kind, one.clone and CLONE}
             ),
             "",
         )

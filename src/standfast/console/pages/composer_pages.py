@@ -8,11 +8,16 @@ from urllib.parse import urlencode
 from starlette.responses import Response
 
 from standfast.conf.document import Document
-from standfast.conf.service_elements import GROUPS
+from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer import tree
 from standfast.console.composer.domains import list_member_choices
 from standfast.console.composer.edits import MoveDirection, move_element, move_element_to, remove_element
-from standfast.console.composer.element_paths import get_display_name, iter_descendants, locate_element
+from standfast.console.composer.element_paths import (
+    get_display_name,
+    get_service_path,
+    iter_descendants,
+    locate_element,
+)
 from standfast.console.composer.fencing_overview import list_fence_devices, list_node_fence_configs
 from standfast.console.composer.other_parts import list_other_elements
 from standfast.console.composer.references import describe_element
@@ -50,7 +55,7 @@ async def show_service(visit: RequestContext) -> Response:
     """Show one service with the tree of its resources."""
     draft = await load_draft(visit)
     document = draft.document
-    place = visit.request.query_params.get("at", "")
+    place = get_service_path(visit.request.query_params.get("at", ""))
     if all(one.place != place for one in tree.list_resource_groups(document)):  # this user has removed it
         return await show_services(visit)
     root = tree.build_resource_tree(document, place)
@@ -60,6 +65,7 @@ async def show_service(visit: RequestContext) -> Response:
         SERVICES,
         draft,
         root=root,
+        rule_kinds=RULE_ELEMENTS,
         order=await to_thread(tree.list_start_order, document, f"{root.kind}:{root.label}"),
         moved=visit.request.query_params.get("moved", ""),
     )
@@ -224,8 +230,8 @@ def build_element_url(visit: RequestContext, document: Document, place: str, *, 
             )
         case ["rm", "failoverdomains", *_]:
             return build_editor_url(visit, DOMAINS)
-        case ["rm", kind, *_] if kind in GROUPS:
-            top = "/".join(place.split("/")[:2])
+        case ["rm", kind, *_] if kind in {*GROUPS, CLONE}:
+            top = get_service_path(place)
             if any(one.place == top for one in tree.list_resource_groups(document)):
                 return f"{cluster_url(visit.cluster, 'compose/service')}?{urlencode({'at': top, **more})}"
             return build_editor_url(visit, SERVICES)

@@ -33,7 +33,7 @@
     <clone copies="2" ordered="1">
       <service name="web">
         <after service="db" local="1"/>
-        <systemd name="nginx"/>
+        <systemd name="nginx" unit="nginx.service"/>
       </service>
     </clone>
     <service name="vip" on_fail="block">
@@ -45,7 +45,7 @@
       <separate service="db" role="primary" required="0"/>
       <prefer attribute="site" equals="b"/>
       <demand cpu="2" memory="4G"/>
-      <systemd name="reports"/>
+      <systemd name="reports" unit="reports.service"/>
     </service>
   </rm>
 </cluster>

@@ -1,0 +1,85 @@
+"""Descriptions of clones, rules, health checks and node attributes, for the forms and for cluster.conf(5)."""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+
+class ElementDescription(Struct, frozen=True):
+    """The description of an element, with the description and default of each attribute."""
+
+    about: str
+    attributes: Mapping[str, tuple[str, str]] = {}
+
+
+_FOR = {"for": ("In a clone, whether the rule applies to the copies or to the primary role", "copy")}
+_CONSTRAINT = {
+    "service": ("The other service: NAME or vm:NAME", ""),
+    "role": ("The role of the other service, if it is a clone with primaries", "any"),
+    "required": ("1 for a requirement, 0 for a preference", "1"),
+    **_FOR,
+}
+_ATTRIBUTE_RULE = {
+    "attribute": ("The name of the node attribute", ""),
+    "equals": ("The value must be this text", ""),
+    "not_equals": ("The value must not be this text", ""),
+    "min": ("The value must be at least this number", ""),
+    "max": ("The value must be at most this number", ""),
+    "defined": ("Whether the node must have the attribute or must lack it", ""),
+    **_FOR,
+}
+
+POLICY_ELEMENTS = {
+    "clusternode/attribute": ElementDescription(
+        "A static node attribute, for placement rules and resource agents.",
+        {"name": ("The name", ""), "value": ("The value", "")},
+    ),
+    "clusternode/capacity": ElementDescription(
+        'The amounts that the node provides, with names of your choice, such as cpu="8" memory="32G".'
+    ),
+    "rm/healthchecks": ElementDescription("Tests that every node runs to set its own node attributes."),
+    "healthchecks/healthcheck": ElementDescription(
+        "A health check. It needs exactly one of ping, link and script.",
+        {
+            "attribute": ("The node attribute that receives the result", ""),
+            "ping": ("Hosts separated by spaces; the result is the number that reply", ""),
+            "link": ("A network interface; the result is 1 if its link is up, otherwise 0", ""),
+            "script": ("A command; the result is 1 if it succeeds, otherwise 0", ""),
+            "interval": ("The time between tests, in seconds", "2"),
+            "timeout": ("The time limit of a test, in seconds", "2"),
+            "damping": ("The delay before a changed result affects placement, in seconds", "5"),
+        },
+    ),
+    "rm/clone": ElementDescription(
+        "Runs the service inside it on several nodes, at most once on each.",
+        {
+            "copies": ("The number of copies, or all for one on every eligible node", "all"),
+            "primaries": ("The number of copies to promote, or all", "0"),
+            "notify": (
+                "Notify the agents before and after each start, stop, promotion and demotion",
+                "1 with primaries, otherwise 0",
+            ),
+            "ordered": ("Start and stop the copies one at a time", "0"),
+        },
+    ),
+    "service/colocate": ElementDescription(
+        "Runs this service on a node that runs another service.", _CONSTRAINT
+    ),
+    "service/separate": ElementDescription(
+        "Keeps this service off the nodes that run another service.", _CONSTRAINT
+    ),
+    "service/after": ElementDescription(
+        "Starts this service after another service, and stops it first.",
+        {**_CONSTRAINT, "local": ("Count only the clone's copy on the same node", "0")},
+    ),
+    "service/require": ElementDescription(
+        "Runs this service only on nodes whose attribute passes the tests.", _ATTRIBUTE_RULE
+    ),
+    "service/prefer": ElementDescription(
+        "Prefers nodes whose attribute passes the tests.",
+        {**_ATTRIBUTE_RULE, "rank": ("Prefer the node with the highest or the lowest number", "")},
+    ),
+    "service/demand": ElementDescription(
+        'The part of a node capacity that this service uses, such as cpu="2" memory="4G".'
+    ),
+}
