@@ -292,6 +292,10 @@ def _apply_service_proposal(state: ClusterState, proposal: ServiceProposal) -> C
         return finish_request(
             state, proposal.request, proposal.code, owner=proposal.owner, text=proposal.text
         )
+    if isinstance(proposal, service_proposal.AddSteps):
+        pending = {request.id for request in state.requests}
+        is_due = proposal.request in pending and proposal.steps[0].id not in pending
+        return replace(state, requests=state.requests + proposal.steps) if is_due else state
     record = state.service(proposal.service)
     if record is None or record.generation != proposal.generation:
         return state

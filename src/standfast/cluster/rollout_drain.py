@@ -8,8 +8,10 @@ from msgspec.structs import replace
 
 from standfast.cluster.proposal import SetDrained
 from standfast.cluster.state import ClusterState
+from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
-from standfast.services.placement import rank_candidate_nodes
+from standfast.services.clones.copy_set import CopySet
+from standfast.services.placement import Score, rank_candidate_nodes
 from standfast.services.record import Goal, ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.wire.reasons import ReasonCode
@@ -45,12 +47,32 @@ def propose_undrain_for_outage(state: ClusterState, context: SchedulerContext) -
         service = others.services.get(record.name)
         if (
             service
+            and service.clone
+            and (get_configured_name(record.name) in may_stop or _has_other_copy(record, context))
+        ):
+            continue
+        if (
+            service
             and not rank_candidate_nodes(service, record, others)
             and rank_candidate_nodes(service, record, alone)
         ):
             because = ReasonCode.ROLLOUT_DRAIN_LIFTED(service=record.name)
             return (SetDrained(request="", nodeid=nodeid, drained=False, because=because),)
     return ()
+
+
+def _has_other_copy(record: ServiceRecord, context: SchedulerContext) -> bool:
+    """Return True if the instance's clone runs, or can start, on a node that is not drained."""
+    copies = CopySet(record.name, context)
+    return any(
+        copy.owner in context.placement.online
+        or (
+            copy.state in _DOWN
+            and _is_service_awaiting_placement(copy)
+            and copies.evaluate(copy).score > Score.ILLEGAL
+        )
+        for copy in copies.records
+    )
 
 
 def _is_service_awaiting_placement(record: ServiceRecord) -> bool:

@@ -13,6 +13,10 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
+from standfast.services.clones.copy_set import CopySet
+from standfast.services.clones.planner import decide_copy
+from standfast.services.clones.requests import decide_clone_requests, enable_without_start, is_clone_request
+from standfast.services.clones.rolling_change import is_change_pending, propose_change
 from standfast.services.enforcement import Enforcer, explain_eviction, propose_preferred_move
 from standfast.services.failed_stop import is_failed_stop_resolved, recover_failed_stop
 from standfast.services.migration import (
@@ -79,10 +83,13 @@ def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
     proposals: list[ServiceProposal] = []
     records, services = context.placement.places.records, context.placement.services
     batch_size = max(MIN_BATCH_SIZE, len(records) // DECISIONS_MAX)
-    asked = {request.service for request in context.requests if request.service in records}
+    requests = tuple(request for request in context.requests if not is_clone_request(request, context))
+    if len(requests) < len(context.requests):
+        proposals.extend(decide_clone_requests(context, decide_next_step))
+    asked = {request.service for request in requests if request.service in records}
     for name in _iter_pending_services(context.overview, asked, enforcer):
         record, service = records[name], services.get(name)
-        head = _find_next_request(record, context.requests)
+        head = _find_next_request(record, requests)
         proposal = decide_next_step(record, service, head, context)
         if isinstance(proposal, Migrate) and not _has_free_migration_slot(record, proposal, context):
             continue
@@ -106,12 +113,12 @@ def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
         elif proposal is not None:
             proposals.append(proposal)
             if isinstance(proposal, Start | Migrate) or (
-                isinstance(proposal, Stop) and get_drain_target(proposal.intent)
+                isinstance(proposal, Stop) and (record.pinned_to or get_drain_target(proposal.intent))
             ):
                 context = _count_proposed_placement(context, proposal)
         if len(proposals) >= batch_size:
             break
-    proposals.extend(reject_unknown_services(context.requests, records))
+    proposals.extend(reject_unknown_services(requests, records))
     return tuple(proposals)
 
 
@@ -156,6 +163,22 @@ def decide_next_step(
     record: ServiceRecord, service: Service | None, head: ServiceRequest | None, context: SchedulerContext
 ) -> ServiceProposal | None:
     """Return the next proposal for a service, or None. `head` is the first request queued for the service."""
+    if service is None or service.clone is None:
+        return _decide_instance(record, service, head, context)
+    if head is not None and (enabled := enable_without_start(record, head, context)):
+        return enabled
+    if record.pinned_to is None:
+        return _decide_instance(record, service, head, context)
+    proposal = decide_copy(record, service, head, context, _decide_instance)
+    if proposal is None and is_change_pending(record):
+        return propose_change(record, CopySet(record.name, context), decide_next_step)
+    return proposal
+
+
+def _decide_instance(
+    record: ServiceRecord, service: Service | None, head: ServiceRequest | None, context: SchedulerContext
+) -> ServiceProposal | None:
+    """Return the next proposal by the rules for an ordinary service."""
     if head is not None and (
         preempting := handle_immediate_request(record, head, context.victims, context.reachable)
     ):

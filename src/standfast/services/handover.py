@@ -11,6 +11,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import ResourceElement
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.identity import Identifier, Identity, identify_resource
@@ -180,7 +181,7 @@ class _ResourceHolderIndex:
         for holder in self._by_version:
             if holder.removed_in > record.added_in:
                 return
-            if holder.name != record.name and holder.name not in record.takes_from:
+            if not _is_same_service(holder, record) and holder.name not in record.takes_from:
                 yield holder
 
 
@@ -201,8 +202,18 @@ def _record_handover_sources(
                 if len(names) == 1 or not 0 < removed_in <= record.added_in:
                     awaited.update(names)
         if awaited or record.takes_from:
-            records[name] = replace(record, takes_from=tuple(sorted(awaited - {name})))
+            records[name] = replace(
+                record,
+                takes_from=tuple(sorted(n for n in awaited if not _is_same_service(records[n], record))),
+            )
     return tuple(records.values())
+
+
+def _is_same_service(one: ServiceRecord, other: ServiceRecord) -> bool:
+    """Return True for the same record, or for copies of one clone on different nodes, which may share resources."""
+    if one.pinned_to is None or other.pinned_to is None or one.pinned_to == other.pinned_to:
+        return one.name == other.name
+    return get_configured_name(one.name) == get_configured_name(other.name)
 
 
 def _may_be_running(record: ServiceRecord) -> bool:

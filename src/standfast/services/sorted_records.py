@@ -55,6 +55,12 @@ def select_by_names(records: tuple[R, ...], names: Iterable[str]) -> tuple[R, ..
     return tuple(record for record in found if record is not None)
 
 
+def select_by_prefix(records: tuple[R, ...], prefix: str) -> tuple[R, ...]:
+    """Return the records whose names begin with a non-empty prefix."""
+    end = prefix[:-1] + chr(ord(prefix[-1]) + 1)
+    return records[bisect_left(records, prefix, key=_name) : bisect_left(records, end, key=_name)]
+
+
 def replace_subset(records: tuple[R, ...], before: tuple[R, ...], after: tuple[R, ...]) -> tuple[R, ...]:
     """Return the records with the subset `before` replaced by `after`."""
     if before is after:

@@ -31,7 +31,7 @@ def apply_service_proposal(
     record: ServiceRecord, proposal: ServiceProposal, wall_s: int
 ) -> ServiceRecord | None:
     """Apply an accepted proposal to its record, ignoring a stale one. Return None if the record is to be deleted."""
-    if isinstance(proposal, Answer) or proposal.generation != record.generation:
+    if isinstance(proposal, Answer | service_proposal.AddSteps) or proposal.generation != record.generation:
         return record
     following = record.generation + 1
     match proposal:
@@ -52,6 +52,7 @@ def apply_service_proposal(
                 evaluate=record.evaluate - proposal.seen,
                 home=None,
                 running_definition=record.definition,
+                may_change=False,
             )
         case service_proposal.Stop():
             recovering = proposal.intent.goal is Goal.RECOVER
@@ -103,6 +104,8 @@ def apply_service_proposal(
                 intent=Intent(goal=Goal.REPAIR, request=proposal.request, origin=record.owner),
                 because=proposal.because,
             )
+        case service_proposal.ChangeCopy():
+            return replace(record, may_change=record.running_definition != record.definition)
         case service_proposal.ForgetService():
             return None
         case service_proposal.KeepPlacement():
@@ -209,10 +212,26 @@ def apply_late_failure_report(
 def update_state_dependent_fields(before: ServiceRecord, after: ServiceRecord) -> ServiceRecord:
     """Update what depends on a record's state, after a node has reported on the service or has departed."""
     after = clear_finished_interruption(clear_finished_handover(remember_stop_goal(before, after)))
+    if after.may_change or after.failed_change:
+        after = _track_rolling_change(before, after)
     if not after.delays:
         return after
     delays = tuple((n, text) for n, text in after.delays if n in after.may_run_on and n != after.owner)
     return replace(after, delays=delays)
+
+
+def _track_rolling_change(before: ServiceRecord, after: ServiceRecord) -> ServiceRecord:
+    """End a copy's turn to apply a new definition, and remember a failure until the copy has started again."""
+    if after.state is ServiceState.STARTED:
+        is_pending = after.may_change and after.running_definition != after.definition
+        return replace(after, may_change=is_pending, failed_change=0)
+    has_failed = after.state is not before.state and after.state in (
+        ServiceState.RECOVERABLE,
+        ServiceState.FAILED,
+    )
+    return replace(
+        after, may_change=False, failed_change=after.definition if has_failed else after.failed_change
+    )
 
 
 def mark_stopped(record: ServiceRecord, wall_s: int) -> ServiceRecord:

@@ -22,6 +22,7 @@ _ServiceAction = (
     | service_proposal.FinishOperation
     | service_proposal.Freeze
     | service_proposal.Repair
+    | service_proposal.ChangeCopy
     | service_proposal.ForgetService
     | service_proposal.KeepPlacement
 )
@@ -46,6 +47,9 @@ def describe_decision(proposal: Proposal, state: ClusterState) -> DecisionText:
         return proposal.service, _describe_service_proposal(proposal, state)
     if isinstance(proposal, service_proposal.Answer):
         return _find_request_subject(proposal.request, state), f"the request ends with {proposal.code.name}"
+    if isinstance(proposal, service_proposal.AddSteps):
+        names = ", ".join(step.service for step in proposal.steps)
+        return _find_request_subject(proposal.request, state), f"the request continues with {names}"
     if isinstance(proposal, _NodeAction):
         return _describe_node_proposal(proposal, state)
     return state.config.name, _describe_cluster_proposal(proposal, state)
@@ -71,6 +75,8 @@ def _describe_service_proposal(proposal: _ServiceAction, state: ClusterState) ->
             return "freeze it" if frozen else "unfreeze it"
         case service_proposal.Repair():
             return "start its stopped resources"
+        case service_proposal.ChangeCopy():
+            return "apply its current definition"
         case service_proposal.ForgetService():
             return "forget it"
         case service_proposal.KeepPlacement():

@@ -19,6 +19,7 @@ from standfast.conf.corosync.timers import DetectionDelay
 from standfast.ids import NodeId, ServiceName
 from standfast.ledger.line_fields import extract_stop_reason
 from standfast.services import proposal as service_proposal
+from standfast.services.proposal import get_parent_request
 from standfast.services.record import Goal, ServiceRecord, ServiceState, get_migration_target
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine, RejectedNode
 from standfast.wire.operations import Code
@@ -149,7 +150,7 @@ def _build_request_lines(applied: AppliedEntry) -> list[LedgerLine]:
             )
     if before.outcomes is not after.outcomes:
         known = {outcome.request for outcome in before.outcomes}
-        asked = {request.id: request for request in before.requests}
+        asked = {request.id: request for request in before.requests if not get_parent_request(request.id)}
         for outcome in after.outcomes:
             request_before = asked.get(outcome.request)
             if outcome.request in known or outcome.code in _SUCCESS_CODES or request_before is None:
@@ -261,10 +262,10 @@ def _find_service_cause(old: ServiceRecord, new: ServiceRecord, applied: Applied
         p for p in applied.proposals if isinstance(p, service_proposal.Freeze) and p.service == new.name
     )
     if (freeze := next(freezing, None)) is not None:
-        return Cause(CauseKind.REQUEST, freeze.request)
+        return Cause(CauseKind.REQUEST, get_parent_request(freeze.request) or freeze.request)
     intent = new.intent or old.intent
     if intent is not None and intent.request is not None:
-        return Cause(CauseKind.REQUEST, intent.request)
+        return Cause(CauseKind.REQUEST, get_parent_request(intent.request) or intent.request)
     if old.owner is not None and new.owner != old.owner and _has_node_departed(old.owner, before, after):
         return Cause(CauseKind.NODE, before.name_of(old.owner))
     if intent is None or applied.fact is not None or intent.tried or old.state in _AFTER_FAILURE:

@@ -13,18 +13,23 @@ from standfast.cluster.store.durable_store import (
     FREEZE,
     SERVICE,
     YES,
+    RecordVersion,
     StoredRecord,
     get_record,
 )
 from standfast.cluster.store.store_replication import write_record, write_record_if_changed
-from standfast.conf.model import Recovery
+from standfast.conf.instances import get_configured_name
+from standfast.conf.model import Cluster, Recovery
+from standfast.conf.policy_model import Role
 from standfast.ids import ServiceName
+from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import (
     index_instances,
 )
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import Flag, Goal, ServiceRecord, ServiceState
 from standfast.services.sorted_records import find_changed_records, upsert_record
+from standfast.services.targets import Targets, index_targets
 from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
@@ -39,9 +44,12 @@ _FREEZABLE = (ServiceState.STOPPED, ServiceState.STARTED, ServiceState.DISABLED)
 
 def record_request(state: ClusterState, request: ServiceRequest) -> ClusterState:
     """Record a request that has been carried out."""
-    if request.id.startswith(RESTORE_REQUEST_PREFIX):
+    if request.id.startswith(RESTORE_REQUEST_PREFIX) or request.results:  # the steps have been recorded
         return state
     is_permanent = request.permanent and state.protocol >= STORE_SINCE
+    if request.for_whole_clone:  # for the instances that are added later
+        clone = get_configured_name(request.service)
+        state = write_record(state, _build_record(state, clone, request.operation, is_permanent=is_permanent))
     return write_record(
         state, _build_record(state, request.service, request.operation, is_permanent=is_permanent)
     )
@@ -57,6 +65,9 @@ def record_services(before: ClusterState, state: ClusterState) -> ClusterState:
             state = _record_failed_stop(state, service.name, service.failed_stop.goal)
         if state.protocol < STORE_SINCE:
             continue
+        if old is None and not service.removed:
+            for kind in (SERVICE, FREEZE):
+                state = _inherit_clone_decision(state, kind, service.name)
         if old is None and (record := get_record(state.store, SERVICE, service.name)).value:
             state = restore_service(state, record)
         else:
@@ -96,6 +107,14 @@ def record_non_default_states(state: ClusterState) -> ClusterState:
 
 def restore_service(state: ClusterState, record: StoredRecord) -> ClusterState:
     """Put into effect a record that came from a node's disk."""
+    for name in _index_clones(state.config).list_watched(ServiceName(record.name), Role.SECONDARY):
+        if (
+            name != record.name
+            and record.value
+            and get_record(state.store, record.kind, name).version == RecordVersion()
+        ):
+            state = _inherit_clone_decision(state, record.kind, name)
+            state = restore_service(state, get_record(state.store, record.kind, name))
     service = state.service(record.name)
     if service is None or service.removed:
         return state
@@ -109,11 +128,24 @@ def restore_service(state: ClusterState, record: StoredRecord) -> ClusterState:
     return _enforce_stored_decision(_upsert_service_state(state, service), service)
 
 
+@cache_by_identity
+def _index_clones(config: Cluster) -> Targets:
+    return index_targets(index_instances(config).values())
+
+
+def _inherit_clone_decision(state: ClusterState, kind: str, name: ServiceName) -> ClusterState:
+    """Give a new instance of a clone the stored decision about the whole clone, unless it has one of its own."""
+    shared = get_record(state.store, kind, get_configured_name(name))
+    if not shared.value or get_record(state.store, kind, name).value:
+        return state
+    return write_record_if_changed(state, replace(shared, name=name))
+
+
 def list_autostart_defaults(state: ClusterState) -> dict[ServiceName, str]:
-    """Return ENABLED or DISABLED for each configured service, according to its autostart."""
+    """Return ENABLED or DISABLED for each configured service and instance, according to its autostart."""
     return {
         service.name: ENABLED if service.autostart else DISABLED
-        for service in index_instances(state.config).values()
+        for service in (*state.config.rm.services, *index_instances(state.config).values())
     }
 
 

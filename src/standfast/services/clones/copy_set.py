@@ -1,0 +1,142 @@
+"""The copies of one clone as the scheduler sees them: which count towards the maximum, and which are preferred."""
+
+from collections.abc import Callable, Collection
+from functools import cached_property
+
+from standfast.conf.instances import get_configured_name
+from standfast.conf.model import Service
+from standfast.conf.policy_model import Role
+from standfast.ids import NodeId, ServiceName
+from standfast.services.placement import NodeVerdict, Score, evaluate_nodes, get_counts
+from standfast.services.proposal import ServiceProposal, ServiceRequest, Start
+from standfast.services.record import Goal, ServiceRecord, ServiceState
+from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.sorted_records import select_by_prefix
+
+Decide = Callable[[ServiceRecord, Service, ServiceRequest | None, SchedulerContext], ServiceProposal | None]
+"""Returns the next proposal for an instance, given the first request that is queued for it."""
+
+
+class CopySet:
+    """The copies of a configured clone, including the effects of the decision that is being made."""
+
+    def __init__(self, name: ServiceName, context: SchedulerContext) -> None:
+        """`name` is the clone or any of its instances."""
+        self.context = context
+        self.name = get_configured_name(name)
+        self._counts = get_counts(context.placement)
+        names = self._counts.targets.copies[self.name]
+        self.service = context.placement.services[names[0]]
+        assert self.service.clone is not None
+        self.clone = self.service.clone
+        self.has_spares = self.clone.copies < len(names)
+
+    @cached_property
+    def records(self) -> list[ServiceRecord]:
+        """The records of the copies, in the order of the nodes in cluster.conf."""
+        return self._counts.targets.list_records(self._counts.get_record, self.name, Role.ANY)
+
+    @cached_property
+    def primaries(self) -> list[ServiceRecord]:
+        """The records of the primary roles."""
+        return self._counts.targets.list_records(self._counts.get_record, self.name, Role.PRIMARY)
+
+    @cached_property
+    def started(self) -> list[ServiceRecord]:
+        """The started copies whose node is reachable, with those under a primary last."""
+        reachable = self.context.reachable
+        found = (r for r in self.records if r.state is ServiceState.STARTED and r.owner in reachable)
+        return sorted(found, key=self.is_promoted)
+
+    def is_promoted(self, copy: ServiceRecord) -> bool:
+        """Return True if the copy is a primary, or is being promoted or demoted."""
+        return any(primary.owner == copy.pinned_to for primary in self.primaries)
+
+    def get_copy(self, nodeid: NodeId | None) -> ServiceRecord | None:
+        """Return the node's copy."""
+        return next((record for record in self.records if record.pinned_to == nodeid), None)
+
+    def list_counted(self, besides: ServiceRecord) -> list[ServiceRecord]:
+        """Return the other copies that count towards the maximum, including those of nodes that were removed."""
+        similar = select_by_prefix(self.context.placement.records, besides.name.rpartition("@")[0] + "@")
+        removed = (r for r in similar if r.removed and get_configured_name(r.name) == self.name)
+        return [r for r in (*self.records, *removed) if r.name != besides.name and _is_counted(r)]
+
+    def is_full_without(self, copy: ServiceRecord) -> bool:
+        """Return True if starting this copy could exceed the maximum."""
+        return self.has_spares and len(self.list_counted(copy)) >= self.clone.copies
+
+    def evaluate(self, copy: ServiceRecord) -> NodeVerdict:
+        """Return the verdict of the placement rules on a copy's own node."""
+        assert copy.pinned_to is not None
+        placement = self.context.placement
+        return evaluate_nodes(placement.services[copy.name], copy, placement, (copy.pinned_to,))[0]
+
+    def rank_spares(self, decide: Decide) -> list[ServiceRecord]:
+        """Return the stopped copies that could start if there were room, best first."""
+        return sorted((copy for copy in self.records if self._can_start(copy, decide)), key=self.rank_spare)
+
+    def rank_spare(self, copy: ServiceRecord) -> tuple[object, ...]:
+        """Return a key that orders stopped copies; lower is better. One that ran before may still have data."""
+        verdict, has_failed = self.evaluate(copy), copy.retry_at_ms is not None
+        return has_failed, rank_node(verdict), copy.home is None, copy.last_owner is None, verdict.load
+
+    def rank_started(self) -> list[ServiceRecord]:
+        """Return the started copies, with the one that should stop first at the end."""
+
+        def compute_rank(copy: ServiceRecord) -> tuple[object, ...]:
+            verdict = self.evaluate(copy)
+            return (
+                not copy.frozen,
+                verdict.score is Score.ILLEGAL,
+                not self.is_promoted(copy),
+                rank_node(verdict),
+            )
+
+        return sorted(self.started, key=compute_rank)
+
+    def find_copy_in(self, states: Collection[ServiceState]) -> ServiceRecord | None:
+        """Return a copy that is in one of these states on a node that is not lost."""
+        return next(
+            (r for r in self.records if r.state in states and r.owner not in self.context.victims), None
+        )
+
+    def is_in_transition(self, record: ServiceRecord, decide: Decide) -> bool:
+        """Return True if a copy of any clone is starting or stopping on a reachable node, or is about to start."""
+        return record.pinned_to in self.context.reachable and (
+            record.intent is not None
+            or record.state is ServiceState.STARTING
+            or self._can_start(record, decide)
+        )
+
+    def is_settled(self, decide: Decide) -> bool:
+        """Return True if the copies, and those of other clones that need them, have recovered from the last step.
+
+        A copy that has never run is not awaited, because its start may in turn be waiting for the next step.
+        """
+        index = self.context.overview
+        watchers = () if index is None else index.dependents.get(self.service.name, ())
+        return not any(
+            record.last_owner is not None and self.is_in_transition(record, decide)
+            for record in filter(None, map(self._counts.get_record, watchers))
+        )
+
+    def _can_start(self, record: ServiceRecord, decide: Decide) -> bool:
+        if record.state is not ServiceState.STOPPED or record.intent is not None:
+            return False
+        return isinstance(
+            decide(record, self.context.placement.services[record.name], None, self.context), Start
+        )
+
+
+def rank_node(verdict: NodeVerdict) -> tuple[object, ...]:
+    """Return a key that orders nodes by the configured preferences alone; lower is better."""
+    return verdict.sort_key[:-2]  # without load and node ID
+
+
+def _is_counted(copy: ServiceRecord) -> bool:
+    """Return True if the copy may be running, or is between the stop and the start of a restart."""
+    if copy.owner is not None or copy.may_run_on:
+        return True
+    intent = copy.intent
+    return intent is not None and intent.goal in (Goal.RESTART, Goal.RECOVER) and not intent.tried

@@ -1,0 +1,254 @@
+"""Carries out requests that concern several instances: those for a whole clone, and the relocation of a copy.
+
+Such a request is divided into steps, which are requests for single instances. Their results accumulate in the
+replicated request, so a new coordinator continues where the previous one stopped.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from msgspec.structs import replace
+
+from standfast.conf.instances import get_configured_name, is_copy
+from standfast.ids import NodeId
+from standfast.services.clones.copy_set import CopySet, Decide
+from standfast.services.clones.planner import can_be_enabled
+from standfast.services.placement import (
+    Score,
+    compute_occupancy,
+    describe_verdict,
+    explain_unmet_dependency,
+    get_counts,
+    is_dependency_met,
+)
+from standfast.services.proposal import (
+    AddSteps,
+    Answer,
+    FinishOperation,
+    ServiceRequest,
+    StepResult,
+    answer_request,
+    make_step_id,
+)
+from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.requests import START_OPERATIONS
+from standfast.services.scheduler_context import SchedulerContext
+from standfast.wire.operations import Code, Operation
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
+
+_STOP_OPERATIONS = (Operation.STOP, Operation.DISABLE)
+
+
+def is_clone_request(request: ServiceRequest, context: SchedulerContext) -> bool:
+    """Return True if the request must be divided into steps."""
+    if request.parent:
+        return False
+    if is_copy(request.service):
+        return request.operation is Operation.RELOCATE and request.service in context.placement.services
+    return request.service in get_counts(context.placement).targets.copies
+
+
+def decide_clone_requests(context: SchedulerContext, decide: Decide) -> Iterator[AddSteps | Answer]:
+    """Yield the next steps or the answer for the first request of each clone.
+
+    A request to stop the whole clone cancels an earlier one that starts copies, which may be waiting for an agent.
+    """
+    queues: dict[str, list[ServiceRequest]] = {}
+    for request in context.requests:
+        if is_clone_request(request, context):
+            queues.setdefault(get_configured_name(request.service), []).append(request)
+    waiting = {request.parent for request in context.requests}
+    for first, *later in queues.values():
+        if first.operation in START_OPERATIONS and any(
+            r.operation in _STOP_OPERATIONS and not r.target for r in later
+        ):
+            yield answer_request(first, Code.FAIL, ReasonCode.SUPERSEDED())
+            continue
+        for request in (first, *filter(_selects_one_copy, later)):
+            if request.id not in waiting and (
+                step := _advance(request, CopySet(request.service, context), decide)
+            ):
+                yield step
+
+
+def enable_without_start(
+    record: ServiceRecord, step: ServiceRequest, context: SchedulerContext
+) -> FinishOperation | Answer | None:
+    """Handle a step that enables an instance along with its whole clone; None if the usual handling applies."""
+    if not step.for_whole_clone or step.operation is not Operation.ENABLE:
+        return None
+    if record.state is ServiceState.STARTED:
+        return answer_request(step, Code.RUNNING, NO_REASON)
+    if not can_be_enabled(record, context):
+        return None
+    because = ReasonCode.REQUESTED(operation=step.operation.value)
+    return FinishOperation(
+        service=record.name,
+        generation=record.generation,
+        state=ServiceState.STOPPED,
+        request=step.id,
+        because=because,
+    )
+
+
+def _selects_one_copy(request: ServiceRequest) -> bool:
+    return request.target is not None and request.operation is not Operation.RELOCATE
+
+
+def _advance(request: ServiceRequest, copies: CopySet, decide: Decide) -> AddSteps | Answer | None:
+    operation = request.operation
+    if operation is Operation.MIGRATE:
+        return answer_request(request, Code.INVALID, ReasonCode.NOT_MIGRATABLE())
+    if request.target is not None or operation is Operation.RELOCATE:
+        if request.results:
+            result = next(_iter_failures(request), request.results[-1])
+            return answer_request(request, result.code, result.text, result.owner)
+        if operation is Operation.RELOCATE:
+            return _begin_relocation(request, copies)
+        steps = _add_steps(request, filter(None, [copies.get_copy(request.target)]))
+        return steps or answer_request(request, Code.NODE_DEAD, ReasonCode.TARGET_OFFLINE())
+    instances = [*copies.primaries, *copies.records]
+    # The ordinary service that the clone has replaced keeps its record while it is frozen or cannot be stopped.
+    former = [*filter(None, [get_counts(copies.context.placement).get_record(copies.name)])]
+    if not request.results and (refusal := _refuse(request, instances, copies.context)):
+        return refusal
+    match operation:
+        case Operation.ENABLE:
+            return _add_steps(request, instances) or _finish_enable(request, copies, decide)
+        case Operation.RESTART:
+            return _restart_next_copy(request, copies, decide)
+        case Operation.CONVALESCE:
+            steps = _add_steps(request, (copy for copy in copies.started if copy.is_partial))
+        case Operation.STOP | Operation.DISABLE:
+            leftover = [
+                record for record in former if operation is Operation.DISABLE and record.owner is None
+            ]
+            steps = _add_steps(request, copies.primaries) or _add_steps(request, copies.records + leftover)
+        case _:
+            steps = _add_steps(request, instances + [record for record in former if record.frozen])
+    return steps or _summarize(request)
+
+
+def _refuse(
+    request: ServiceRequest, affected: Iterable[ServiceRecord], context: SchedulerContext
+) -> Answer | None:
+    """Refuse a request before its first step, rather than carry out a part of it."""
+    if request.operation in (Operation.FREEZE, Operation.UNFREEZE):
+        return None
+    if frozen := next((record for record in affected if record.frozen), None):
+        return answer_request(request, Code.FROZEN, _attribute(frozen.name, "it is frozen"))
+    if context.locked and request.operation in START_OPERATIONS:
+        return answer_request(request, Code.AGAIN, ReasonCode.SERVICES_LOCKED())
+    return None
+
+
+def _add_steps(
+    request: ServiceRequest, records: Iterable[ServiceRecord], target: NodeId | None = None
+) -> AddSteps | None:
+    """Return a step for each of these instances that has not had one, or None if all have."""
+    done = {result.service for result in request.results}
+    is_whole = request.target is None and request.operation is not Operation.RELOCATE
+    steps = tuple(
+        replace(
+            request,
+            id=make_step_id(request.id, number),
+            service=name,
+            target=target,
+            results=(),
+            for_whole_clone=is_whole,
+        )
+        for number, name in enumerate((r.name for r in records if r.name not in done), len(request.results))
+    )
+    because = ReasonCode.REQUESTED(operation=request.operation.value)
+    return AddSteps(request=request.id, steps=steps, because=because) if steps else None
+
+
+def _iter_failures(request: ServiceRequest) -> Iterator[StepResult]:
+    return (result for result in request.results if result.code not in (Code.SUCCESS, Code.RUNNING))
+
+
+def _attribute(instance: str, text: object) -> Reason:
+    return ReasonCode.TEXT(text=f"{instance}: {text}")
+
+
+def _summarize(request: ServiceRequest) -> Answer:
+    """Answer with the first failed step, or with the first warning if no step has failed."""
+    worst = min(_iter_failures(request), key=lambda result: result.code is Code.WARNING, default=None)
+    if worst is None:
+        return answer_request(request, Code.SUCCESS, NO_REASON)
+    return answer_request(
+        request, worst.code, _attribute(worst.service, worst.text or worst.code.name.lower())
+    )
+
+
+def _finish_enable(request: ServiceRequest, copies: CopySet, decide: Decide) -> Answer | None:
+    """Answer once the scheduler has started as many copies as it can. A retry of a failed start is not awaited."""
+    if any(copy.retry_at_ms is None and copies.is_in_transition(copy, decide) for copy in copies.records):
+        return None
+    if any(_iter_failures(request)) or len(copies.started) >= copies.clone.copies:
+        return _summarize(request)
+    if failed := next((r for r in copies.records if r.retry_at_ms or r.state is ServiceState.FAILED), None):
+        return answer_request(request, Code.FAIL, _attribute(failed.name, failed.because))
+    if copies.started:
+        return _summarize(request)
+    first = min(copies.records, key=lambda copy: copy.pinned_to not in copies.context.placement.online)
+    why = _attribute(first.name, _explain_unusable_target(first, first, copies) or first.because)
+    return answer_request(request, Code.FAIL, ReasonCode.COPY_NOT_STARTED(reason=why))
+
+
+def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide) -> AddSteps | Answer | None:
+    """Restart the started copies one at a time, primaries last, until one fails."""
+    if failure := next(_iter_failures(request), None):
+        text = f"{failure.text or failure.code.name.lower()}; the remaining copies were not restarted"
+        return answer_request(request, failure.code, _attribute(failure.service, text))
+    if not copies.is_settled(decide):
+        return None
+    done = {result.service for result in request.results}
+    if not done and not copies.started:
+        return answer_request(request, Code.INVALID, ReasonCode.NO_COPY_RUNNING())
+    remaining = sorted(
+        (r for r in copies.started if r.name not in done), key=lambda copy: not copy.may_change
+    )
+    return _add_steps(request, remaining[:1]) or _summarize(request)
+
+
+def _begin_relocation(request: ServiceRequest, copies: CopySet) -> AddSteps | Answer | None:
+    """Move the named copy or, for a whole clone, its only primary or only running copy."""
+    named = [copy for copy in copies.records if copy.name == request.service]
+    choices = named or copies.primaries or copies.started
+    if len(choices) != 1:
+        names = ", ".join(record.name for record in choices)
+        text = ReasonCode.MOVE_IS_AMBIGUOUS(names=names) if choices else ReasonCode.NO_COPY_RUNNING()
+        return answer_request(request, Code.INVALID, text)
+    (source,) = choices
+    if source.pinned_to is None:
+        return _add_steps(request, choices, request.target)
+    if refusal := _refuse(request, choices, copies.context):
+        return refusal
+    if source not in copies.started:
+        is_lost = source.owner in copies.context.victims
+        text = ReasonCode.OWNER_NOT_FENCED() if is_lost else ReasonCode.WRONG_STATE(state=source.state.value)
+        return answer_request(request, Code.FENCING if is_lost else Code.INVALID, text)
+    offered = [copy for copy in copies.records if request.target in (None, copy.pinned_to)]
+    usable = [copy for copy in offered if not _explain_unusable_target(copy, source, copies)]
+    if not usable:
+        text = ReasonCode.NO_OTHER_NODE()
+        if len(offered) == 1:
+            text = _attribute(offered[0].name, _explain_unusable_target(offered[0], source, copies))
+        return answer_request(request, Code.RELOCATE_FAILED, text, source.owner)
+    target = min(usable, key=copies.rank_spare)
+    return _add_steps(request, (source, target), target.pinned_to)
+
+
+def _explain_unusable_target(copy: ServiceRecord, source: ServiceRecord, copies: CopySet) -> str:
+    """Return why a copy could not start once the source has stopped, or ""."""
+    placement = copies.context.placement
+    service, verdict = placement.services[copy.name], copies.evaluate(copy)
+    if copy.state is not ServiceState.STOPPED or copy.frozen:
+        return f"it is {'frozen' if copy.frozen else copy.state.value}"
+    if copy.pinned_to in placement.drained:
+        return str(ReasonCode.OWNER_DRAINED())
+    if verdict.score is Score.ILLEGAL:
+        return describe_verdict(service, verdict, lambda: compute_occupancy(placement))
+    if copy.may_run_on or copies.is_full_without(source):
+        return "a node has not confirmed that its copy is stopped"
+    return "" if is_dependency_met(service, placement) else str(explain_unmet_dependency(service, placement))

@@ -1,0 +1,49 @@
+"""Applies a new definition to the copies of a clone one at a time, and pauses if a copy fails with it."""
+
+from standfast.services.clones.copy_set import CopySet, Decide
+from standfast.services.operator_advice import format_clusvcadm_command
+from standfast.services.proposal import ChangeCopy
+from standfast.services.record import ServiceRecord, ServiceState
+from standfast.wire.reasons import ReasonCode
+
+
+def is_change_pending(copy: ServiceRecord) -> bool:
+    """Return True if a started copy is waiting for its turn to apply the current definition."""
+    is_outdated = copy.state is ServiceState.STARTED and copy.running_definition != copy.definition
+    return is_outdated and not (copy.may_change or copy.frozen)
+
+
+def propose_change(record: ServiceRecord, copies: CopySet, decide: Decide) -> ChangeCopy | None:
+    """Let the copy apply the current definition if it is next and the other copies are healthy."""
+    if _find_changing_copy(copies) or _find_failed_copy(copies):
+        return None
+    if record is not next(filter(is_change_pending, copies.started), None):
+        return None
+    names = {copies.name, *(copy.name for copy in copies.records)}
+    if any(request.service in names for request in copies.context.requests) or not copies.is_settled(decide):
+        return None
+    return ChangeCopy(service=record.name, generation=record.generation, because=ReasonCode.COPY_CHANGE_DUE())
+
+
+def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
+    """Return why a started copy still runs an earlier definition, or ""."""
+    if not is_change_pending(record):
+        return ""
+    if failed := _find_failed_copy(copies):
+        return (
+            f"it keeps its previous definition because {failed.name} failed with the new one; correct cluster.conf, "
+            f"or fix the cause and run: {format_clusvcadm_command('-e', failed.name)}"
+        )
+    changing = _find_changing_copy(copies)
+    return f"it applies the current definition after {changing.name if changing else 'the other copies'}"
+
+
+def _find_changing_copy(copies: CopySet) -> ServiceRecord | None:
+    return next((copy for copy in copies.records if copy.may_change and copy.owner is not None), None)
+
+
+def _find_failed_copy(copies: CopySet) -> ServiceRecord | None:
+    """Return a copy that has failed with the current definition, unless a spare has replaced it."""
+    if len(copies.started) >= copies.clone.copies:
+        return None
+    return next((copy for copy in copies.records if copy.failed_change == copy.definition), None)
