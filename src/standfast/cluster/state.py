@@ -16,7 +16,7 @@ from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, is_durable_majority
 from standfast.services.dependencies import Edge
 from standfast.services.notify_barrier import NotifyBarrier
-from standfast.services.proposal import ServiceRequest
+from standfast.services.proposal import ServiceRequest, StepResult
 from standfast.services.record import ServiceRecord
 from standfast.services.repeated_failures import FailCount
 from standfast.services.sorted_records import find_by_name
@@ -430,8 +430,17 @@ def finish_request(
         old_version=old_version,
         new_version=new_version,
     )
+    requests = tuple(r for r in state.requests if r.id != request_id)
+    if isinstance(request, ServiceRequest) and request.parent:
+        result = StepResult(request.service, code, text, owner)
+        requests = tuple(
+            replace(r, results=(*r.results, result))
+            if isinstance(r, ServiceRequest) and r.id == request.parent
+            else r
+            for r in requests
+        )
     return replace(
         state,
-        requests=tuple(r for r in state.requests if r.id != request_id),
+        requests=requests,
         outcomes=(*state.outcomes, outcome)[-OUTCOMES_MAX:],
     )

@@ -12,6 +12,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Constraint, Role
 from standfast.ids import ServiceName
+from standfast.services.clones.planner import can_skip_copy
 from standfast.services.enforcement import is_well_placed, lacks_requirement
 from standfast.services.failed_stop import is_failed_stop_resolved
 from standfast.services.placement import (
@@ -78,6 +79,8 @@ def can_skip_service(record: ServiceRecord, service: Service | None, context: Sc
         return unit is None or not unit.reserves
     if service is None or record.intent is not None:
         return False
+    if record.pinned_to is not None and (can_skip := can_skip_copy(record, context)) is not None:
+        return can_skip
     if state is ServiceState.STARTED:
         is_stable = not record.evaluate and record.owner in context.placement.online
         is_stable = is_stable and (unit is None or is_well_placed(record, service, context.placement))

@@ -11,6 +11,15 @@ from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
+class StepResult(Struct, frozen=True):
+    """The outcome of one step of a request that concerns several instances of a clone."""
+
+    service: ServiceName
+    code: Code
+    text: Reason
+    owner: NodeId | None
+
+
 class ServiceRequest(Struct, frozen=True, tag=True, kw_only=True):
     """An operator request that is in the log but not yet answered. `asked_by` is the node that received it."""
 
@@ -21,6 +30,13 @@ class ServiceRequest(Struct, frozen=True, tag=True, kw_only=True):
     target: NodeId | None = None
     by_domain: bool = False
     permanent: bool = False  # the decision survives a cold start
+    results: tuple[StepResult, ...] = ()  # of the finished steps
+    for_whole_clone: bool = False  # this is a step, and every instance of the clone gets one like it
+
+    @property
+    def parent(self) -> str:
+        """The ID of the request that this one is a step of, or ""."""
+        return get_parent_request(self.id)
 
 
 class Start(Struct, frozen=True, tag=True, kw_only=True):
@@ -111,6 +127,22 @@ class Answer(Struct, frozen=True, tag=True, kw_only=True):
     text: Reason = NO_REASON
 
 
+class AddSteps(Struct, frozen=True, tag=True, kw_only=True):
+    """Queue the next steps of a request that concerns several instances of a clone."""
+
+    request: str
+    steps: tuple[ServiceRequest, ...]
+    because: Reason
+
+
+class ChangeCopy(Struct, frozen=True, tag=True, kw_only=True):
+    """Let a running copy of a clone apply its current definition."""
+
+    service: ServiceName
+    generation: int
+    because: Reason
+
+
 class ForgetService(Struct, frozen=True, tag="Forget", kw_only=True):
     """Drop the record of a service that is no longer configured and runs nowhere."""
 
@@ -138,6 +170,8 @@ ServiceProposal = (
     | Freeze
     | Repair
     | Answer
+    | AddSteps
+    | ChangeCopy
     | ForgetService
     | KeepPlacement
 )
@@ -259,6 +293,16 @@ ServiceFact = (
     | InterruptionReported
     | ProbeDelayed
 )
+
+
+def make_step_id(parent: str, number: int) -> str:
+    """Return the ID of a step of the request `parent`."""
+    return f"step{number}:{parent}"
+
+
+def get_parent_request(request: str) -> str:
+    """Return the ID of the request that this ID is a step of, or "" if it is not a step."""
+    return request.partition(":")[2] if request.startswith("step") else ""
 
 
 def get_stop_goal(operation: Operation) -> Goal:

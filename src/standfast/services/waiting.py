@@ -1,5 +1,6 @@
 """Explains what a stopped service is waiting for and what an operator can do about it."""
 
+from standfast.services.clones.planner import explain_copy
 from standfast.services.coordinator_decisions import decide_next_step
 from standfast.services.enforcement import find_start_obstacle
 from standfast.services.operator_advice import explain_blocked_start, format_clusvcadm_command
@@ -16,7 +17,9 @@ from standfast.services.scheduler_context import SchedulerContext
 
 
 def explain_stopped_service(record: ServiceRecord, context: SchedulerContext) -> str:
-    """Return what a stopped service is waiting for, or "" if it is not stopped or is about to start."""
+    """Return what a stopped service or an outdated copy is waiting for, or "" if it is not waiting."""
+    if text := explain_copy(record, context):
+        return text
     placement = context.placement
     service = placement.services.get(record.name)
     if record.owner is None and build_constraints(record.name, placement) is not None:

@@ -312,7 +312,8 @@ def _reconcile_definition(
     if record.removed:
         return None
     if (work.definition or record.running_definition) != wanted:
-        if not may_start:
+        awaits_turn = record.pinned_to and record.running_definition != wanted and not record.may_change
+        if not may_start or awaits_turn:
             return None
         return ChangeService(service=record.name, generation=record.generation, definition=wanted)
     may_hold_leftovers = record.leftovers and (work.unchanged or len(record.may_run_on) > 1)

@@ -120,6 +120,17 @@ class ReasonCode(Enum):
     OWNER_DECLARED_OFF = "an operator declared its node powered off"
     OWNER_REBOOTED = "its node was rebooted"
 
+    # Copies of clones
+    COPY_WANTED = "its clone needs a copy on this node"
+    COPY_NODE_OFFLINE = "its node is offline"
+    SPARE_COPY = "it is a spare, because copies={number} is reached with {names}"
+    SURPLUS_COPY = "more copies were running than copies={number} allows"
+    COPY_CHANGE_DUE = "it is the next copy to be changed"
+    COPY_IS_PINNED = "a copy runs only on its own node; name the copy of the other node"
+    COPY_NOT_STARTED = "it is enabled, but not started: {reason}"
+    NO_COPY_RUNNING = "no copy of the clone is running; enable it"
+    MOVE_IS_AMBIGUOUS = "specify which instance of the clone to move: {names}"
+
     # Why no node can run a service
     MANAGERS_STOPPED = "rgmanager is stopped on {nodes}; start it with: service rgmanager start"
     ALL_DRAINED = "the nodes that could run it are drained ({nodes}); undrain one of them"

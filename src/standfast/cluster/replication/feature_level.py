@@ -19,6 +19,7 @@ from standfast.cluster.replication.releases import (
 from standfast.cluster.state import PROTOCOL_VERSION_MIN, ClusterState, ConfigRequest, HaltRequest
 from standfast.cluster.store.durable_store import ATTRIBUTE, DISABLED, ENABLED, FREEZE, SERVICE, Store
 from standfast.conf.fencing.self_fencing import uses_self_fencing
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.conf.policy_model import OnFail
 from standfast.ids import ServiceName
@@ -77,6 +78,9 @@ def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
             yield Requirement(
                 EXCLUSION_SINCE, f"{record.name} is waiting for another service to stop a resource"
             )
+    for record in state.services:
+        if record.removed and get_configured_name(record.name) != record.name:
+            yield Requirement(CLONES_SINCE, f"{record.name} has not stopped yet")
     if state.attributes:
         yield Requirement(CLONES_SINCE, f"the node attribute {state.attributes[0].name} is set")
     for member in state.members:

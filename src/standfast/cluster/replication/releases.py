@@ -77,6 +77,8 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRecord.interrupted": 3,
     "ServiceRecord.failed_stop": 3,
     "ServiceRecord.pinned_to": 3,
+    "ServiceRecord.may_change": 3,
+    "ServiceRecord.failed_change": 3,
     "ServiceRecord.removed_in": 3,
     "ClusterState.store_index": 3,
     "Hello.config_digest": 3,
@@ -101,6 +103,8 @@ FIELDS_SINCE: dict[str, int] = {
     "Remark.check": 3,
     "Remarked.storage": 3,
     "ServiceRequest.permanent": 3,
+    "ServiceRequest.results": 3,
+    "ServiceRequest.for_whole_clone": 3,
     "Tick.protocol": 3,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
@@ -124,6 +128,9 @@ KINDS_SINCE: dict[str, int] = {
     "Toured": 2,
     "AttributeRule": 3,
     "Clone": 3,
+    "AddSteps": 3,
+    "ChangeCopy": 3,
+    "StepResult": 3,
     "Comparison": 3,
     "Constraint": 3,
     "NodeCheck": 3,
