@@ -15,9 +15,9 @@ from standfast.services.placement import (
     describe_verdict,
     evaluate_nodes,
     get_counts,
+    get_promotion_scores,
     rank_candidate_nodes,
 )
-from standfast.services.promotion_score import compute_promotion_scores
 from standfast.services.proposal import (
     FinishOperation,
     ServiceProposal,
@@ -158,7 +158,6 @@ def _choose_copy(
             usable = tuple(nodeid for nodeid in usable if nodeid != intent.origin)
     if start.owner == chosen:
         return start
-    names = placement.score_attributes[get_configured_name(service.name)]
-    scores = compute_promotion_scores(names, placement.attributes)
+    scores = get_promotion_scores(service.name, placement)
     best = max((start.owner, *usable), key=lambda nodeid: scores.get(nodeid, -1))
     return start if best == start.owner else replace(start, owner=best, failures_ms=(), count_restart=False)

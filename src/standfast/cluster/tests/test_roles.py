@@ -1,0 +1,320 @@
+"""Primaries and notifications of clones, on the complete state machine of each node."""
+
+import pytest
+
+from standfast.cluster.explanation.service_reason import explain_service_state
+from standfast.cluster.fence_race_history import has_fence_priority
+from standfast.cluster.forecast.move_plan import forecast_moves
+from standfast.cluster.participant_events import AttributeSubmitted, NotifyEnded
+from standfast.cluster.scheduler_input import build_scheduler_context
+from standfast.cluster.state import DrainRequest
+from standfast.cluster.tests.cluster_story import ClusterStory
+from standfast.cluster.tests.story_configs import with_services
+from standfast.cluster.tests.story_world import state_of
+from standfast.conf.model import ResourceElement, Service
+from standfast.conf.policy_model import Clone, Constraint, Relation, Role
+from standfast.services.clone_plan import ClonePlan
+from standfast.services.promotion_score import INFINITY, compute_promotion_scores
+from standfast.services.tasks import NotifyCopy, StartService, StopService
+from standfast.wire.attributes import NodeAttribute
+
+ALL = ("node1", "node2", "node3")
+
+
+class Database:
+    """A cluster with the clone `db`, and a virtual IP on its primary."""
+
+    def __init__(self, *scores, primaries=1, before=()):
+        self.story = ClusterStory()
+        self.world = self.story.world
+        self.run("nodes 1 2 3")
+        server = ResourceElement(type="ocf.test.server", attributes=(("name", "pg"),))
+        db = Service(
+            name="service:db",
+            element=ResourceElement(type="service", attributes=(("name", "db"),), children=(server,)),
+            clone=Clone(copies=3, primaries=primaries, notify=True),
+        )
+        vip = Service(
+            name="service:vip",
+            element=ResourceElement(type="service", attributes=(("name", "vip"),)),
+            rules=tuple(
+                Constraint(relation=relation, service=db.name, role=Role.PRIMARY)
+                for relation in (Relation.COLOCATE, Relation.AFTER)
+            ),
+        )
+        self.world.cluster = with_services(self.world.cluster, (db, vip))
+        self.run(*before, "begin")
+        for node, score in enumerate(scores, 1):
+            self.set_score(node, score)
+
+    def run(self, *commands):
+        """Run story commands, and return the resulting calls of the clone's agents as `ACTION NODES`."""
+        self.world.agents.tasks.clear()
+        self.output = "\n".join(line for command in commands for line in self.story.narrator(command))
+        calls, self.plans = [], {}
+        for node, task in self.world.agents.tasks:
+            if action := _name_action(task):
+                self.plans[action] = task.plan
+                if not calls or calls[-1][0] != action:
+                    calls.append((action, []))
+                calls[-1][1].append(str(node))
+        return ", ".join(f"{action} {''.join(sorted(nodes))}" for action, nodes in calls)
+
+    def set_score(self, node, score):
+        attribute = NodeAttribute(f"node{node}", "master-pg", None if score is None else str(score))
+        self.world.feed(self.world.machines[node], AttributeSubmitted(attribute))
+        return self.run("settle")
+
+    def finish_notification(self, node):
+        self.world.agents.slow_notify.clear()
+        machine, name = self.world.machines[node], f"copy:db@node{node}"
+        self.world.feed(machine, NotifyEnded(name, machine.daemon.own_work.get_service(name).notified))
+        return self.run("settle")
+
+    def locate(self, prefix="primary"):
+        return [n for n, m in self.world.machines.items() for name in m.truth if name.startswith(prefix)]
+
+    @property
+    def state(self):
+        return state_of(self.world.machines[2])
+
+    def explain(self):
+        state = self.state
+        return explain_service_state(
+            state.service("primary:db"), state, build_scheduler_context(state, state.now_ms)
+        )
+
+
+def _name_action(task):
+    if isinstance(task, NotifyCopy):
+        return f"{'pre' if task.is_pre else 'post'}-{task.action}"
+    if not isinstance(task, StartService | StopService) or task.service == "service:vip":
+        return None
+    names = ("demote", "promote") if task.service.startswith("primary") else ("stop", "start")
+    return names[isinstance(task, StartService)]
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ({"a": "5", "b": "+2"}, 7),
+        ({"a": "INFINITY", "b": "-1"}, -1),
+        ({"a": "-inf"}, -INFINITY),
+        ({"a": "5"}, None),
+        ({"a": "high", "b": "1"}, None),
+        ({"a": "9" * 5000, "b": "1"}, None),
+    ],
+)
+def test_scores_of_several_resources(values, expected):
+    assert compute_promotion_scores("abc", {1: values, 2: {"a": "0", "b": "0"}}).get(1) == expected
+
+
+def test_only_a_score_of_zero_or_more_is_promoted():
+    db = Database(None, -1, "junk")
+    assert (db.locate("copy"), db.locate()) == ([1, 2, 3], [])
+    assert "promotion score" in db.explain()
+    assert db.set_score(3, 0) == "pre-promote 123, promote 3, post-promote 123"
+
+
+def test_only_a_negative_score_moves_a_primary():
+    db = Database(5, 10, 20)
+    assert db.set_score(1, None) == ""
+    assert db.locate() == [1]
+    db.set_score(1, "-INFINITY")
+    assert db.locate() == db.locate("service:vip") == [3]
+    assert db.plans["pre-demote"].promote == ("node3",)
+
+
+def test_cold_start_waits_for_the_slowest_copy():
+    db = Database(1, 1, before=["agents by hand"])
+    assert db.run("ended 1 copy:db@node1 ok", "ended 2 copy:db@node2 ok") == ""
+    assert "copy on node3" in db.explain()
+    db.set_score(3, 100)
+    assert db.run("ended 3 copy:db@node3 ok") == "post-start 123, pre-promote 123, promote 3"
+
+
+def test_switchover_has_one_plan_from_the_first_notification():
+    db = Database(10, 5, 1)
+    assert db.run("ask -r primary:db by=2 on=3") == (
+        "pre-demote 123, demote 1, post-demote 123, pre-promote 123, promote 3, post-promote 123"
+    )
+    assert set(db.plans.values()) == {
+        ClonePlan(active=ALL, promoted=("node1",), demote=("node1",), promote=("node3",))
+    }
+    assert db.world.agents.tasks[0][1].service == "service:vip"
+    assert "SUCCESS on 3" in db.output
+
+
+def test_move_of_the_clone_switches_to_the_best_secondary():
+    db = Database(10, 1, 5)
+    db.run("ask -r service:db by=2")
+    assert db.locate() == [3]
+    assert db.plans["pre-demote"].promote == ("node3",)
+
+
+@pytest.mark.parametrize("cause", ["settle", "ask -d copy:db@node3 by=1", "dies 3"])
+def test_switchover_to_an_ineligible_node_changes_nothing(cause):
+    db = Database(10, 5, -1 if cause == "settle" else 5)
+    db.run(cause)
+    assert db.run("ask -r primary:db by=2 on=3") == ""
+    assert "node3 cannot be promoted" in db.output
+
+
+def test_failed_switchover_returns_to_the_former_primary():
+    db = Database(1, 5, 5)
+    db.run("start_fails primary:db 3", "ask -r primary:db by=2 on=3")
+    assert db.locate() == [1]
+    assert "RELOCATE_FAILED" in db.output
+
+
+def test_failover_waits_for_fencing_and_announces_the_lost_node():
+    db = Database(10, 1, 5)
+    assert db.run("fencing by hand", "dies 1") == ""
+    assert (
+        db.run("fenced 1 by=2 ok")
+        == "post-demote 23, post-stop 23, pre-promote 23, promote 3, post-promote 23"
+    )
+    assert db.plans["post-stop"].stop == ("node1",)
+    assert db.run("boots 1") == "pre-start 23, start 1, post-start 123"
+    assert db.plans["start"].promoted == ("node3",)
+
+
+def test_unfenced_secondary_prevents_a_switchover():
+    db = Database(10, 5, 1)
+    assert db.run("fencing by hand", "dies 3", "ask -r primary:db by=2 on=2") == ""
+    assert "until node3 is fenced" in db.output
+
+
+def test_failed_promotion_is_demoted_and_the_next_copy_is_promoted():
+    db = Database(10, 5, 1)
+    assert db.run("start_fails primary:db 2", "dies 1").endswith(
+        "promote 2, pre-demote 23, demote 2, post-demote 23, pre-promote 23, promote 3, post-promote 23"
+    )
+    assert db.plans["promote"].promoted == ()
+
+
+def test_failed_promotion_is_retried():
+    db = Database(10, before=["start_fails primary:db 1"])
+    assert db.run("works primary:db", "time 10000") == "pre-promote 123, promote 1, post-promote 123"
+
+
+def test_failed_primary_is_recovered_in_place():
+    db = Database(10, 10, 1)
+    assert db.run("check copy:db@node1 failed") == (
+        "pre-demote 123, demote 1, post-demote 123, pre-stop 123, stop 1, post-stop 23, "
+        "pre-start 23, start 1, post-start 123, pre-promote 123, promote 1, post-promote 123"
+    )
+    one = ("node1",)
+    assert set(db.plans.values()) == {
+        ClonePlan(active=ALL, promoted=one, demote=one, stop=one, start=one, promote=one)
+    }
+
+
+def test_failed_primary_yields_to_a_higher_score():
+    db = Database(10, 1, 20)
+    db.run("check copy:db@node1 failed")
+    assert db.locate() == [3]
+
+
+def test_failed_secondary_is_announced_as_a_restart():
+    db = Database(10, 5, 1)
+    assert "demote" not in db.run("check copy:db@node2 failed")
+    assert db.plans["pre-stop"] == ClonePlan(
+        active=ALL, promoted=("node1",), stop=("node2",), start=("node2",)
+    )
+
+
+def test_node_that_can_neither_demote_nor_stop_is_fenced():
+    db = Database(10, 5, 1)
+    db.run("stop_fails primary:db 1", "stop_fails copy:db@node1 1", "ask -r primary:db by=2")
+    assert "fences node 1" in db.output
+    assert db.locate() == [2]
+
+
+@pytest.mark.parametrize("command", ["drain 1 by=2", "leave 1"])
+def test_vacating_a_node_switches_over(command):
+    db = Database(10, 1, 5)
+    planned = forecast_moves(db.state, DrainRequest(id="plan", asked_by=2, nodeid=1, drained=True))
+    assert {move.service: move.target for move in planned.moves} == {
+        "service:vip": "node3",
+        "primary:db": "node3",
+        "copy:db@node1": None,
+    }
+    assert db.run(command).startswith("pre-demote 123, demote 1, post-demote 123, pre-stop 123, stop 1")
+    assert db.plans["pre-demote"].promote == ("node3",)
+    assert db.locate() == db.locate("service:vip") == [3]
+
+
+def test_undrain_does_not_fail_back():
+    db = Database(10, 1, 5)
+    db.run("drain 1 by=2", "undrain 1 by=2")
+    assert (db.locate("copy"), db.locate()) == ([1, 2, 3], [3])
+
+
+def test_enable_promotes_the_best_copy_wherever_it_is_requested():
+    db = Database(1, 5, 10)
+    db.run("ask -d primary:db by=2", "ask -e primary:db by=2")
+    assert db.locate() == [3]
+    db.run("ask -d service:db by=2")
+    assert db.locate("") == []
+    db.run("ask -e service:db by=2")
+    assert db.locate() == [3]
+
+
+def test_several_primaries():
+    db = Database(10, 10, 10, primaries=2)
+    assert db.locate() == [1, 2]
+    db.run("dies 1")
+    assert db.locate() == [2, 3]
+
+
+def test_barrier_survives_the_loss_of_the_coordinator():
+    db = Database(None, 10, 5)
+    db.world.agents.slow_notify.update((1, 3))
+    assert db.run("ask -r primary:db by=2", "dies 1") == "pre-demote 123"
+    assert db.explain() == "it waits for the pre-demote notification on node3"
+    db.finish_notification(3)
+    assert db.locate() == [3]
+
+
+def test_restarted_daemon_repeats_its_notification():
+    db = Database(10, 5, 1)
+    db.world.agents.slow_notify.add(3)
+    assert db.run("ask -r primary:db by=2", "daemon 3 dies") == "pre-demote 123"
+    db.world.agents.slow_notify.clear()
+    assert db.run("daemon 3 starts").startswith("pre-demote 3, demote 1")
+    assert db.locate() == [2]
+
+
+def test_node_without_quorum_stops_without_notifications():
+    db = Database(10, 5, 1)
+    assert db.run("fencing by hand", "cut 1 2,3") == "demote 1, stop 1"
+    assert db.plans["demote"].unpromoted == ("node2", "node3")
+
+
+def test_restart_of_all_daemons_keeps_the_primary():
+    db = Database(None, 5, 10)
+    assert db.run(*(f"daemon {n} {event}" for event in ("dies", "starts") for n in "123")) == ""
+    assert db.state.service("primary:db").owner == 2
+
+
+def test_two_primaries_found_are_both_demoted_until_an_operator_chooses():
+    db = Database(10, 5, 1)
+    db.world.may_overlap.add("primary:db")
+    db.run(*(f"daemon {n} dies" for n in "123"), "3 runs primary:db", *(f"daemon {n} starts" for n in "123"))
+    db.set_score(3, 1)
+    assert db.locate() == []
+    assert "node1 and node3" in db.explain()
+    db.run("ask -e primary:db by=2 on=3")
+    assert db.locate() == [3]
+
+
+def test_fence_race_favours_the_primary_and_ignores_copies():
+    db = Database(None, 5)
+    db.run("ask -d service:vip by=1", "drain 3 by=1", "update by=1 version=2 add=web many=3")
+    assert db.locate("web").count(1) > db.locate("web").count(2)
+    assert has_fence_priority(db.state, 2, 1)
+    assert not has_fence_priority(db.state, 1, 2)
+    db = Database()
+    db.run("ask -d copy:db@node1 by=1")
+    assert has_fence_priority(db.state, 1, 2)
