@@ -34,6 +34,7 @@ from standfast.services.placement import (
     is_dependency_met,
     rank_candidate_nodes,
 )
+from standfast.services.primaries import decide_primary
 from standfast.services.proposal import (
     FinishOperation,
     ForgetService,
@@ -168,7 +169,7 @@ def decide_next_step(
     if head is not None and (enabled := enable_without_start(record, head, context)):
         return enabled
     if record.pinned_to is None:
-        return _decide_instance(record, service, head, context)
+        return decide_primary(record, service, head, context, _decide_instance)
     proposal = decide_copy(record, service, head, context, _decide_instance)
     if proposal is None and is_change_pending(record):
         return propose_change(record, CopySet(record.name, context), decide_next_step)
