@@ -56,7 +56,11 @@ def test_all_is_there_that_no_other_page_shows() -> None:
         ("rm", [("resource-defaults", ["fs"])]),
     ]
     nodes = list_other_elements(read())[1]
-    assert (nodes.is_fixed, nodes.kinds, nodes.parts[0].kinds) == (True, ("clusternode",), ("altname",))
+    assert (nodes.is_fixed, nodes.kinds, nodes.parts[0].kinds) == (
+        True,
+        ("clusternode",),
+        ("altname", "attribute", "capacity"),
+    )
 
 
 def test_form_has_what_means_something_or_is_written() -> None:

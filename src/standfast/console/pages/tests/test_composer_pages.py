@@ -180,15 +180,15 @@ def test_form_masks_and_keeps_a_password_inside_a_command(visitor: Visitor) -> N
 
 
 def test_clones_and_rules_are_added_renamed_and_removed(visitor: Visitor) -> None:
-    db, renamed = "rm:/clone:db/service:db", "rm:/clone:pg/service:pg"
-    answer = visitor.send(f"{HERE}/part", kind="clone", **{"a:name": "db", "a:primaries": "1"})
+    db, renamed = "rm:/clone:store/service:store", "rm:/clone:pg/service:pg"
+    answer = visitor.send(f"{HERE}/part", kind="clone", **{"a:name": "store", "a:primaries": "1"})
     assert answer == (303, f"{HERE}/service?{urlencode({'at': db})}")
-    assert visitor.send(f"{HERE}/part", at="rm:/clone:db", **{"a:copies": "2"}) == answer
+    assert visitor.send(f"{HERE}/part", at="rm:/clone:store", **{"a:copies": "2"}) == answer
     assert visitor.send(f"{HERE}/part", kind="systemd", **{"in": db, "a:name": "u", "a:unit": "u"}) == answer
     assert (
         "only one node" in visitor.send(f"{HERE}/part", kind="ip", **{"in": db, "a:address": "10.0.0.9"})[1]
     )
-    visitor.send(f"{HERE}/part", kind="colocate", **{"in": WEB, "a:service": "db", "a:role": "primary"})
+    visitor.send(f"{HERE}/part", kind="colocate", **{"in": WEB, "a:service": "store", "a:role": "primary"})
     visitor.send(f"{HERE}/part", at=db, **{"a:name": "pg"})
     assert "Clone: primaries 1, copies 2" in words(page(visitor, "service", at=renamed))
     assert "colocate pg role primary" in words(page(visitor, "service", at=WEB))
