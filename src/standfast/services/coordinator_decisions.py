@@ -114,7 +114,7 @@ def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
         elif proposal is not None:
             proposals.append(proposal)
             if isinstance(proposal, Start | Migrate) or (
-                isinstance(proposal, Stop) and (record.pinned_to or get_drain_target(proposal.intent))
+                isinstance(proposal, Stop) and get_drain_target(proposal.intent)
             ):
                 context = _count_proposed_placement(context, proposal)
         if len(proposals) >= batch_size:

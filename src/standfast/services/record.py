@@ -93,7 +93,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     `takes_from` names the services that must release a resource before this one starts. `sought` is the generation
     for which all nodes were probed for an instance started outside the cluster.
 
-    Times are cluster milliseconds, except `transition_s`, which is Unix time for display only (0: never).
+    Times are cluster milliseconds, except `transition_s`, which is Unix time for display and tie-breaking (0: never).
     """
 
     name: ServiceName

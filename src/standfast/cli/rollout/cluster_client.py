@@ -55,7 +55,9 @@ class ClusterClient:
     def fetch_shutdown_blockers(self, name: str, order: RolloutOrder) -> tuple[Objection, ...]:
         """Return why resources cannot spare this node, except those of services that the order allows to be down."""
         return tuple(
-            one for one in fetch_shutdown_blockers(self._ask, name) if one.service not in order.may_stop
+            one
+            for one in fetch_shutdown_blockers(self._ask, name)
+            if not obstacles.may_stop(one.service, order)
         )
 
     def find_drain_obstacle(self, name: str, order: RolloutOrder) -> str:

@@ -3,9 +3,12 @@
 A check returns the obstacle as a sentence, or "" if there is none. Pure.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterator
 
 from standfast.cli.services.drain import SETTLED
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.ids import ServiceName
 from standfast.wire.control import Moves, NodeState, NodeStatus, Status
 from standfast.wire.health import Check
 from standfast.wire.rollout import RolloutOrder, RolloutStatus
@@ -68,12 +71,17 @@ def predict_service_loss(plan: Moves, order: RolloutOrder, name: str) -> str:
     for move in plan.moves:
         if move.target == move.source == name:
             return f"{move.service} cannot leave {name}: {move.because}"
-        if move.source and move.target is None and move.service not in order.may_stop:
+        if move.source and move.target is None and not (move.is_redundant or may_stop(move.service, order)):
             return (
                 f"{move.service} would be down without {name} (see: standfast drain {name} --plan); "
-                f"to allow that: --may-stop {move.service}"
+                f"to allow that: --may-stop {get_configured_name(move.service)}"
             )
     return plan.refusal
+
+
+def may_stop(name: str, order: RolloutOrder) -> bool:
+    """Return True if the operator accepts an outage of the service, or of the clone that it belongs to."""
+    return get_configured_name(ServiceName(name)) in order.may_stop
 
 
 def describe_service_in_transition(status: Status) -> str:
@@ -88,9 +96,20 @@ def list_running_services(status: Status, *, on: str = "") -> tuple[str, ...]:
     return tuple(one.name for one in found if on in {"", one.owner})
 
 
-def describe_missing_services(status: Status, expected: Collection[str]) -> Iterator[str]:
-    """Describe each expected service that is neither started nor disabled."""
+def describe_missing_services(
+    status: Status, expected: Collection[str], *, is_drained: bool = False
+) -> Iterator[str]:
+    """Describe each expected service that is neither started nor disabled.
+
+    The copies of a clone can replace each other, and so can its primaries. While a node is drained, one is enough.
+    """
+
+    def get_group(name: str) -> tuple[str, bool]:
+        return get_configured_name(ServiceName(name)), is_primary(name)
+
     wanted = frozenset(expected)
+    needed, running = Counter(map(get_group, wanted)), Counter(map(get_group, list_running_services(status)))
     for one in status.services or ():
-        if one.name in wanted and one.state not in {"started", "disabled"}:
+        is_short = running[get_group(one.name)] < (1 if is_drained else needed[get_group(one.name)])
+        if is_short and one.name in wanted and one.state not in {"started", "disabled"}:
             yield f"{one.name} is {one.state}: {one.because}"

@@ -18,6 +18,7 @@ from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.drain import render_plan
 from standfast.cli.services.objections import render_warnings
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
+from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.wire.control import Status
@@ -143,7 +144,8 @@ def _build_rollout_request(
         raise _make_invalid_request_error("--reboot requires a node that was booted with systemd")
     members = sorted((node for node in status.nodes if not node.estranged), key=lambda node: node.local)
     without = _parse_name_list_option(given, "--without", {node.name: node.name for node in members})
-    services = {one.name.removeprefix("service:"): str(one.name) for one in status.services or ()}
+    configured = (get_configured_name(one.name) for one in status.services or ())
+    services = {name.removeprefix("service:"): str(name) for name in configured}
     unit = given.get("--before", "")
     nodes = tuple(node.name for node in members if (node.local if unit else node.name not in without))
     if not nodes:

@@ -25,6 +25,7 @@ from standfast.cli.rollout.operator_command import (
 )
 from standfast.cli.services.drain import describe_move
 from standfast.command_line.dispatch import dispatch_command
+from standfast.conf.instances import is_primary
 from standfast.errors import StandfastError, UnreachableError
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.control import Move
@@ -148,9 +149,9 @@ class NodeRolloutRunner:
         if found := obstacles.describe_service_in_transition(status) or next(here, ""):
             self._report_waiting(rollout, found)
             return
-        expected = set(note.running) - set(rollout.order.may_stop)
+        expected = {name for name in note.running if not obstacles.may_stop(name, rollout.order)}
         if found := next(
-            obstacles.describe_missing_services(status, expected), ""
+            obstacles.describe_missing_services(status, expected, is_drained=True), ""
         ) or self._cluster.explain_why_node_is_needed(self._name, rollout.order):
             self._cluster.drain(self._name, drained=False)
             self._stop(rollout, f"{found}; the node accepts services again", RolloutPhase.WAITING)
@@ -254,7 +255,9 @@ class NodeRolloutRunner:
     def _restore_services(self, rollout: Rollout, note: turn_checkpoint.TurnCheckpoint) -> None:
         if self._moves is None:
             self._moves = self._cluster.drain(self._name, drained=False).moves
-        due = {move.service for move in self._moves if move.target == self._name}
+        due = {
+            move.service for move in self._moves if move.target == self._name and not is_primary(move.service)
+        }
         status = self._cluster.fetch_status()
         if found := obstacles.describe_service_in_transition(status):
             self._report_waiting(rollout, found)

@@ -237,7 +237,8 @@ def _execute_request(
     out.write(f"{RESULTS[answer.code]}\n")
     out.write(_describe_new_owner(order, target, answer))
     out.flush()
-    if answer.text and (answer.code is not Code.SUCCESS or answer.not_durable):
+    is_not_started = order.operation is Operation.ENABLE and answer.owner is None  # such as a spare copy
+    if answer.text and (answer.code is not Code.SUCCESS or answer.not_durable or is_not_started):
         err.write(f"{PROGRAM}: {answer.text}\n")
     return _get_exit_status(answer.code), answer
 
@@ -259,7 +260,12 @@ def _describe_new_owner(
     if order.operation not in {Operation.ENABLE, Operation.RELOCATE}:
         return ""
     is_elsewhere = target is not None and outcome.owner.lower() != target.lower()
-    return f"{'Warning: ' if is_elsewhere else ''}{order.service} is now running on {outcome.owner}\n"
+    name = (
+        f"{order.service.rpartition('@')[0]}@{outcome.owner}"
+        if order.service.startswith("copy:")
+        else order.service
+    )
+    return f"{'Warning: ' if is_elsewhere else ''}{name} is now running on {outcome.owner}\n"
 
 
 def _find_member_name(name: str, nodes: Sequence[control.NodeStatus]) -> str | None:

@@ -92,7 +92,7 @@ def _wait_for_moves(moves: Sequence[Move], node: str, ask: DaemonRequestSender, 
 
     A dependent service is stopped while the one that it needs is moving, so a stop is final only when nothing is moving.
     """
-    planned = {move.service: move for move in moves if move.source}
+    planned = {move.service: move for move in moves if move.source or move.service.startswith("copy:")}
     waiting = dict(planned)
     has_begun: set[str] = set()
     status = quiet_polls = 0

@@ -19,7 +19,7 @@ PROGRAM = "standfast move"
 
 @Command(
     PROGRAM,
-    Argument("<service>"),
+    Argument("<service>", "A service, a clone with one primary, or a copy such as copy:web@node1"),
     Argument("[<node>]", "The target node (default: the best other node)"),
     Option("-m <node>", "The target node, as for clusvcadm"),
     Option("-n, --plan", "Show which services would move, and change nothing"),
@@ -36,9 +36,10 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     name, is_json = qualify_service_name(args.service), args.json
     status = ask(GetStatus(), timeout_s=clusvcadm.STATUS_S_MAX)
     services = status.services if isinstance(status, Status) else None
-    service = next((service for service in services or () if service.name == name), None)
+    names = (name, name.replace("service:", "primary:", 1))  # moving a clone moves its primary
+    service = next((service for service in services or () if service.name in names), None)
     if service is not None and targets and (service.owner or "").lower() == targets[0].lower():
-        text = f"{name} is already running on {service.owner}"
+        text = f"{service.name} is already running on {service.owner}"
         there = ServiceOperationResult(code=Code.SUCCESS, owner=service.owner, text=text)
         args.out.write(f"{json.encode(there).decode() if is_json else text}\n")
         return 0

@@ -7,6 +7,7 @@ from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.clusvcadm import OPERATIONS, RESULTS, STATUS_S_MAX
 from standfast.cli.services.operation_plan import show_plan
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
+from standfast.conf.instances import get_configured_name, make_copy_name
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
@@ -29,7 +30,7 @@ _RESULTS = {
     "unfreeze": "unfrozen",
 }
 _PARAMETERS = (
-    Argument("<service>"),
+    Argument("<service>", "A service, a whole clone, or a copy such as copy:web@node1"),
     Option("-n, --dry-run", "Show which services would start or stop, and change nothing"),
     JSON,
 )
@@ -56,6 +57,10 @@ def _run_operation(args: Invocation) -> int:
     try:
         status = extract_status(ask(GetStatus(local=True), timeout_s=STATUS_S_MAX))
         call = _build_operation_request(operation, service, args.values.get("node"), status)
+        if call.target and any(
+            one.name == make_copy_name(service, call.target) for one in status.services or ()
+        ):
+            service = make_copy_name(service, call.target)
         if args.dry_run:
             plan = PlanOperation(operation=operation, service=service, target=call.target)
             return show_plan(
@@ -91,9 +96,10 @@ def _build_operation_request(
 ) -> OperatePermanently:
     """Check the names and the cluster's release, and return the request. Raises StandfastError."""
     if status.services is not None:  # otherwise the daemon explains why it cannot act
-        if all(one.name != service for one in status.services):
+        known = {name for one in status.services for name in (one.name, get_configured_name(one.name))}
+        if service not in known:
             name = service.removeprefix("service:")
-            hint = did_you_mean(name, [one.name.removeprefix("service:") for one in status.services])
+            hint = did_you_mean(name, [one.removeprefix("service:") for one in sorted(known)])
             raise StandfastError(
                 f'there is no service "{name}"{hint or "; list them with: standfast status"}',
                 code="service-unknown",

@@ -27,6 +27,8 @@ RUNNING_STATES = frozenset({"starting", "started", "stopping"})
 
 def qualify_service_name(name: str) -> str:
     """Return the service's name with its type, which is "service" where none is given."""
+    if name.startswith(("copy:", "primary")) and ":" in name:  # longer than the name of their clone
+        return name
     return (name if ":" in name else f"service:{name}")[:SERVICE_NAME_MAX]
 
 

@@ -8,9 +8,11 @@ from msgspec.structs import replace
 from standfast.cluster.forecast.planned_actions import Action, PlannedAction, group_by_service
 from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus
-from standfast.ids import NodeId
+from standfast.conf.instances import get_configured_name, is_copy
+from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import RUNNING_STATES, ServiceRecord, ServiceState
+from standfast.services.sorted_records import select_by_prefix
 from standfast.wire.control import Move, Moves
 from standfast.wire.reasons import ReasonCode
 
@@ -52,13 +54,16 @@ def _describe_move(
     before, last = state.service(name), after.service(name)
     source, target = _get_running_node(state, before), _get_running_node(after, last)
     if isinstance(request, ServiceRequest):
-        is_requested = name == request.service
+        is_requested = request.service in (name, get_configured_name(name))
     else:
         is_requested = state.name_of(request.nodeid) in (source, target)
     is_live = {action.action for action in actions} == {Action.MIGRATE}
+    others = "" if target else ", ".join(_list_nodes_in_same_role(after, name))
     # Released consoles look for "while it runs" and "restart" in these texts.
     if is_live:
         because = "while it runs"
+    elif others:
+        because = f"it stops; the clone continues on {others}"
     elif target is None:
         because = f"it will remain stopped: {'' if last is None else last.because}"
     elif is_requested:
@@ -67,7 +72,24 @@ def _describe_move(
         depend = next((s.depend for s in state.config.rm.services if s.name == name), None)
         why = actions[0].because if depend is None else f"it depends on {depend}"
         because = f"it is restarted on {source}, since {why}" if target == source else f"since {why}"
-    return Move(service=name, source=source or "", target=target, because=because, keeps_running=is_live)
+    return Move(
+        service=name,
+        source=source or "",
+        target=target,
+        because=because,
+        keeps_running=is_live,
+        is_redundant=bool(others),
+    )
+
+
+def _list_nodes_in_same_role(state: ClusterState, name: ServiceName) -> list[str]:
+    """Return the nodes that run a copy of the same clone, or a primary if `name` is one."""
+    clone = get_configured_name(name)
+    similar = (
+        () if clone == name else select_by_prefix(state.services, "copy:" if is_copy(name) else "primary")
+    )
+    started = (r for r in similar if r.state is ServiceState.STARTED and get_configured_name(r.name) == clone)
+    return [state.name_of(r.owner) for r in started if r.owner is not None and state.member(r.owner)]
 
 
 def _get_running_node(state: ClusterState, record: ServiceRecord | None) -> str | None:

@@ -181,6 +181,12 @@ def test_drain_and_leave(copies: int) -> None:
     assert (scene.running, scene.peak) == ([2, 3], copies)
 
 
+def test_undrain_stops_the_replacement() -> None:
+    scene = Scene(make_clone(2))
+    scene.run("ask -r @2 on=3 by=1", "time 2000", "drain 1 by=1", "undrain 1 by=1")
+    assert scene.running == [1, 3]
+
+
 @pytest.mark.parametrize("option", ["-d", "-s"])
 def test_stop_and_enable_whole_clone(option: str) -> None:
     scene = Scene(make_clone(2))

@@ -31,6 +31,7 @@ from standfast.cluster.state import (
     VotesRequest,
 )
 from standfast.cluster.store.stored_services import STORED_OPERATIONS
+from standfast.conf.instances import get_configured_name
 from standfast.engine.votequorum_info import VoteCount
 from standfast.ids import Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import MemberRemoved, apply_quorum_event
@@ -391,7 +392,11 @@ class CallHandler:
     ) -> None:
         """Send the stop warnings recorded since history position `began_at`, for one service or for all."""
         for line in self._history.list_since(began_at):
-            if line.event == STOP_WARNING and service in (None, line.subject):
+            if line.event == STOP_WARNING and service in (
+                None,
+                line.subject,
+                get_configured_name(ServiceName(line.subject)),
+            ):
                 reply(control.Progress(f"warning: {line.text}"))
 
     def _restart_daemon(self, reply: ReplyCallback) -> None:

@@ -91,6 +91,7 @@ class CopySet:
                 verdict.score is Score.ILLEGAL,
                 not self.is_promoted(copy),
                 rank_node(verdict),
+                copy.transition_s,  # the newest copy is the one that replaced another
             )
 
         return sorted(self.started, key=compute_rank)
