@@ -300,6 +300,7 @@ class Move(Struct, frozen=True, kw_only=True):
     target: str | None
     because: str = ""
     keeps_running: bool | None = None  # it stays or is live-migrated; None from an earlier release
+    is_redundant: bool = False  # it stops, but its clone continues in the same role on other nodes
 
 
 class Moves(Struct, frozen=True, tag="moves"):
