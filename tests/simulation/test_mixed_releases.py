@@ -23,7 +23,9 @@ from standfast.simulation.run import ScenarioFamily, run_world
 MIXTURES = [one for one in product(ALL_RELEASES, repeat=3) if CURRENT in one and len(set(one)) > 1]
 ORDERS = list(permutations((1, 2, 3)))
 # The other families use features that exclude earlier releases.
-RELEASED_FAMILIES = [family for family in ScenarioFamily if family not in ("watchdog", "qdisk", "locks")]
+RELEASED_FAMILIES = [
+    family for family in ScenarioFamily if family not in ("watchdog", "qdisk", "locks", "clones")
+]
 SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "8"))  # for each kind and set of releases
 SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")
 

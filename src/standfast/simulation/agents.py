@@ -8,18 +8,34 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from random import Random
 
+from msgspec.structs import replace
+
 from standfast.cluster.participant_events import Event
+from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.conf.model import Cluster
 from standfast.ids import Incarnation, NodeId, ServiceName
 from standfast.node.agents.executor import AgentOutcome
-from standfast.resources.agent_call import NOT_RUNNING, STILL_HERE, AgentOperation
-from standfast.simulation.chronicle import ActualState, AgentCalled, InvalidAction, ServiceActionEnded, Step
+from standfast.resources.agent_call import (
+    FAILED_PROMOTED,
+    NOT_RUNNING,
+    RUNNING_PROMOTED,
+    STILL_HERE,
+    AgentOperation,
+)
+from standfast.simulation.chronicle import (
+    ActualState,
+    AgentCalled,
+    InvalidAction,
+    Notified,
+    ServiceActionEnded,
+    Step,
+)
 from standfast.simulation.fault import Agents, Moment
 from standfast.simulation.machine import AgentCall, Machine, Resource
 from standfast.simulation.resources import Resources
 from standfast.simulation.scenario import Scenario
 from standfast.simulation.timeline import Timeline, derive_rng
-from standfast.simulation.trees import is_shared, list_exclusive_resources
+from standfast.simulation.trees import STATEFUL, is_shared, list_exclusive_resources
 
 AGENT_MS = (5, 400)  # how long a start or a stop takes
 SLOW_MS = 8_000  # maximum extra delay of a slow agent
@@ -29,9 +45,12 @@ MIGRATE_MS = (50, 4_000)  # duration of a guest migration
 LOOK_MS = (1, 20)  # how long a status check, or a call with nothing to do, takes
 
 SUCCESS = AgentOutcome(exit_code=0)
+PROMOTED = AgentOutcome(exit_code=RUNNING_PROMOTED)
 FAILURE = AgentOutcome(exit_code=1, output="simulated")
 TIMEOUT = AgentOutcome(exit_code=None, timed_out=True)
 KILLED = AgentOutcome(exit_code=None, cancelled=True)
+
+_ROLE_CHANGES = (AgentOperation.PROMOTE, AgentOperation.DEMOTE)
 
 Feed = Callable[[Machine, Incarnation, Event], None]
 See = Callable[[Moment, NodeId, NodeId], None]
@@ -83,10 +102,14 @@ class ServiceAgents:
             self.resources.set_resource_state(
                 machine, call.resource, Resource(call.service, ActualState.PART, is_early)
             )
+        if call.operation is AgentOperation.PROMOTE and there is not None:
+            self.resources.set_role(machine, call.service, ActualState.PART)
+        if call.notice is not None and not call.notice.is_pre:
+            self._record_notification(call.notice)
         machine.calls.append(call)
         ms, outcome = self._draw_outcome(machine, call)
         self._time.call_in(ms, partial(self.finish, machine, call, outcome))
-        if call.starts or call.operation is AgentOperation.STOP:
+        if call.starts or call.operation in (AgentOperation.STOP, AgentOperation.NOTIFY, *_ROLE_CHANGES):
             self._see(Moment.AGENT_CALLED, machine.nodeid, machine.nodeid)
 
     def finish(self, machine: Machine, call: AgentCall, outcome: AgentOutcome) -> None:
@@ -104,10 +127,14 @@ class ServiceAgents:
             ) and self._migrate_guest(machine, call)
             outcome = FAILURE if outcome is SUCCESS and not has_left else outcome
         elif call.operation is AgentOperation.STATUS and outcome is SUCCESS:
-            there = machine.resources.get(call.resource)
-            if there is None or not (there.truth is ActualState.WHOLE or there.passes_early):
-                outcome = AgentOutcome(exit_code=NOT_RUNNING if there is None else 1, output="simulated")
-        if self._time.keep_log and (call.operation is not AgentOperation.STATUS or outcome is not SUCCESS):
+            outcome = self._check_status(machine, call)
+        elif call.operation in _ROLE_CHANGES:
+            outcome = self._apply_role_change(machine, call, outcome)
+        elif call.notice is not None and call.notice.is_pre:
+            self._record_notification(call.notice)
+        if self._time.keep_log and (
+            call.operation is not AgentOperation.STATUS or outcome not in (SUCCESS, PROMOTED)
+        ):
             self._time.log_line(
                 f"{machine.name} agent exits {outcome.exit_code}: {call.operation} {call.resource}"
             )
@@ -133,14 +160,17 @@ class ServiceAgents:
                 self.resources.set_resource_state(machine, name, Resource(service, ActualState.WHOLE))
 
     def crash_resource(self, machine: Machine, service: ServiceName) -> None:
-        """Fail one resource of a service. In half of the cases, the daemon is notified immediately."""
+        """Fail one resource of a service, or its primary role. In half of the cases, the daemon is notified immediately."""
         if machine.services.get(service) is not ActualState.WHOLE:
             return
         rng = self._get_rng(machine)
         name = rng.choice(
             [n for n, r in machine.resources.items() if r.service == service and not is_shared(n)]
         )
-        self.resources.fail(machine, name)
+        if self.resources.get_role(machine, service) is ActualState.WHOLE and not rng.randrange(3):
+            self.resources.set_role(machine, service, ActualState.DEAD)
+        else:
+            self.resources.fail(machine, name)
         if machine.daemon is not None and rng.randrange(2):
             self._time.call_in(rng.randint(*TOLD_MS), partial(machine.daemon.services.check_now, name))
 
@@ -151,7 +181,37 @@ class ServiceAgents:
                 self._migrate_guest(machine, call)
         machine.services.clear()
         machine.resources.clear()
+        machine.roles.clear()
         machine.calls.clear()
+
+    def _check_status(self, machine: Machine, call: AgentCall) -> AgentOutcome:
+        if (there := machine.resources.get(call.resource)) is None:
+            return AgentOutcome(exit_code=NOT_RUNNING, output="simulated")
+        is_healthy = there.truth is ActualState.WHOLE or there.passes_early
+        role = self.resources.get_role(machine, there.service) if call.resource.startswith(STATEFUL) else None
+        if role in (None, ActualState.DEAD):
+            return SUCCESS if is_healthy else FAILURE
+        return PROMOTED if is_healthy else AgentOutcome(exit_code=FAILED_PROMOTED, output="simulated")
+
+    def _apply_role_change(self, machine: Machine, call: AgentCall, outcome: AgentOutcome) -> AgentOutcome:
+        """After a promotion or demotion that fails or is killed, the copy acts as a primary."""
+        there, promotes = machine.resources.get(call.resource), call.operation is AgentOperation.PROMOTE
+        if outcome is SUCCESS and promotes and (there is None or there.truth is not ActualState.WHOLE):
+            outcome = FAILURE
+        ok, name = outcome is SUCCESS, make_primary_name(get_configured_name(call.service))
+        self._counts[f"roles: {call.operation} {'done' if ok else 'failed'}"] += 1
+        if ok and there is not None:
+            self.resources.set_role(machine, call.service, ActualState.WHOLE if promotes else None)
+        self._chronicle.append(
+            ServiceActionEnded(self._time.now_ms, machine.nodeid, name, start=promotes, ok=ok)
+        )
+        return outcome
+
+    def _record_notification(self, notice: Notified) -> None:
+        self._counts["roles: notify"] += 1
+        self._chronicle.append(replace(notice, at_ms=self._time.now_ms))
+        if self._time.keep_log:
+            self._time.log_line(f"node{notice.nodeid} {self._chronicle[-1]}")
 
     def _record_agent_call(self, machine: Machine, call: AgentCall) -> None:
         state = None if machine.daemon is None else machine.daemon.participant.session.state
@@ -178,8 +238,10 @@ class ServiceAgents:
         ms = rng.randint(*(AGENT_MS if call.resource in machine.resources else LOOK_MS))
         if rng.randrange(100) < machine.slow:
             ms += rng.randint(0, SLOW_MS)
-        is_broken = call.starts and self.broken_until.get(call.service, 0) > self._time.now_ms
-        return ms, FAILURE if fails or is_broken else SUCCESS
+        is_broken = (
+            call.starts and self.broken_until.get(get_configured_name(call.service), 0) > self._time.now_ms
+        )
+        return ms, FAILURE if fails or is_broken or call.operation in machine.failing_actions else SUCCESS
 
     def _apply_start_result(self, machine: Machine, call: AgentCall, *, ok: bool) -> None:
         self._counts[f"starts: {'done' if ok else 'failed'}"] += 1
@@ -192,7 +254,7 @@ class ServiceAgents:
                 ServiceActionEnded(self._time.now_ms, machine.nodeid, call.service, start=True, ok=ok)
             )
             self._see(Moment.SERVICE_STARTED, machine.nodeid, machine.nodeid)
-        if self.crashing_until.get(call.service, 0) > self._time.now_ms:
+        if self.crashing_until.get(get_configured_name(call.service), 0) > self._time.now_ms:
             self._time.call_in(AGENT_MS[1], partial(self.crash_resource, machine, call.service))
 
     def _apply_stop_result(self, machine: Machine, call: AgentCall, outcome: AgentOutcome) -> AgentOutcome:

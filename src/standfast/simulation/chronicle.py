@@ -1,7 +1,7 @@
 """The ground-truth history of a run, against which the rules are checked.
 
-Steps describe machines, agents, disks and operators, not a daemon's view of them. The exceptions, StateAtPosition and
-Activated, exist to be compared between nodes. Times are in virtual milliseconds.
+Steps describe machines, agents, disks and operators, not a daemon's view of them. The exceptions exist to be compared
+between nodes, or to date what the cluster knew. Times are in virtual milliseconds.
 """
 
 from enum import StrEnum
@@ -9,6 +9,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from standfast.cluster.locks.table import Claim
+from standfast.conf.model import Cluster
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.agent_call import AgentOperation
 from standfast.wire.operations import Code
@@ -130,9 +131,11 @@ class DaemonRejected(Struct, frozen=True):
 
 
 class LinksChanged(Struct, frozen=True):
-    """Some links were cut or restored."""
+    """Some links between these nodes were cut or restored."""
 
     at_ms: int
+    nodes: tuple[NodeId, ...] = ()
+    is_any_cut: bool = False
 
 
 class ClientReachability(Struct, frozen=True):
@@ -231,6 +234,67 @@ class ResourceStateChanged(Struct, frozen=True):
     service: ServiceName
     resource: str
     truth: ActualState | None
+
+
+class RoleChanged(Struct, frozen=True):
+    """The new actual state of a copy's primary role; None for a secondary. `service` names the clone's first primary."""
+
+    at_ms: int
+    nodeid: NodeId
+    service: ServiceName
+    truth: ActualState | None
+
+
+class Notified(Struct, frozen=True):
+    """A copy's agent ended a `pre` notification, or began a `post` notification, of an action on `nodes`."""
+
+    at_ms: int
+    nodeid: NodeId
+    service: ServiceName
+    is_pre: bool
+    action: str
+    nodes: tuple[NodeId, ...]
+
+
+class AttributeChanged(Struct, frozen=True):
+    """A node's health, promotion score or durable attribute changed."""
+
+    at_ms: int
+
+
+class StartDecided(Struct, frozen=True):
+    """A coordinator decided to start an instance, knowing this configuration, node's attributes and unfenced nodes."""
+
+    at_ms: int
+    nodeid: NodeId
+    service: ServiceName
+    config: Cluster
+    attributes: dict[str, str] = {}
+    victims: tuple[NodeId, ...] = ()
+
+
+class StopDecided(Struct, frozen=True):
+    """A coordinator decided to stop an instance."""
+
+    at_ms: int
+    nodeid: NodeId
+    service: ServiceName
+    goal: str
+
+
+class PolicyActivated(Struct, frozen=True):
+    """A node began to use a configuration, in a run with clones and constraints."""
+
+    at_ms: int
+    config: Cluster
+
+
+class MembershipChanged(Struct, frozen=True):
+    """A daemon became, or ceased to be, a quorate member in its own view."""
+
+    at_ms: int
+    nodeid: NodeId
+    is_active: bool
 
 
 class FenceBegan(Struct, frozen=True):
@@ -486,6 +550,13 @@ Step = (
     | ServiceStateChanged
     | AgentCalled
     | ResourceStateChanged
+    | RoleChanged
+    | Notified
+    | AttributeChanged
+    | StartDecided
+    | StopDecided
+    | PolicyActivated
+    | MembershipChanged
     | FenceBegan
     | FenceEnded
     | FalseFenceReport

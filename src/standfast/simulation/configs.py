@@ -12,6 +12,7 @@ from standfast.conf.messaging import Messaging, QuorumDevice
 from standfast.ids import NodeId, ServiceName
 from standfast.simulation.device_wiring import AGENT, build_fence_methods
 from standfast.simulation.fault import UpdateFile
+from standfast.simulation.policy_configs import draw_policy
 from standfast.simulation.scenario import Scenario
 from standfast.simulation.structured_services import draw_services
 from standfast.simulation.trees import CHECK_S
@@ -22,7 +23,7 @@ FENCE_DISKS = tuple(FenceDisk(f"/dev/shared{n}", f"00000000-0000-0000-0000-{n:01
 
 def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
     """Return the configuration that a run begins with; `version` is its config_version."""
-    rng = Random(scenario.seed)
+    rng = Random(scenario.seed if scenario.policy is None else scenario.policy)
     unfences = scenario.structural and any(device.storage for device in scenario.devices)
     nodes = tuple(
         model.ClusterNode(
@@ -50,7 +51,7 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
     services = tuple(_generate_service(rng, scenario, k) for k in range(first, first + scenario.services))
     if scenario.wires is not None:  # client outages are checked, so nothing else may keep a service down
         services = tuple(model.Service(name=s.name, element=s.element) for s in services)
-    return model.Cluster(
+    cluster = model.Cluster(
         name="simulated",
         config_version=version,
         nodes=nodes,
@@ -65,9 +66,10 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
             disk=scenario.quorum_disk,
         ),
         rm=draw_services(rng, scenario.services)
-        if scenario.structural
+        if scenario.structural and scenario.policy is None
         else model.ResourceManager(domains=(domain,), services=services, status_poll_interval_s=CHECK_S),
     )
+    return cluster if scenario.policy is None else draw_policy(cluster, rng, scenario.services)
 
 
 def make_placeholder_document(cluster: model.Cluster) -> str:

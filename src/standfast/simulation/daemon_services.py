@@ -9,9 +9,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.participant_effects import TakeInventory
-from standfast.cluster.participant_events import CheckFailed, Event, WorkEnded
+from standfast.cluster.participant_events import AttributeSubmitted, CheckFailed, Event, WorkEnded
+from standfast.conf.instances import is_primary
 from standfast.conf.model import Cluster, ClusterNode, Recovery
-from standfast.ids import ServiceName
+from standfast.ids import NodeId, ServiceName
 from standfast.node.agents import installed_agents
 from standfast.node.agents.concurrency_limit import AgentSlots
 from standfast.node.agents.executor import AgentCommand, AgentOutcome
@@ -22,9 +23,10 @@ from standfast.node.fencing.devices import FenceOperationResult
 from standfast.node.services.gate import AgentCallGate
 from standfast.resources.agent_call import AgentOperation
 from standfast.services.tasks import ChangeService, InitializeService, ServiceTask, StartService, StopService
-from standfast.simulation.agents import KILLED, SUCCESS, Feed, ServiceAgents
+from standfast.simulation.agents import KILLED, PROMOTED, SUCCESS, Feed, ServiceAgents
 from standfast.simulation.chronicle import (
     DisablePolicyTriggered,
+    Notified,
     ServiceActionBegan,
     ServiceReconfigBegan,
     StartedResourceCounts,
@@ -35,13 +37,16 @@ from standfast.simulation.event_loop import VirtualLoop
 from standfast.simulation.fault import Agents
 from standfast.simulation.ledgers import SimulatedEventLogs
 from standfast.simulation.machine import AgentCall, Daemon, Machine
+from standfast.simulation.policy_configs import HEALTH
 from standfast.simulation.timeline import Timeline
-from standfast.simulation.trees import build_agent_metadata, identify_resource, list_elements
+from standfast.simulation.trees import CHECK_S, build_agent_metadata, identify_resource, list_elements
+from standfast.wire.attributes import NodeAttribute
 from standfast.wire.ledger import LedgerLine
 
 UNFENCE_S = 0.1
 
 _PROGRAMS = {kind: installed_agents.AgentProgram(kind, "/") for kind in build_agent_metadata(Agents.OURS)}
+_META = "OCF_RESKEY_CRM_meta_"
 TURNS = 64
 KILL_S = 0.04  # until an agent that is terminated is gone
 
@@ -55,19 +60,25 @@ class ServiceCodeContext(Struct, frozen=True, kw_only=True):
     agents: ServiceAgents
     sockets: SimulatedFenceDevices
     feed: Feed
+    has_health_checks: bool
 
 
 class SimulatedAgentProcesses:
     """The AgentProcesses of one daemon. An agent knows only its arguments and its environment."""
 
     def __init__(
-        self, machine: Machine, agents: ServiceAgents, count_start: Callable[[ServiceName], None]
+        self,
+        machine: Machine,
+        agents: ServiceAgents,
+        count_start: Callable[[ServiceName], None],
+        set_attribute: Callable[[str, str | None], None],
     ) -> None:
         self.hung = HungAgents(machine.place.agents)
         self.slots = AgentSlots(TURNS)
         self._machine = machine
         self._agents = agents
         self._count_start = count_start
+        self._set_attribute = set_attribute
         self._left_over = tuple(machine.calls)
         self._loop = asyncio.get_running_loop()
         self._daemon = machine.daemon
@@ -79,7 +90,7 @@ class SimulatedAgentProcesses:
         environment = dict(order.environment)
         service, operation = (
             ServiceName(unquote(order.record.rpartition(".")[0])),
-            AgentOperation(order.arguments[0]),
+            AgentOperation(order.arguments[0].replace("monitor", "status")),
         )
         if operation is AgentOperation.START:
             self._count_start(service)
@@ -92,6 +103,7 @@ class SimulatedAgentProcesses:
             operation=operation,
             target=order.arguments[-1],
             has_other_users=environment["OCF_RESKEY_RGMANAGER_meta_refcnt"] != "0",
+            notice=self._read_notice(service, environment) if operation is AgentOperation.NOTIFY else None,
             exited=self._loop.create_future(),
         )
 
@@ -102,7 +114,18 @@ class SimulatedAgentProcesses:
         give_up.add_done_callback(terminate)
         outcome = await call.exited
         give_up.remove_done_callback(terminate)
+        if f"{_META}promotable" in environment and outcome in (SUCCESS, PROMOTED):
+            score = self._machine.score if resource in self._machine.resources else None
+            self._set_attribute(f"master-{environment['OCF_RESOURCE_INSTANCE']}", score)
         return outcome
+
+    def _read_notice(self, service: ServiceName, environment: dict[str, str]) -> Notified:
+        action = environment[f"{_META}notify_operation"]
+        names = environment[f"{_META}notify_{action}_uname"].split()
+        nodes = tuple(NodeId(int(name.removeprefix("node"))) for name in names)
+        return Notified(
+            0, self._machine.nodeid, service, environment[f"{_META}notify_type"] == "pre", action, nodes
+        )
 
     async def terminate_orphans(self) -> None:
         """Terminate the agents that an earlier daemon left running."""
@@ -125,6 +148,7 @@ class DaemonServices:
         )  # the world reports a freeze before it lets the loop continue
         self._metadata = dict(build_agent_metadata(machine.agents))
         self._starts: dict[ServiceName, StartedResourceCounts] = {}
+        self._written: dict[str, str | None] = {}
         self._care: ServiceSubsystem
         world.agents.resources.register_config(machine.disk)
         self.loop.create_task(self._run_service_code()).add_done_callback(self._raise_failure)
@@ -204,10 +228,24 @@ class DaemonServices:
     async def _run_service_code(self) -> None:
         async with asyncio.TaskGroup() as tasks:
             self._care = self.create_service_subsystem(
-                SimulatedAgentProcesses(self._machine, self._world.agents, self._count_resource_start), tasks
+                SimulatedAgentProcesses(
+                    self._machine, self._world.agents, self._count_resource_start, self._set_attribute
+                ),
+                tasks,
             )
             self._care.start()
+            while self._world.has_health_checks:
+                self._set_attribute(HEALTH, self._machine.health)
+                await asyncio.sleep(CHECK_S)
             await self.loop.create_future()
+
+    def _set_attribute(self, name: str, value: str | None) -> None:
+        """Write a transient attribute of this node, unless that is its last written and its replicated value."""
+        node, state = self._machine.name, self._daemon.participant.session.state
+        known = (a.value for a in (state.attributes if state else ()) if (a.node, a.name) == (node, name))
+        if not value == self._written.get(name) == next(known, None):
+            self._written[name] = value
+            self._deliver_event(AttributeSubmitted(NodeAttribute(node, name, value)))
 
     def _raise_failure(self, life: asyncio.Task[None]) -> None:
         failure = None if life.cancelled() else life.exception()
@@ -235,7 +273,10 @@ class DaemonServices:
         if world.time.keep_log:
             world.time.log_line(f"{self._machine.name} event {event}")
         if isinstance(event, WorkEnded) and (start := self._starts.pop(event.service, None)) and event.ok:
-            world.chronicle.append(replace(start, at_ms=world.time.now_ms))
+            if is_primary(event.service):
+                world.agents.resources.count_move(self._machine, event.service)
+            else:
+                world.chronicle.append(replace(start, at_ms=world.time.now_ms))
         if isinstance(event, CheckFailed):
             services = self._daemon.participant.session.config.rm.services
             if any(one.name == event.service and one.recovery is Recovery.DISABLE for one in services):

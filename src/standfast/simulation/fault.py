@@ -119,6 +119,36 @@ class CrashLoop(Struct, frozen=True, tag=True):
     ms: int
 
 
+class InstanceDies(Struct, frozen=True, tag=True):
+    """One of the services or copies on a node crashes, or silently loses its primary role."""
+
+    nodeid: NodeId
+    number: int
+
+
+class RoleActionsFail(Struct, frozen=True, tag=True):
+    """For `ms`, every `promote`, `demote` or `notify` on a node fails."""
+
+    nodeid: NodeId
+    action: str
+    ms: int
+
+
+class SetAttribute(Struct, frozen=True, tag=True):
+    """A node's health check gets another result, or an operator sets a durable attribute. None deletes it."""
+
+    nodeid: NodeId
+    name: str
+    value: str | None
+
+
+class SetScore(Struct, frozen=True, tag=True):
+    """The agents on a node report another promotion score from now on, or none."""
+
+    nodeid: NodeId
+    value: str | None
+
+
 class Agents(StrEnum):
     """Which agent a machine has installed for one resource type."""
 
@@ -411,6 +441,10 @@ Fault = (
     | KillAllDaemons
     | ForceDown
     | CrashLoop
+    | InstanceDies
+    | RoleActionsFail
+    | SetAttribute
+    | SetScore
     | Restructure
     | Drain
     | QuorumDiskFails

@@ -5,6 +5,8 @@ from typing import assert_never
 
 from msgspec.structs import replace
 
+from standfast.cluster.participant_events import AttributeSubmitted
+from standfast.conf.instances import list_instances, make_copy_name
 from standfast.engine.contract import EngineEvent
 from standfast.errors import RefusedError
 from standfast.ids import NodeId, ServiceName
@@ -14,8 +16,10 @@ from standfast.simulation import fault as faults
 from standfast.simulation.configs import apply_config_update, change_fence_disks, service_name
 from standfast.simulation.fault import Aimed, Blow, Fault
 from standfast.simulation.machine import Machine
+from standfast.simulation.policy_configs import HEALTH, edit_policy
 from standfast.simulation.structured_services import apply_random_config_edits
 from standfast.simulation.world import World
+from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.operations import Operation
 
 KNOCK_MS = 3_000  # restart interval of a foreign machine's daemon
@@ -82,8 +86,18 @@ def inject_fault(world: World, fault: Fault) -> None:
         case faults.RouterOff():
             world.clients.stop_router(fault.ms)
         case faults.ServiceDies():
+            name = _select_target_service(world, fault.service)
             for machine in machines.values():
-                world.agents.crash_resource(machine, _select_target_service(world, fault.service))
+                for instance in (name, make_copy_name(name, machine.name)):
+                    world.agents.crash_resource(machine, instance)
+        case faults.InstanceDies():
+            if local := sorted(machines[fault.nodeid].services):
+                world.agents.crash_resource(machines[fault.nodeid], local[fault.number % len(local)])
+        case faults.RoleActionsFail():
+            machines[fault.nodeid].failing_actions.add(fault.action)
+            later(fault.ms, machines[fault.nodeid].failing_actions.clear)
+        case faults.SetAttribute() | faults.SetScore():
+            _set_attribute(world, machines[fault.nodeid], fault)
         case faults.ResourceBroken():
             name = _select_target_service(world, fault.service)
             until_ms = max(world.agents.broken_until.get(name, 0), world.time.now_ms + fault.ms)
@@ -172,13 +186,25 @@ def send_noop_requests(world: World) -> None:
         _send_operator_request(world, faults.Ask(machine.nodeid, Operation.UNFREEZE, 0, None))
 
 
-def _select_target_service(world: World, number: int) -> ServiceName:
+def _set_attribute(world: World, machine: Machine, fault: faults.SetAttribute | faults.SetScore) -> None:
+    world.chronicle.append(steps.AttributeChanged(world.time.now_ms))
+    if isinstance(fault, faults.SetScore):
+        machine.score = fault.value
+    elif fault.name == HEALTH:
+        machine.health = fault.value
+    elif machine.daemon is not None:
+        attribute = NodeAttribute(machine.name, fault.name, fault.value, AttributeKind.DURABLE)
+        world.deliver_event(machine, machine.daemon.incarnation, AttributeSubmitted(attribute))
+
+
+def _select_target_service(world: World, number: int, *, with_instances: bool = False) -> ServiceName:
     """Return a fault's target service. If updates rename services, select it by position in the newest file."""
     if not world.scenario.structural:
         return service_name(number)
-    services = max(
-        (m.disk for m in world.machines.values()), key=lambda file: file.config_version
-    ).rm.services
+    config = max((m.disk for m in world.machines.values()), key=lambda file: file.config_version)
+    services = config.rm.services
+    if with_instances:
+        services += tuple(one for one in (*services, *list_instances(config)) if one.clone)
     return services[number % len(services)].name
 
 
@@ -276,16 +302,19 @@ def _send_operator_request(
         case faults.Ask():
             world.send_operator_request(
                 machine,
-                world.operators.service_request(machine, fault, _select_target_service(world, fault.service)),
+                world.operators.service_request(
+                    machine, fault, _select_target_service(world, fault.service, with_instances=True)
+                ),
             )
         case faults.UpdateFile():
             world.send_operator_request(
                 machine, world.operators.config_request(machine, partial(apply_config_update, update=fault))
             )
         case faults.Restructure():
+            edit = apply_random_config_edits if world.policy is None else edit_policy
             world.send_operator_request(
                 machine,
-                world.operators.config_request(machine, partial(apply_random_config_edits, seed=fault.seed)),
+                world.operators.config_request(machine, partial(edit, seed=fault.seed)),
             )
         case faults.Drain():
             world.send_operator_request(machine, world.operators.drain_request(machine, fault))

@@ -36,13 +36,13 @@ class Links:
         for pair in broken:
             self._cuts.add(pair)
             self._network.cut(*pair)
-        self._chronicle.append(LinksChanged(self._time.now_ms))
+        self._chronicle.append(LinksChanged(self._time.now_ms, tuple(self._votes), bool(self._cuts)))
 
         def heal() -> None:
             for pair in broken:
                 self._cuts.discard(pair)
                 self._network.heal(*pair)
-            self._chronicle.append(LinksChanged(self._time.now_ms))
+            self._chronicle.append(LinksChanged(self._time.now_ms, tuple(self._votes), bool(self._cuts)))
             changed()
 
         self._time.call_in(ms, heal)

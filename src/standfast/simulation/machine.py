@@ -24,7 +24,7 @@ from standfast.node.agents.executor import AgentOutcome
 from standfast.node.files.node_paths import NodePaths
 from standfast.resources.agent_call import AgentOperation
 from standfast.services.tasks import InitializeService, ServiceTask
-from standfast.simulation.chronicle import ActualState, ClaimedIdentity
+from standfast.simulation.chronicle import ActualState, ClaimedIdentity, Notified
 from standfast.simulation.configs import add_foreign_node, build_initial_config
 from standfast.simulation.event_loop import VirtualLoop
 from standfast.simulation.fault import Agents
@@ -62,6 +62,7 @@ class AgentCall(Struct, frozen=True, kw_only=True, eq=False):
     operation: AgentOperation
     target: str
     has_other_users: bool
+    notice: Notified | None = None  # what a `notify` call is told
     exited: asyncio.Future[AgentOutcome]
 
     @property
@@ -130,6 +131,10 @@ class Machine:
         self.memory = FenceRaceHistories(RaceHistory(), RaceHistory())
         self.services: dict[ServiceName, ActualState] = {}
         self.resources: dict[str, Resource] = {}
+        self.roles: dict[ServiceName, ActualState] = {}  # by the name of the clone's first primary
+        self.score: str | None = "100"  # the promotion score that its agents report
+        self.health: str | None = "2"  # the result of its health check
+        self.failing_actions: set[str] = set()
         self.lock_holders: dict[str, Claim] = {}  # by claim ID
         self.calls: list[AgentCall] = []
         self.notes_lost = False  # of what may run here
@@ -202,6 +207,7 @@ class Machine:
     def clear_agent_faults(self) -> None:
         """Clear all resource agent faults."""
         self.install_agents(Agents.OURS)
+        self.failing_actions.clear()
         self.start_fails = self.stop_fails = self.hangs = self.slow = 0
 
 

@@ -2,12 +2,19 @@
 
 from collections import Counter, defaultdict
 
+from standfast.conf.instances import get_configured_name, list_instances, make_primary_name
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
-from standfast.simulation.chronicle import ActualState, ResourceStateChanged, ServiceStateChanged, Step
+from standfast.simulation.chronicle import (
+    ActualState,
+    ResourceStateChanged,
+    RoleChanged,
+    ServiceStateChanged,
+    Step,
+)
 from standfast.simulation.machine import Machine, Resource
 from standfast.simulation.timeline import Timeline
-from standfast.simulation.trees import PART, is_shared, list_exclusive_resources
+from standfast.simulation.trees import PART, STATEFUL, is_shared, list_exclusive_resources
 
 
 class Resources:
@@ -24,7 +31,7 @@ class Resources:
         """Register a configuration. A service is fully running when all resources of one of its definitions
         run.
         """
-        for service in cluster.rm.services:
+        for service in list_instances(cluster):
             self._definitions[service.name].add(list_exclusive_resources(cluster, service.name))
             if home := self._homes.get(service.name):  # what is left of it may be just the new definition
                 self._derive_service_state(home[0], service.name)
@@ -40,7 +47,21 @@ class Resources:
     def remove(self, machine: Machine, name: str) -> None:
         """Record that nothing of a resource is left on a machine."""
         if (resource := machine.resources.pop(name, None)) is not None:
+            if name.startswith(STATEFUL):
+                self.set_role(machine, resource.service, None)
             self._record_state_change(machine, name, resource.service, None)
+
+    def get_role(self, machine: Machine, copy: ServiceName) -> ActualState | None:
+        """Return the state of a copy's primary role; None for a secondary."""
+        return machine.roles.get(make_primary_name(get_configured_name(copy)))
+
+    def set_role(self, machine: Machine, copy: ServiceName, truth: ActualState | None) -> None:
+        """Record the state of a copy's primary role. DEAD means that it lost the role without a demotion."""
+        name = make_primary_name(get_configured_name(copy))
+        if machine.roles.pop(name, None) is not truth:
+            self._chronicle.append(RoleChanged(self._time.now_ms, machine.nodeid, name, truth))
+        if truth is not None:
+            machine.roles[name] = truth
 
     def fail(self, machine: Machine, name: str) -> None:
         """Let a resource fail; it still needs a stop."""
@@ -49,7 +70,7 @@ class Resources:
     def kill_servers(self, machine: Machine) -> None:
         """Kill the processes of all services; addresses, mounts and guests stay."""
         for name in tuple(machine.resources):
-            if name.startswith(PART):
+            if name.startswith((PART, STATEFUL)):
                 self.fail(machine, name)
 
     def _record_state_change(
@@ -69,9 +90,10 @@ class Resources:
         if (truth := machine.services.get(service)) is not before:
             self._chronicle.append(ServiceStateChanged(self._time.now_ms, machine.nodeid, service, truth))
             if truth is ActualState.WHOLE:
-                self._count_move(machine, service)
+                self.count_move(machine, service)
 
-    def _count_move(self, machine: Machine, service: ServiceName) -> None:
+    def count_move(self, machine: Machine, service: ServiceName) -> None:
+        """Count a failover or relocation if a service or primary has started on another machine than before."""
         home, boots = self._homes.get(service, (machine, machine.boots))
         if home is not machine:
             lost = not home.powered or home.boots != boots

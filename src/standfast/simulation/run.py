@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.replication.replica import has_epoch_begun
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.instances import list_instances
 from standfast.services.record import ServiceState
 from standfast.simulation import fault_effects
 from standfast.simulation.chronicle import FreezesAndDrainsObserved, RecoveryPeriodEnded
@@ -26,6 +27,7 @@ from standfast.simulation.rules.rules import evaluate_rules
 from standfast.simulation.rules.verdict import RuleOutcome, format_verdict
 from standfast.simulation.scenario import Scenario, Scheduled, draw_scenario
 from standfast.simulation.scenarios import variants
+from standfast.simulation.scenarios.clones import draw_clone_scenario
 from standfast.simulation.scenarios.faulty_fence_devices import draw_with_faulty_fence_devices
 from standfast.simulation.scenarios.quorum_disk import draw_quorum_disk_scenario
 from standfast.simulation.scenarios.self_fencing import draw_self_fencing_scenario
@@ -35,6 +37,7 @@ from standfast.simulation.shortening import minimize_schedule
 from standfast.simulation.structured_services import remove_unknown_resources
 from standfast.simulation.world import World
 from standfast.wire.operations import Operation
+from standfast.wire.reasons import ReasonCode
 
 SETTLE_MS = 400_000  # virtual time allowed for recovery after the last fault
 ALONE_MS = 240_000  # virtual time for a quorate partition to recover, at the slowest clock speed
@@ -60,6 +63,7 @@ class ScenarioFamily(StrEnum):
     PARTS = "parts"  # all faults, and machines that lack an agent of a service
     STRUCTURE = "structure"  # services of several resources, structural edits and operators' decisions
     FAILOVERS = "failovers"  # the same clusters, which lose one node after the other
+    CLONES = "clones"  # clones, primaries, constraints, attributes and capacity
 
 
 class Result(Struct, frozen=True, kw_only=True):
@@ -99,6 +103,8 @@ def generate_scenario(seed: int, kind: ScenarioFamily = ScenarioFamily.ANY) -> S
             return draw_config_edit_scenario(seed)
         case ScenarioFamily.FAILOVERS:
             return draw_failovers(seed)
+        case ScenarioFamily.CLONES:
+            return draw_clone_scenario(seed)
         case ScenarioFamily.PARTS:
             return variants.draw_with_missing_agents(seed)
 
@@ -200,6 +206,8 @@ def _recover_with_operator(world: World) -> list[str]:
         if not _advance_until(world, world.time.now_ms + LOOK_MS):
             return [_describe_livelock(world), *still]
         still = find_convergence_violations(collect_final_states(world), _collect_exemptions(world))
+        if world.policy is not None and not still and (state := _find_quorate_state(world)) is not None:
+            still = world.policy.list_convergence_violations(state, world.machines.values())
         if world.quorum_disk is not None:
             still += world.quorum_disk.list_convergence_violations()
         if world.scenario.locks and not still:
@@ -248,6 +256,7 @@ def collect_final_states(world: World) -> tuple[FinalNodeState, ...]:
             nodeid=m.nodeid,
             state=_synced_state(m),
             services=m.services,
+            roles=m.roles,
             offers=_has_pending_config(m),
             holds_answers=m.daemon is not None and bool(m.daemon.participant.store_work.answers),
             resources=frozenset(m.resources),
@@ -278,7 +287,11 @@ def list_violated_rules(violations: tuple[str, ...]) -> set[str]:
 
 
 def _collect_exemptions(world: World) -> ServiceExemptions:
-    return ServiceExemptions(asked=frozenset(world.operators.asked), stuck=frozenset(world.agents.stuck))
+    return ServiceExemptions(
+        asked=frozenset(world.operators.asked),
+        stuck=frozenset(world.agents.stuck),
+        has_constraints=world.policy is not None,
+    )
 
 
 def _has_pending_config(machine: Machine) -> bool:
@@ -320,7 +333,7 @@ def clear_recovery_blockers(world: World, state: ClusterState) -> None:
         *(("freeze", record.name) for record in state.services if record.frozen),
         *(("drain", f"node{drain.nodeid}") for drain in state.drained),
     )
-    subjects = (*(s.name for s in state.config.rm.services), *(node.name for node in state.config.nodes))
+    subjects = (*(s.name for s in list_instances(state.config)), *(node.name for node in state.config.nodes))
     world.chronicle.append(FreezesAndDrainsObserved(world.time.now_ms, subjects, in_effect))
     for drain in state.drained:
         world.send_operator_request(
@@ -328,8 +341,9 @@ def clear_recovery_blockers(world: World, state: ClusterState) -> None:
         )
     for record in state.services:
         is_stuck = record.state in (ServiceState.FAILED, ServiceState.DISABLED) and record.may_run_on
-        if record.frozen or (is_stuck and record.name in world.agents.stuck):
+        is_blocked = record.state is ServiceState.FAILED and record.because.code is ReasonCode.ON_FAIL_BLOCK
+        if record.frozen or is_blocked or (is_stuck and record.name in world.agents.stuck):
             ask = Ask(machine.nodeid, Operation.UNFREEZE if record.frozen else Operation.DISABLE, 0, None)
             world.send_operator_request(machine, operators.service_request(machine, ask, record.name))
-    if remove_unknown_resources(state.config).rm != state.config.rm:
+    if world.policy is None and remove_unknown_resources(state.config).rm != state.config.rm:
         world.send_operator_request(machine, operators.config_request(machine, remove_unknown_resources))

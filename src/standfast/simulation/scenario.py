@@ -49,6 +49,9 @@ class Scenario(Struct, frozen=True, kw_only=True):
     fence_disks: tuple[int, ...] | None = None  # for self-fencing; empty: a watchdog lease alone
     guests: bool = False  # the services are virtual machines
     structural: bool = False  # services have several resources of several types, which updates rearrange
+    policy: int | None = (
+        None  # the seed of its clones and constraints, which updates change; requires `structural`
+    )
     diskless: tuple[NodeId, ...] = ()  # machines that lose their files at power-off
     copy_version: int = 1  # config_version of the boot server's copy at first
     copy_late_ms: int | None = None  # how long after the cluster it has a new version; None: never

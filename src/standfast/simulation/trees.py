@@ -5,34 +5,49 @@ from functools import cache
 
 from msgspec.structs import replace
 
+from standfast.conf.instances import get_configured_name, is_copy
 from standfast.conf.model import Cluster, ResourceElement
 from standfast.ids import ServiceName
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.resources.pacemaker_only import explain_pacemaker_dependency
+from standfast.resources.metadata import parse_metadata
+from standfast.resources.ocf_agents import adapt_ocf_metadata
 from standfast.simulation.fault import Agents
 
 CHECK_S = 3  # interval of the status checks
 PART = "script"  # the type of which a machine may have another agent, or none
 SHARED = "clusterfs"  # the type that several services and nodes may use at once
-PACEMAKERS = """<resource-agent><action name="promote"/></resource-agent>
-start() { crm_attribute --query --name leader; }"""
+STATEFUL = "ocf.sim.stateful"  # the type that has roles and takes notifications
+_STATEFUL_METADATA = f"""<resource-agent name="stateful">
+<parameters><parameter name="file" unique="1"/></parameters>
+<actions>
+<action name="start"/><action name="stop"/><action name="promote"/><action name="demote"/><action name="notify"/>
+<action name="monitor" interval="{CHECK_S}"/>
+</actions>
+</resource-agent>"""
 
 # Deliberately independent of how the cluster identifies resources.
-_IDENTIFYING = {PART: "file", "ip": "address", "fs": "mountpoint", SHARED: "mountpoint", "vm": "name"}
+_IDENTIFYING = {
+    PART: "file",
+    STATEFUL: "file",
+    "ip": "address",
+    "fs": "mountpoint",
+    SHARED: "mountpoint",
+    "vm": "name",
+}
 
 
 @cache
 def build_agent_metadata(agents: Agents) -> Mapping[str, AgentMetadata]:
-    """Return the metadata of a machine's agents: the built-in ones, with short check intervals."""
-    known = {}
+    """Return the metadata of a machine's agents: the built-in ones and one with roles, with short check intervals."""
+    known = {STATEFUL: adapt_ocf_metadata(parse_metadata(_STATEFUL_METADATA.encode()), "sim", "stateful")}
     for kind, agent in BUILTIN_AGENTS.items():
         actions = (replace(a, interval_s=min(a.interval_s, CHECK_S)) for a in agent.actions if not a.depth)
         known[kind] = replace(agent, actions=tuple(actions))
     if agents is Agents.NONE:
         del known[PART]
     elif agents is Agents.PACEMAKERS:
-        known[PART] = replace(known[PART], refusal=explain_pacemaker_dependency(PACEMAKERS))
+        known[PART] = replace(known[PART], refusal="it needs Pacemaker")
     return known
 
 
@@ -53,7 +68,8 @@ def list_exclusive_resources(cluster: Cluster, service: ServiceName) -> frozense
 
 
 def list_elements(cluster: Cluster, service: ServiceName) -> list[ResourceElement]:
-    """Return the service's element and all below it."""
+    """Return the service's element and all below it. A copy has those of its clone, and a primary has none."""
+    service = get_configured_name(service) if is_copy(service) else service
     return [one for s in cluster.rm.services if s.name == service for one in _flatten(s.element)]
 
 

@@ -54,6 +54,7 @@ from standfast.simulation.links import Links, is_outvoted_by_foreign_nodes
 from standfast.simulation.lock_clients import LockClients
 from standfast.simulation.machine import Daemon, Machine, make_foreign_machine
 from standfast.simulation.operators import Operators
+from standfast.simulation.policy_observer import PolicyObserver
 from standfast.simulation.quorum_disk import SimulatedQuorumDisk
 from standfast.simulation.scenario import Scenario
 from standfast.simulation.self_fencing import SimulatedSelfFencing
@@ -161,7 +162,9 @@ class World:
             agents=self.agents,
             sockets=self.sockets,
             feed=self.deliver_event,
+            has_health_checks=scenario.policy is not None,
         )
+        self.policy = None if scenario.policy is None else PolicyObserver(self.time, self.chronicle)
         self.locks = LockClients(*told, scenario=scenario, feed=self.deliver_event)
         self._cleanup = ExitStack()
         self.corrupted = False
@@ -399,6 +402,8 @@ class World:
             self._judged[machine.nodeid] = state
             self.chronicle.append(make_state_step(self.time.now_ms, machine.nodeid, state))
             machine.memory = update_fence_race_history(machine.memory, state, machine.nodeid)
+        if self.policy is not None:
+            self.policy.observe_step(machine.nodeid, daemon, effects)
         daemon.services.handle_core_step()
         if self.self_fencing is not None:
             self.self_fencing.handle_step(machine, daemon, event)

@@ -5,6 +5,7 @@ Pure.
 
 from collections.abc import Sequence
 
+from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId, ServiceName
 from standfast.simulation import chronicle as steps
 from standfast.simulation.chronicle import Step
@@ -128,22 +129,26 @@ def check_requests_answered_once(history: Sequence[Step]) -> verdict.Verdict:
 def check_success_replies(history: Sequence[Step]) -> verdict.Verdict:
     """S4: a success reply is true: after the request, the service started on the node that the reply names."""
     asked: dict[str, steps.OperatorRequestSent] = {}
+    clones: set[ServiceName] = set()  # their replies need not name a node
     starts: dict[tuple[ServiceName, NodeId], int] = {}
     for step in history:
         match step:
             case steps.OperatorRequestSent():
                 asked[step.request] = step
             case steps.ServiceActionEnded(start=True, ok=True):
-                starts[step.service, step.nodeid] = step.at_ms
+                starts[get_configured_name(step.service), step.nodeid] = step.at_ms
+            case steps.PolicyActivated():
+                clones.update(service.name for service in step.config.rm.services if service.clone)
             case steps.OperatorRequestAnswered(code=Code.SUCCESS):
                 request = asked.get(step.request)
                 if request is None:
                     return verdict.make_unknown_verdict(
                         "S4", step.at_ms, f"{step.request} was answered and never asked"
                     )
-                if request.operation not in _STARTS:
+                service = get_configured_name(ServiceName(request.service))
+                if request.operation not in _STARTS or (step.owner is None and service in clones):
                     continue
-                began = None if step.owner is None else starts.get((ServiceName(request.service), step.owner))
+                began = None if step.owner is None else starts.get((service, step.owner))
                 if began is None or began < request.at_ms:
                     text = (
                         f"{step.request} ({request.operation} {request.service}) succeeded, "

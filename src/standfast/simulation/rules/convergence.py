@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from standfast.cluster.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus, digest
+from standfast.conf.instances import get_configured_name, is_primary, make_primary_name
 from standfast.conf.model import Recovery, Service
 from standfast.ids import NodeId, ServiceName
 from standfast.services.placement import PlacementContext, is_dependency_met
@@ -25,8 +26,17 @@ class FinalNodeState(Struct, frozen=True, kw_only=True):
     state: ClusterState | None
     services: Mapping[ServiceName, ActualState]
     resources: frozenset[str]
+    roles: Mapping[ServiceName, ActualState] = {}
     offers: bool = False  # a newer configuration than the cluster has
     holds_answers: bool = False  # until a decision is on enough disks
+
+    def get_truth(self, name: ServiceName) -> ActualState | None:
+        """Return the actual state of a service, copy or primary on this machine."""
+        return (
+            self.roles.get(make_primary_name(get_configured_name(name)))
+            if is_primary(name)
+            else self.services.get(name)
+        )
 
 
 class ServiceExemptions(Struct, frozen=True, kw_only=True):
@@ -34,6 +44,15 @@ class ServiceExemptions(Struct, frozen=True, kw_only=True):
 
     asked: frozenset[tuple[str, Operation]] = frozenset()
     stuck: frozenset[ServiceName] = frozenset()
+    has_constraints: bool = False  # then final_placement.py judges whether a stopped service could run
+
+    def was_asked(self, name: ServiceName, operation: Operation) -> bool:
+        """Return True if an operator requested the operation for the instance, its clone, or one of a former clone."""
+        names = (ServiceName(asked) for asked, other in self.asked if other is operation)
+        return any(
+            asked in (name, get_configured_name(name)) or get_configured_name(asked) == name
+            for asked in names
+        )
 
 
 def find_convergence_violations(
@@ -91,11 +110,22 @@ def _find_service_violations(
             lines.append(f"L1 {record.name} is unexpectedly present on node {astray[0]}")
         if record.state is ServiceState.STARTED:
             owner = next((s for s in last_looks if s.nodeid == record.owner), None)
-            whole = owner is not None and owner.services.get(record.name) is ActualState.WHOLE
+            whole = owner is not None and owner.get_truth(record.name) is ActualState.WHOLE
             if not whole and not record.frozen:
                 lines.append(f"L1 {record.name} is started on node {record.owner} but does not run there")
         elif not _may_stay_stopped(record, around, excuses):
             lines.append(f"L1 {record.name} is {record.state.value}: {record.because}")
+    for look in last_looks:
+        held = {
+            get_configured_name(r.name)
+            for r in state.services
+            if is_primary(r.name) and look.nodeid in r.may_run_on
+        }
+        lines += (
+            f"L1 {name} is left on node {look.nodeid}"
+            for name in look.roles
+            if get_configured_name(name) not in held
+        )
     return lines
 
 
@@ -107,15 +137,15 @@ def _may_stay_stopped(record: ServiceRecord, around: PlacementContext, excuses: 
     if service is None:
         return False  # it is to be forgotten
     if record.state is ServiceState.DISABLED:
-        asked = (record.name, Operation.DISABLE) in excuses.asked
+        asked = excuses.was_asked(record.name, Operation.DISABLE)
         return asked or not service.autostart or _has_disable_policy(service)
     if record.state is not ServiceState.STOPPED:
         return False
     if record.frozen:
-        return (record.name, Operation.FREEZE) in excuses.asked
+        return excuses.was_asked(record.name, Operation.FREEZE)
     if record.parked:
-        return (record.name, Operation.STOP) in excuses.asked
-    if any(other.exclusive for other in around.services.values()):
+        return excuses.was_asked(record.name, Operation.STOP)
+    if excuses.has_constraints or any(other.exclusive for other in around.services.values()):
         return True  # there may be no room for it
     return not is_dependency_met(service, around)
 

@@ -47,9 +47,10 @@ class _QuietPeriod:
         match step:
             case steps.FenceBegan() if step.victim == self._restarting:
                 return f"node {step.victim} is to be fenced, although only its daemon was restarted"
-            case steps.ServiceActionBegan(start=False) | steps.AgentCalled(operation=AgentOperation.STOP) if (
-                step.nodeid == self._restarting and step.service in self._ran
-            ):
+            case (
+                steps.ServiceActionBegan(start=False)
+                | steps.AgentCalled(operation=AgentOperation.STOP | AgentOperation.DEMOTE)
+            ) if step.nodeid == self._restarting and step.service in self._ran:
                 return (
                     f"{step.service} is stopped on node {step.nodeid}, although only its daemon was restarted"
                 )
@@ -82,6 +83,8 @@ class _QuietPeriod:
                 steps.OperatorRequestSent()
                 | steps.ServiceActionBegan()
                 | steps.ClockChanged()
+                | steps.RoleChanged()
+                | steps.AttributeChanged()
                 | steps.StateCorrupted()
                 | steps.ServiceActionEnded()
                 | steps.FenceBegan()

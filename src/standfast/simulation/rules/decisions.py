@@ -8,7 +8,8 @@ from math import inf
 
 from msgspec import Struct
 
-from standfast.ids import NodeId
+from standfast.conf.instances import get_configured_name, list_instances
+from standfast.ids import NodeId, ServiceName
 from standfast.simulation import chronicle
 from standfast.simulation.rules.verdict import Verdict, make_broken_verdict, make_held_verdict
 
@@ -39,10 +40,21 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
             case chronicle.InitialSetup():
                 two_node = step.two_node
             case chronicle.OperatorRequestSent() if step.service:
-                if rivals := [name for name, other in unanswered.items() if other.service == step.service]:
+                if rivals := [
+                    name for name, other in unanswered.items() if _overlap(other.service, step.service)
+                ]:
                     contested.update((step.request, *rivals))
                 unanswered[step.request] = step
-                promises.pop(step.service, None)
+                promises = {
+                    subject: kept for subject, kept in promises.items() if not _overlap(subject, step.service)
+                }
+            case chronicle.PolicyActivated():  # removing a copy or primary discards the decisions about it
+                names = {one.name for one in (*step.config.rm.services, *list_instances(step.config))}
+                promises = {
+                    subject: kept
+                    for subject, kept in promises.items()
+                    if subject in names or ":" not in subject
+                }
             case chronicle.DecisionAcknowledged() if step.request not in contested and (
                 asked := unanswered.get(step.request)
             ):
@@ -59,7 +71,9 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
                     if isinstance(step, chronicle.DisklessFilesLost) or not kept.is_permanent:
                         kept.keepers.discard(step.nodeid)
                 promises = {subject: kept for subject, kept in promises.items() if kept.keepers}
-            case chronicle.AgentCalled(starts=True) if promise := promises.get(step.service):
+            case chronicle.AgentCalled(starts=True) if promise := promises.get(step.service) or promises.get(
+                get_configured_name(step.service)
+            ):
                 if promise.asked.operation == "disable" and (step.nodeid in promise.keepers or not two_node):
                     text = f"node {step.nodeid} starts {step.service}, which was disabled at {promise.asked.at_ms} ms"
                     return make_broken_verdict("O1", step.at_ms, text)
@@ -71,6 +85,13 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
             case _:
                 pass
     return make_held_verdict("O1")
+
+
+def _overlap(one: str, other: str) -> bool:
+    """Return True if two subjects are the same, or a clone and one of its instances."""
+    return one in (other, get_configured_name(ServiceName(other))) or other == get_configured_name(
+        ServiceName(one)
+    )
 
 
 def _is_lost(asked: chronicle.OperatorRequestSent, seen: chronicle.FreezesAndDrainsObserved) -> bool:

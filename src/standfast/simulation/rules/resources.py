@@ -6,6 +6,7 @@ Pure.
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
+from standfast.conf.instances import is_copy
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.agent_call import AgentOperation
 from standfast.simulation import chronicle as steps
@@ -17,7 +18,7 @@ PROBES_MAX = 2  # status checks of a half-started resource; more means that the 
 
 
 def resources_run_once(history: Sequence[Step]) -> Verdict:
-    """S1: no exclusive resource is on two machines that reach the storage."""
+    """S1: no exclusive resource is on two machines that reach the storage, except as copies of a clone."""
     present: defaultdict[NodeId, dict[str, ServiceName]] = defaultdict(dict)
     cut_off: set[NodeId] = set()
     for step in history:
@@ -27,7 +28,7 @@ def resources_run_once(history: Sequence[Step]) -> Verdict:
             case steps.ResourceStateChanged() if not is_shared(step.resource):
                 present[step.nodeid][step.resource] = step.service
                 holders = [n for n in present if step.resource in present[n] and n not in cut_off]
-                if len(holders) > 1:
+                if len(holders) > 1 and not all(is_copy(present[n][step.resource]) for n in holders):
                     places = " and ".join(f"node {n} ({present[n][step.resource]})" for n in holders)
                     return make_broken_verdict("S1", step.at_ms, f"{step.resource} is on {places}")
             case steps.StorageAccessLost():

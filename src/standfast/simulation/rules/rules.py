@@ -9,7 +9,9 @@ from standfast.simulation.chronicle import StateAtPosition, Step
 from standfast.simulation.rules import (
     acknowledged,
     clients,
+    clones,
     cold_start,
+    constraints,
     daemon_restarts,
     decisions,
     fencing,
@@ -21,6 +23,7 @@ from standfast.simulation.rules import (
     quorum_disk,
     resources,
 )
+from standfast.simulation.rules.instances import evaluate_instance_rules
 from standfast.simulation.rules.verdict import Verdict
 
 RULES = (
@@ -55,6 +58,18 @@ RULES = (
     daemon_restarts.check_restart_is_harmless,
     clients.check_reachable_node_wins,
 )
+INSTANCE_RULES = (
+    clones.InstanceCount,
+    clones.Promotion,
+    clones.Notifications,
+    clones.OneAtATime,
+    constraints.Colocation,
+    constraints.Separation,
+    constraints.NodeRequirements,
+    constraints.StartOrder,
+    constraints.StopOrder,
+    constraints.FailurePolicy,
+)
 NEED_LOG_POSITIONS = (
     quorate.check_inquorate_node_stops,
     quorate.check_evicted_node_is_idle,
@@ -71,4 +86,5 @@ def evaluate_rules(history: Sequence[Step]) -> tuple[Verdict, ...]:
     """Evaluate every rule on the history up to the first false fencing report."""
     judged = fencing.truncate_at_false_fencing(history)
     outside = [step for step in judged if not isinstance(step, StateAtPosition)]
-    return tuple(rule(judged if rule in NEED_LOG_POSITIONS else outside) for rule in RULES)
+    verdicts = (rule(judged if rule in NEED_LOG_POSITIONS else outside) for rule in RULES)
+    return (*verdicts, *evaluate_instance_rules(outside, INSTANCE_RULES))

@@ -21,7 +21,7 @@ AWAY_MS = (50, 50, 500, 2_000, 14_000)
 LOSSES = 20  # of nodes, in a run of failovers
 
 _DECISIONS = (Operation.DISABLE, Operation.ENABLE, Operation.FREEZE, Operation.UNFREEZE)
-_WEIGHTS: dict[type[Fault], int] = {
+WEIGHTS: dict[type[Fault], int] = {
     faults.Restructure: 20,
     faults.Ask: 20,
     faults.Drain: 3,
@@ -49,11 +49,11 @@ def draw_config_edit_scenario(seed: int) -> Scenario:
     """Generate the scenario with structural edits for a seed."""
     rng = Random(f"{seed} structural")
     ids = [NodeId(n) for n in range(1, rng.choice((2, 3, 3)) + 1)]
-    weights = [weight * rng.choice((0.01, 0.3, 1, 1, 3)) for weight in _WEIGHTS.values()]
+    weights = [weight * rng.choice((0.01, 0.3, 1, 1, 3)) for weight in WEIGHTS.values()]
     at_ms, schedule = SETTLED_MS, []
-    for kind in rng.choices(list(_WEIGHTS), weights, k=rng.choice((8, 16, 32))):
+    for kind in rng.choices(list(WEIGHTS), weights, k=rng.choice((8, 16, 32))):
         at_ms += rng.choice(GAPS_MS)
-        schedule.append(Scheduled(at_ms, _draw_operation(rng, kind, ids)))
+        schedule.append(Scheduled(at_ms, draw_operation(rng, kind, ids)))
     return Scenario(
         seed=seed,
         nodes=len(ids),
@@ -77,13 +77,14 @@ def draw_failovers(seed: int) -> Scenario:
             Scheduled(at_ms, faults.Crash(ids[number % len(ids)], rng.choice((50, 3_000, 3_000))))
         )
         if rng.random() < 0.5:
-            (kind,) = rng.choices(list(_WEIGHTS), list(_WEIGHTS.values()))
-            schedule.append(Scheduled(at_ms + rng.randint(-1_000, 3_000), _draw_operation(rng, kind, ids)))
+            (kind,) = rng.choices(list(WEIGHTS), list(WEIGHTS.values()))
+            schedule.append(Scheduled(at_ms + rng.randint(-1_000, 3_000), draw_operation(rng, kind, ids)))
     schedule.sort(key=lambda one: one.at_ms)
     return replace(scenario, services=SERVICES_MAX, schedule=tuple(schedule), faults_end_ms=at_ms + QUIET_MS)
 
 
-def _draw_operation(rng: Random, kind: type[Fault], ids: list[NodeId]) -> Fault:
+def draw_operation(rng: Random, kind: type[Fault], ids: list[NodeId]) -> Fault:
+    """Return a random fault or operator command of one kind."""
     node, away_ms, service = rng.choice(ids), rng.choice(AWAY_MS), rng.randrange(SERVICES_MAX)
     match kind:
         case faults.Restructure:

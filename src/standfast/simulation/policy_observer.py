@@ -1,0 +1,91 @@
+"""Records what the rules about clones and constraints need besides agent calls, and checks the final placement."""
+
+from collections.abc import Collection
+
+from standfast.cluster.attributes.values import list_attributes
+from standfast.cluster.entry import Decision
+from standfast.cluster.participant_effects import Effect, Send
+from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.model import Cluster
+from standfast.ids import NodeId
+from standfast.services.proposal import Start, Stop
+from standfast.simulation import chronicle as steps
+from standfast.simulation.machine import Daemon, Machine
+from standfast.simulation.policy_configs import HEALTH, format_policy
+from standfast.simulation.rules.final_placement import FinalPlacement
+from standfast.simulation.timeline import Timeline
+
+STABLE_MS = 15_000  # without a start or stop; longer than the retry of a promotion
+
+
+class PolicyObserver:
+    """Adds the daemons' decisions, configurations and membership to the chronicle."""
+
+    def __init__(self, time: Timeline, chronicle: list[steps.Step]) -> None:
+        self._time = time
+        self._chronicle = chronicle
+        self._active: set[Daemon] = set()
+        self._configs: dict[Daemon, Cluster] = {}
+        self._last_decision = (0, "")
+
+    def observe_step(self, nodeid: NodeId, daemon: Daemon, effects: tuple[Effect, ...]) -> None:
+        """Record a step of a daemon's core, before its effects are performed."""
+        session, now_ms = daemon.participant.session, self._time.now_ms
+        if (state := session.state) is None:
+            return
+        if self._configs.get(daemon) is not state.config:
+            if self._time.keep_log and state.config not in self._configs.values():
+                self._time.log_line(f"version {state.config.config_version}: {format_policy(state.config)}")
+            self._configs[daemon] = state.config
+            self._chronicle.append(steps.PolicyActivated(now_ms, state.config))
+        member = state.member(nodeid)
+        is_member = member is not None and (member.status, member.incarnation) == (
+            MemberStatus.ONLINE,
+            daemon.incarnation,
+        )
+        is_active = is_member and session.quorate is not False and not session.evicted
+        if is_active != (daemon in self._active):
+            self._active ^= {daemon}
+            self._time.log_line(f"node{nodeid} is {'' if is_active else 'not '}a quorate member")
+            self._chronicle.append(steps.MembershipChanged(now_ms, nodeid, is_active))
+        for effect in effects:
+            if isinstance(effect, Send) and isinstance(effect.entry, Decision):
+                for proposal in effect.entry.proposals:
+                    if isinstance(proposal, Start | Stop):
+                        self._record_decision(proposal, state)
+
+    def list_convergence_violations(self, state: ClusterState, machines: Collection[Machine]) -> list[str]:
+        """Return what is wrong with the placement in a complete cluster."""
+        at_ms, service = self._last_decision
+        if self._time.now_ms - at_ms < STABLE_MS:
+            return [f"L6 {service} is still being started or stopped"]
+        attributes = {machine.nodeid: _read_attributes(state, machine.nodeid) for machine in machines}
+        running = {machine.nodeid: (*machine.services, *machine.roles) for machine in machines}
+        return [
+            *(
+                f"L5 {HEALTH} of {m.name} is outdated"
+                for m in machines
+                if attributes[m.nodeid].get(HEALTH) != m.health
+            ),
+            *FinalPlacement(state, running, attributes).iter_violations(),
+        ]
+
+    def _record_decision(self, proposal: Start | Stop, state: ClusterState) -> None:
+        now_ms, name = self._last_decision = self._time.now_ms, proposal.service
+        if isinstance(proposal, Start):
+            attributes, victims = (
+                _read_attributes(state, proposal.owner),
+                tuple(v.nodeid for v in state.fence.victims),
+            )
+            self._chronicle.append(
+                steps.StartDecided(now_ms, proposal.owner, name, state.config, attributes, victims)
+            )
+        elif (record := state.service(name)) and (owner := proposal.owner or record.owner):
+            self._chronicle.append(steps.StopDecided(now_ms, owner, name, proposal.intent.goal))
+
+
+def _read_attributes(state: ClusterState, nodeid: NodeId) -> dict[str, str]:
+    node = state.name_of(nodeid)
+    return {
+        one.name: one.value for one in list_attributes(state) if one.node == node and one.value is not None
+    }
