@@ -1,11 +1,10 @@
 """Evaluates and describes <require> and <prefer> rules."""
 
-import re
 from functools import lru_cache
 
+from standfast.conf.attribute_syntax import parse_number
 from standfast.conf.policy_model import AttributeRule, Comparison
 
-_NUMBER = re.compile(r"\s*[+-]?((\d+\.?\d*|\.\d+)(e[+-]?\d+)?|inf|infinity)\s*", re.ASCII | re.IGNORECASE)
 _TEXTS = {
     Comparison.EQUALS: '{0} = "{1}"',
     Comparison.NOT_EQUALS: '{0} other than "{1}"',
@@ -29,12 +28,12 @@ def rank_value(rule: AttributeRule, value: str | None) -> Rank:
         return (value == rule.value) != (comparison is Comparison.EQUALS), 0
     if comparison in (Comparison.DEFINED, Comparison.UNDEFINED):
         return (value is None) != (comparison is Comparison.UNDEFINED), 0
-    if value is None or not _NUMBER.fullmatch(value):
+    if value is None or (number := parse_number(value)) is None:
         return True, 0
-    number = float(value)
     if comparison in (Comparison.HIGHEST, Comparison.LOWEST):
         return False, -number if comparison is Comparison.HIGHEST else number
-    return number < float(rule.value) if comparison is Comparison.MIN else number > float(rule.value), 0
+    limit = parse_number(rule.value) or 0
+    return number < limit if comparison is Comparison.MIN else number > limit, 0
 
 
 def describe_condition(rule: AttributeRule) -> str:

@@ -37,8 +37,13 @@ class Fit(Struct, frozen=True):
 class Constraints:
     """Answers questions about the constraints in one state of the cluster."""
 
-    def __init__(self, counts: PlacementCounts, attributes: Mapping[NodeId, Mapping[str, str]]) -> None:
-        self._counts, self._attributes = counts, attributes
+    def __init__(
+        self,
+        counts: PlacementCounts,
+        attributes: Mapping[NodeId, Mapping[str, str]],
+        checked: Collection[str],
+    ) -> None:
+        self._counts, self._attributes, self._checked = counts, attributes, checked
         self._index, self._units = counts.rules, counts.rules.units
 
     def fit_nodes(self, name: ServiceName, nodes: Sequence[NodeId]) -> dict[NodeId, Fit]:
@@ -114,7 +119,15 @@ class Constraints:
                 name,
             ) and nodeid in self._counts.get_claims(rival):
                 return ReasonCode.NEEDS_SEPARATION(service=rival.name)
-        return self._check_attributes(name, nodeid)
+        return self._check_attributes(name, nodeid, runs=True)
+
+    def is_unmeasured(self, rule: Constraint | AttributeRule, nodeid: NodeId) -> bool:
+        """Return True if the rule tests a health check that has no result on the node yet."""
+        return (
+            isinstance(rule, AttributeRule)
+            and rule.attribute in self._checked
+            and self._get_value(rule, nodeid) is None
+        )
 
     def find_overflow(self, nodeid: NodeId) -> dict[ServiceName, Reason]:
         """Return the instances that must leave the node so that the claims fit its capacity, with the reason."""
@@ -251,10 +264,10 @@ class Constraints:
                 )
         return None
 
-    def _check_attributes(self, name: ServiceName, nodeid: NodeId) -> Reason | None:
+    def _check_attributes(self, name: ServiceName, nodeid: NodeId, *, runs: bool = False) -> Reason | None:
         for rule in self._units[name].attributes:
             value = self._get_value(rule, nodeid)
-            if rank_value(rule, value)[0]:
+            if rank_value(rule, value)[0] and not (runs and self.is_unmeasured(rule, nodeid)):
                 current = "no value" if value is None else f'"{value}"'
                 return ReasonCode.NEEDS_ATTRIBUTE(text=describe_condition(rule), current=current)
         return None

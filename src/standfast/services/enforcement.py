@@ -127,7 +127,7 @@ class Enforcer:
     def __init__(self, placement: PlacementContext) -> None:
         counts = get_counts(placement)
         self._index = counts.rules
-        constraints = Constraints(counts, placement.attributes)
+        constraints = Constraints(counts, placement.attributes, placement.checked)
         overflow = (name for nodeid in counts.claimed for name in constraints.find_overflow(nodeid))
         self._displaced = sorted(map(self._index.get_order, overflow))
 
@@ -170,7 +170,9 @@ class Enforcer:
     def _clear_node(self, name: ServiceName, nodeid: NodeId, placement: PlacementContext) -> PlacementContext:
         """Claim the node for a waiting instance, so that the others leave it and none takes their place."""
         counts = reserve_node(get_counts(placement), name, nodeid)
-        for other in Constraints(counts, placement.attributes).list_displaced(name, nodeid):
+        for other in Constraints(counts, placement.attributes, placement.checked).list_displaced(
+            name, nodeid
+        ):
             if self._index.get_order(other) > self._index.get_order(name):
                 heappush(self._displaced, self._index.get_order(other))
         return replace(placement, places=counts)
@@ -196,7 +198,7 @@ class Enforcer:
 
 
 def _reserve_for_followers(name: ServiceName, placement: PlacementContext) -> PlacementContext:
-    """Claim capacity for the followers of a leader that is on its way to a node."""
+    """Claim the node to which a leader is on its way for its followers too."""
     counts = get_counts(placement)
     record = counts.get_record(name)
     assert record is not None
@@ -205,7 +207,7 @@ def _reserve_for_followers(name: ServiceName, placement: PlacementContext) -> Pl
     ]
     if not nodes or is_stuck(record):
         return placement
-    constraints = Constraints(counts, placement.attributes)
+    constraints = Constraints(counts, placement.attributes, placement.checked)
     fit = constraints.fit_nodes(name, nodes[-1:])[nodes[-1]]
     for follower in constraints.list_followers(name) if fit.refusal is None else ():
         if follower not in fit.stranded and counts.records[follower].is_allowed_on(nodes[-1]):

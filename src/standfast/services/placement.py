@@ -62,6 +62,7 @@ class PlacementContext(Struct, frozen=True):
     without_manager: tuple[NodeId, ...] = ()  # treated as drained because their rgmanager is stopped
     attributes: Mapping[NodeId, Mapping[str, str]] = {}  # the same object until a value changes
     capacities: Mapping[NodeId, Amounts] = {}
+    checked: frozenset[str] = frozenset()  # the attributes that health checks set
     score_attributes: Mapping[ServiceName, tuple[str, ...]] = {}  # the promotion scores of each clone
 
 
@@ -190,7 +191,11 @@ def build_constraints(name: ServiceName, context: PlacementContext) -> Constrain
     """Return the evaluator of constraints, or None if none of them concerns the instance."""
     counts = get_counts(context)
     unit = counts.rules.units.get(name)
-    return Constraints(counts, context.attributes) if unit is not None and unit.is_constrained else None
+    return (
+        Constraints(counts, context.attributes, context.checked)
+        if unit is not None and unit.is_constrained
+        else None
+    )
 
 
 def get_promotion_scores(primary: ServiceName, context: PlacementContext) -> dict[NodeId, int]:
@@ -283,6 +288,8 @@ def list_preferred_nodes(
     if constraints is None or owner is None or service.clone is not None:
         return ()
     if not (rules := get_counts(context).rules.units[service.name].preferences):
+        return ()
+    if any(constraints.is_unmeasured(rule, owner) for rule in rules):
         return ()
     ranks = constraints.rank_preferences(service.name, rules, (owner, *context.online))
     members = _find_online_members(service, context)
@@ -377,7 +384,7 @@ def explain_no_eligible_node(service: Service, record: ServiceRecord, context: P
         if stopped := [context.names.get(n, str(n)) for n in able if n in context.without_manager]:
             return ReasonCode.MANAGERS_STOPPED(nodes=", ".join(stopped))
         return ReasonCode.ALL_DRAINED(nodes=names)
-    if refusals := list_refusals(service, record, context):
+    if refusals := list_refusals(service, record, replace(context, online=context.online + context.drained)):
         return ReasonCode.ALL_REFUSED(text=refusals)
     if PlacementReason.EXCLUSIVE in (
         v.reason for v in evaluate_nodes(service, record, context, context.online)

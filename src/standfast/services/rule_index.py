@@ -33,7 +33,7 @@ class UnitRules(Struct, kw_only=True):
     tie_breakers: list[Constraint | AttributeRule] = []  # preferences that close a cycle; they cause no move
     followers: list[ServiceName] = []  # the instances that require the node of this unit's only instance
     is_constrained: bool = False  # any of the above restricts or ranks its nodes
-    reserves: bool = False  # a direct or indirect follower has a demand
+    reserves: bool = False  # a direct or indirect follower has a demand or a separation
 
 
 class RuleIndex(Struct, frozen=True):
@@ -92,7 +92,9 @@ def index_rules(
                 own.followers,
             )
         )
-        own.reserves = any(units[name].demand or units[name].reserves for name in own.followers)
+        own.reserves = any(
+            units[name].demand or units[name].apart or units[name].reserves for name in own.followers
+        )
     return RuleIndex(
         targets,
         units,

@@ -1,0 +1,200 @@
+"""Colocation, separation, attribute rules and capacity in a running cluster."""
+
+import pytest
+
+from standfast.cluster.apply import apply_decision
+from standfast.cluster.entry import Decision
+from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
+from standfast.services.proposal import Start
+from standfast.services.record import Goal, Intent
+from standfast.wire.reasons import NO_REASON
+
+WITH_DB, WITHOUT_DB = '<colocate service="db"/>', '<separate service="db"/>'
+CPU, UPLINK = '<demand cpu="1"/>', '<require attribute="uplink" min="1"/>'
+PROMOTABLE = '<clone copies="all" primaries="1"><service name="db"/></clone>'
+
+
+def define(name, *rules, options="", kind="service"):
+    return f'<{kind} name="{name}" {options}>{"".join(rules)}</{kind}>'
+
+
+def list_nodes(*cpus):
+    return [f'<capacity cpu="{cpu}"/>' for cpu in cpus]
+
+
+def test_group_goes_where_all_of_it_fits_and_keeps_the_room_while_the_leader_starts():
+    app = define("app", WITH_DB, '<after service="db"/>', CPU)
+    cluster = ConstrainedCluster(
+        app, define("db", CPU), define("x", CPU), define("y", CPU), nodes=list_nodes(1, 2, 0)
+    )
+    assert cluster.placed == {"db": 2, "app": 2, "x": 1}
+    assert "the service needs cpu 1, and the node has 0 free (node1, node2, node3)" in cluster.explain(
+        "service:y"
+    )
+
+
+def test_leader_runs_without_its_follower_and_is_not_moved_for_it():
+    cluster = ConstrainedCluster(define("db"), define("app", WITH_DB, UPLINK))
+    cluster.write(3, "uplink", "1")
+    assert cluster.placed == {"db": 1}
+    assert cluster.explain_nodes("service:app")[:2] == [
+        "the service requires uplink of at least 1, and the node has no value",
+        "the service must share a node with service:db",
+    ]
+    cluster.tell("ask -r service:db by=1")
+    assert cluster.placed == {"db": 3, "app": 3}
+    assert (
+        cluster.explain_nodes("service:db")[0]
+        == "service:app must run with the service, and cannot run there"
+    )
+
+
+def test_service_yields_the_only_promotable_node_before_the_promotion():
+    cluster = ConstrainedCluster(PROMOTABLE, define("reports", '<separate service="db" role="primary"/>'))
+    node = cluster.placed["reports"]
+    cluster.tell("agents by hand")
+    cluster.write(node, "master-db", "5")
+    assert cluster.world.machines[node].at_work == {"service:reports": False}
+    assert f"it waits until service:reports has left node{node}" in cluster.explain("primary:db")
+    cluster.tell(f"ended {node} service:reports ok")
+    assert cluster.placed["primary:db"] == node != cluster.placed["reports"]
+
+
+def test_virtual_ip_leaves_a_failed_copy_at_once_and_does_not_return():
+    cluster = ConstrainedCluster('<clone copies="all"><service name="db"/></clone>', define("vip", WITH_DB))
+    node = cluster.placed["vip"]
+    cluster.tell(f"check copy:db@node{node} failed")
+    assert cluster.placed["vip"] != node
+
+
+@pytest.mark.parametrize("value", ["0", "", "nan", "up", None])
+def test_service_follows_a_required_attribute(value):
+    cluster = ConstrainedCluster(define("web", UPLINK))
+    for node, new, placed in ((2, "1", 2), (3, "2", 2), (2, value, 3), (3, value, None), (1, "1", 1)):
+        cluster.write(node, "uplink", new)
+        assert cluster.placed.get("web") == placed
+
+
+@pytest.mark.parametrize("rule", [UPLINK, UPLINK.replace("require", "prefer")])
+def test_new_health_check_moves_nothing_before_its_first_result(rule):
+    cluster = ConstrainedCluster(define("web"))
+    cluster.update(
+        '<healthchecks><healthcheck attribute="uplink" link="eth0"/></healthchecks>', define("web", rule)
+    )
+    cluster.write(2, "uplink", "1")
+    assert cluster.placed == {"web": 1}
+    cluster.write(1, "uplink", "0")
+    assert cluster.placed == {"web": 2}
+
+
+def test_important_service_displaces_only_the_least_important_one():
+    services = [define(name, CPU, options=f'priority="{n}"') for n, name in enumerate(("db", "b", "a"))]
+    cluster = ConstrainedCluster(*services, nodes=list_nodes(0, 1, 2))
+    assert "stops service:b" not in cluster.tell("dies 2", "time 30000")
+    assert cluster.placed == {"db": 3, "b": 3}
+    cluster.tell("boots 2")
+    assert cluster.placed == {"db": 3, "b": 3, "a": 2}
+    cluster.update(*services, nodes=list_nodes(0, 1, 1))
+    assert cluster.placed == {"db": 3, "b": 2}
+
+
+@pytest.mark.parametrize("rule", [WITHOUT_DB, CPU])
+@pytest.mark.parametrize("obstacle", ["stop_fails service:x 2", "ask -Z service:x by=1"])
+def test_service_that_cannot_be_stopped_keeps_its_node(rule, obstacle):
+    cluster = ConstrainedCluster(
+        define("db", CPU), define("x", rule, options='priority="1"'), nodes=list_nodes(1, 1, 0)
+    )
+    cluster.tell(obstacle, "ask -r service:db by=1 on=2")
+    assert cluster.placed == {"db": 1, "x": 2}
+
+
+def test_only_one_side_of_a_mutual_separation_yields():
+    cluster = ConstrainedCluster(define("x"), define("db"))
+    cluster.tell("ask -r service:x by=1 on=1")
+    cluster.update(define("x", WITHOUT_DB), define("db", '<separate service="x"/>'))
+    assert cluster.placed == {"db": 1, "x": 2}
+
+
+def test_preferences_that_chase_each_other_come_to_rest():
+    cluster = ConstrainedCluster(
+        define("x", '<colocate service="db" required="0"/>'),
+        define("db", '<separate service="x" required="0"/>'),
+    )
+    assert cluster.placed == {"db": 1, "x": 1}
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        ["ask -r service:web by=1 on=1"],
+        ["check service:web failed"],
+        ["start_fails service:web 2", "ask -R service:web by=1"],
+    ],
+)
+def test_preference_does_not_undo_a_manual_move_or_a_recovery(events):
+    cluster = ConstrainedCluster(
+        define("web", '<prefer attribute="speed" rank="highest"/>', options='recovery="relocate"')
+    )
+    cluster.write(2, "speed", "9")
+    assert cluster.placed == {"web": 2}
+    assert cluster.explain_nodes("service:web")[0] == "the service prefers the highest speed"
+    cluster.tell(
+        *events, "works service:web", "daemon 2 dies", "daemon 2 starts", "daemon 1 dies", "daemon 1 starts"
+    )
+    assert cluster.placed == {"web": 1}
+    assert "stays until a node joins or leaves" in cluster.explain_nodes("service:web")[0]
+    cluster.tell("leave 3")
+    assert cluster.placed == {"web": 2}
+
+
+@pytest.mark.parametrize("asked", ["-r vm:x on=2", "-M vm:x on=2", "-r vm:x", "-M vm:x"])
+def test_request_against_a_requirement_is_refused_before_anything_stops(asked):
+    cluster = ConstrainedCluster(define("db"), define("x", WITH_DB, kind="vm"))
+    (answer,) = cluster.tell(f"ask {asked} by=1").splitlines()
+    assert "the service must share a node with service:db" in answer
+
+
+def test_leader_stays_with_a_frozen_follower():
+    cluster = ConstrainedCluster(define("db"), define("x", WITH_DB))
+    assert "must stay with service:x" in cluster.tell("ask -Z service:x by=1", "ask -r service:db by=1")
+
+
+def test_restart_in_place_obeys_a_requirement_that_was_lost_during_the_stop():
+    cluster = ConstrainedCluster(define("web", UPLINK))
+    cluster.write(1, "uplink", "1")
+    cluster.tell("agents by hand", "check service:web failed")
+    cluster.write(1, "uplink", "0")
+    cluster.tell("ended 1 service:web ok")
+    assert cluster.placed == {}
+
+
+def test_colocated_guests_migrate_together_without_stopping():
+    guests = [
+        define(name, CPU, kind="vm") + define(f"{name}2", f'<colocate service="vm:{name}"/>', kind="vm")
+        for name in "abc"
+    ]
+    cluster = ConstrainedCluster(*guests, nodes=list_nodes(3, 0, 0))
+    cluster.update(*guests, nodes=list_nodes(3, 3, 0))
+    assert " stops " not in cluster.tell("drain 1 by=1")
+    assert list(cluster.placed.values()) == [2] * 6
+
+
+@pytest.mark.parametrize(
+    ("rule", "refused", "allowed"), [(WITHOUT_DB, 1, 2), (CPU, 1, 2), (WITH_DB, 2, 1), (UPLINK, 1, 2)]
+)
+def test_start_that_was_decided_on_an_older_state_is_dropped(rule, refused, allowed):
+    cluster = ConstrainedCluster(
+        define("db", CPU), define("x", rule, options='autostart="0"'), nodes=list_nodes(1, 1, 1)
+    )
+    cluster.write(2, "uplink", "1")
+    record = cluster.state.service("service:x")
+    for node, owner in ((refused, None), (allowed, allowed)):
+        start = Start(
+            service=record.name,
+            generation=record.generation,
+            owner=node,
+            intent=Intent(goal=Goal.START),
+            because=NO_REASON,
+        )
+        decision = Decision(view_id=cluster.state.begun_view, now_ms=0, wall_s=0, proposals=(start,))
+        assert apply_decision(cluster.state, decision, 1).service(record.name).owner == owner
