@@ -89,6 +89,7 @@ def _index_configuration(config: Cluster) -> PlacementContext:
         services=index_instances(config),
         records=(),
         capacities={n.nodeid: n.capacity for n in config.nodes},
+        checked=frozenset(check.attribute for check in config.rm.checks),
         score_attributes=index_score_attributes(config.rm),
     )
 
