@@ -1,13 +1,14 @@
 """Primaries and notifications of clones, on the complete state machine of each node."""
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.cluster.explanation.service_reason import explain_service_state
 from standfast.cluster.fence_race_history import has_fence_priority
 from standfast.cluster.forecast.move_plan import forecast_moves
-from standfast.cluster.participant_events import AttributeSubmitted, NotifyEnded
+from standfast.cluster.participant_events import AttributeSubmitted, NotifyEnded, RequestSubmitted
 from standfast.cluster.scheduler_input import build_scheduler_context
-from standfast.cluster.state import DrainRequest
+from standfast.cluster.state import ConfigRequest, DrainRequest
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_configs import with_services
 from standfast.cluster.tests.story_world import state_of
@@ -24,7 +25,7 @@ ALL = ("node1", "node2", "node3")
 class Database:
     """A cluster with the clone `db`, and a virtual IP on its primary."""
 
-    def __init__(self, *scores, primaries=1, before=()):
+    def __init__(self, *scores, primaries=1, ordered=False, before=()):
         self.story = ClusterStory()
         self.world = self.story.world
         self.run("nodes 1 2 3")
@@ -32,7 +33,7 @@ class Database:
         db = Service(
             name="service:db",
             element=ResourceElement(type="service", attributes=(("name", "db"),), children=(server,)),
-            clone=Clone(copies=3, primaries=primaries, notify=True),
+            clone=Clone(copies=3, primaries=primaries, notify=True, ordered=ordered),
         )
         vip = Service(
             name="service:vip",
@@ -69,6 +70,16 @@ class Database:
         self.world.agents.slow_notify.clear()
         machine, name = self.world.machines[node], f"copy:db@node{node}"
         self.world.feed(machine, NotifyEnded(name, machine.daemon.own_work.get_service(name).notified))
+        return self.run("settle")
+
+    def change_server(self):
+        db, vip = self.world.cluster.rm.services
+        server = replace(db.element.children[0], attributes=(("name", "pg"), ("port", "1")))
+        db = replace(db, element=replace(db.element, children=(server,)))
+        cluster = replace(with_services(self.world.cluster, (db, vip)), config_version=2)
+        self.world.open_requests["change"] = 1
+        request = ConfigRequest(id="change", asked_by=1, document="version 2", cluster=cluster)
+        self.world.feed(self.world.machines[1], RequestSubmitted(request))
         return self.run("settle")
 
     def locate(self, prefix="primary"):
@@ -258,6 +269,29 @@ def test_enable_promotes_the_best_copy_wherever_it_is_requested():
     db.run("ask -d service:db by=2")
     assert db.locate("") == []
     db.run("ask -e service:db by=2")
+    assert db.locate() == [3]
+
+
+@pytest.mark.parametrize("primaries", [0, 1])
+def test_configuration_change_restarts_each_copy_with_notifications(primaries):
+    calls = Database(10, 5, 1, primaries=primaries).change_server().split(", ")
+    assert calls.count("post-start 123") == 3
+    if primaries:
+        actions = [call for call in calls if "-" not in call]
+        assert actions[:5] == ["stop 2", "start 2", "stop 3", "start 3", "demote 1"]
+        assert "promote 2" in actions
+
+
+def test_configuration_change_pauses_when_a_copy_fails_to_start():
+    db = Database(10, 5, 1)
+    db.run("start_fails copy:db@node2 2")
+    assert "stop 3" not in db.change_server().split(", ")
+    assert db.locate() == [1]
+
+
+def test_ordered_cold_start_waits_for_the_last_copy():
+    db = Database(1, 1, 9, ordered=True)
+    db.run("ask -d service:db by=1", "ask -e service:db by=1")
     assert db.locate() == [3]
 
 

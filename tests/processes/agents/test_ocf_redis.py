@@ -1,0 +1,70 @@
+"""The example of docs/roles.md, with the unmodified `redis` OCF agent and real servers."""
+
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
+
+AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/redis")
+PAGE = Path(__file__).parents[3] / "docs/roles.md"
+VIRTUAL_IP = "10.1.4.150"
+
+pytestmark = [
+    *MARKS,
+    pytest.mark.skipif(
+        not (AGENT.exists() and shutil.which("redis-server")), reason="needs Redis and resource-agents"
+    ),
+]
+
+
+def query(cluster: OcfCluster, host: str, command: str) -> str | None:
+    return cluster.try_run(
+        "core", f"REDISCLI_AUTH=CHOOSE-A-PASSWORD timeout 10 redis-cli -h {host} {command}"
+    )
+
+
+def write_and_replicate(cluster: OcfCluster, key: str, nodes: set[str]) -> str:
+    """Write through the virtual IP, wait until all `nodes` have the key, and return the only primary among them."""
+    cluster.wait_for(lambda: cluster.find_copies("db") == nodes, "the copies")
+    cluster.wait_for(lambda: query(cluster, VIRTUAL_IP, f"set {key} 1") == "OK", f"the write of {key}")
+    cluster.wait_for(lambda: all(query(cluster, node, f"get {key}") == "1" for node in nodes), "replication")
+    for node in nodes:
+        cluster.wait_for(lambda n=node: cluster.try_run(n, "standfast attribute get master-cache"), "a score")
+    (primary,) = (
+        node
+        for node in nodes
+        if "master" in cluster.wait_for(lambda n=node: query(cluster, n, "role"), "the role")
+    )
+    cluster.wait_for(lambda: cluster.find_primaries("db") == {primary}, "the status of the primary")
+    return primary
+
+
+def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
+    services, settings = re.findall(r"```\w+\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    settings += "appendfsync always\nrepl-diskless-sync-delay 0\n"
+    with open_ocf_cluster(services) as cluster:
+        nodes = set(cluster.nodes)
+        for node in nodes:
+            cluster.run(node, "rm -rf /var/lib/redis/*", f"echo '{settings}' >> /etc/redis/redis.conf")
+        cluster.start()
+        first = write_and_replicate(cluster, "start", nodes)
+
+        lost = min(nodes - {first})
+        cluster.run(first, f"standfast move db {lost}")
+        assert write_and_replicate(cluster, "switchover", nodes) == lost
+
+        cluster.crash(lost)
+        write_and_replicate(cluster, "failover", nodes - {lost})
+
+        # Without the agent's record of the last primary, the cold start would choose the lowest node.
+        last = max(nodes - {lost})
+        cluster.run(last, f"standfast move db {last}")
+        assert write_and_replicate(cluster, "last", nodes - {lost}) == last
+        cluster.power_cycle()
+        cluster.start()
+        assert write_and_replicate(cluster, "cold", nodes) == last
+        cluster.wait_for(
+            lambda: query(cluster, lost, "exists start switchover failover last") == "4", "all data"
+        )
