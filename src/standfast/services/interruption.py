@@ -18,7 +18,7 @@ _RECONFIGURABLE = {
 def mark_interrupting_changes(
     records: Iterable[ServiceRecord], before: Definitions, after: Definitions, needed: Container[ServiceName]
 ) -> tuple[ServiceRecord, ...]:
-    """Mark the running instances that have dependents (`needed`) and whose new definition may stop a resource."""
+    """Mark the running instances that others rely on (`needed`) and whose new definition may stop a resource."""
 
     def is_interrupted(record: ServiceRecord) -> bool:
         if record.name not in needed or record.owner is None:

@@ -212,12 +212,19 @@ def apply_late_failure_report(
 def update_state_dependent_fields(before: ServiceRecord, after: ServiceRecord) -> ServiceRecord:
     """Update what depends on a record's state, after a node has reported on the service or has departed."""
     after = clear_finished_interruption(clear_finished_handover(remember_stop_goal(before, after)))
-    if after.may_change or after.failed_change:
+    if after.may_change or after.failed_change or is_restarting_for_change(before):
         after = _track_rolling_change(before, after)
     if not after.delays:
         return after
     delays = tuple((n, text) for n, text in after.delays if n in after.may_run_on and n != after.owner)
     return replace(after, delays=delays)
+
+
+def is_restarting_for_change(record: ServiceRecord) -> bool:
+    """Return True if a copy is being stopped or started in order to apply a new definition."""
+    if record.pinned_to is None or record.intent is None:
+        return False
+    return ReasonCode.COPY_CHANGE_DUE() in (record.because, record.because.arguments.get("reason"))
 
 
 def _track_rolling_change(before: ServiceRecord, after: ServiceRecord) -> ServiceRecord:

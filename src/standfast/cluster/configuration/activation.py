@@ -32,6 +32,7 @@ from standfast.membership.votes import build_vote_table
 from standfast.services.dependencies import list_removed_edges
 from standfast.services.handover import mark_config_handovers
 from standfast.services.instance_index import (
+    index_instances,
     resolve_instance_definitions,
 )
 from standfast.services.interruption import mark_interrupting_changes
@@ -109,7 +110,8 @@ def _carry_over_order(old: ClusterState, new: ClusterState) -> ClusterState:
     """Record what the stop order needs from the old configuration: rules of removed services, and what restarts."""
     removed = {record.name for record in new.services if record.removed and record.may_run_on}
     new = replace(new, removed_edges=list_removed_edges(get_dependency_graph(old), removed))
-    if not (needed := get_dependency_graph(new).dependents):
+    notified = (name for name, one in index_instances(new.config).items() if one.clone and one.clone.notify)
+    if not (needed := {*get_dependency_graph(new).dependents, *notified}):
         return new
     before, after = resolve_instance_definitions(old.config), resolve_instance_definitions(new.config)
     return replace(new, services=mark_interrupting_changes(new.services, before, after, needed))

@@ -2,8 +2,9 @@
 
 from standfast.services.clones.copy_set import CopySet, Decide
 from standfast.services.operator_advice import format_clusvcadm_command
-from standfast.services.proposal import ChangeCopy
-from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.proposal import ChangeCopy, Stop
+from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.transitions import is_restarting_for_change
 from standfast.wire.reasons import ReasonCode
 
 
@@ -13,16 +14,24 @@ def is_change_pending(copy: ServiceRecord) -> bool:
     return is_outdated and not (copy.may_change or copy.frozen)
 
 
-def propose_change(record: ServiceRecord, copies: CopySet, decide: Decide) -> ChangeCopy | None:
+def propose_change(record: ServiceRecord, copies: CopySet, decide: Decide) -> ChangeCopy | Stop | None:
     """Let the copy apply the current definition if it is next and the other copies are healthy."""
-    if _find_changing_copy(copies) or _find_failed_copy(copies):
+    if (
+        _find_changing_copy(copies)
+        or _find_failed_copy(copies)
+        or any(map(is_restarting_for_change, copies.records))
+    ):
         return None
     if record is not next(filter(is_change_pending, copies.started), None):
         return None
     names = {copies.name, *(copy.name for copy in copies.records)}
     if any(request.service in names for request in copies.context.requests) or not copies.is_settled(decide):
         return None
-    return ChangeCopy(service=record.name, generation=record.generation, because=ReasonCode.COPY_CHANGE_DUE())
+    because = ReasonCode.COPY_CHANGE_DUE()
+    if copies.clone.notify and record.change_interrupts:  # only a full restart is announced to the agents
+        intent = Intent(goal=Goal.RESTART, origin=record.owner, target=record.owner)
+        return Stop(service=record.name, generation=record.generation, intent=intent, because=because)
+    return ChangeCopy(service=record.name, generation=record.generation, because=because)
 
 
 def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
