@@ -18,7 +18,7 @@ from tests.simulation.breakages import SOURCE, Breakage, breakages, broken_tree
 from tests.torture.judge import Violation
 from tests.torture.seeds import open_trial, run_rounds
 from tests.torture.trial import Interrupted
-from tests.torture.workload import Variant
+from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant
 
 from standfast.linux import kernel_calls
 
@@ -45,7 +45,7 @@ class Campaign:
             except Violation as violation:
                 self.violations.append(f"seed {seed}: {violation}")
                 again = f"./run torture --seed {seed} --seeds 1 --rounds {self._options.rounds}"
-                again += " --disks" * self._options.disks
+                again += " --disks" * self._options.disks + " --clones" * self._options.clones
                 again += f' --plant "{self._options.plant.name}"' if self._options.plant else ""
                 _print_lines(f"seed {seed}: FAILED", *violation.__notes__, f"To repeat: {again}")
             except Interrupted:
@@ -63,8 +63,9 @@ class Campaign:
             if self._options.verbose:
                 _print_lines(f"seed {seed}: {line}")
 
-        _print_lines(f"seed {seed}: {Variant.from_seed(seed, disks=self._options.disks)}")
-        with open_trial(seed, self._counts, self.interrupt, echo, disks=self._options.disks) as trial:
+        kind = {"disks": self._options.disks, "clones": self._options.clones}
+        _print_lines(f"seed {seed}: {Variant.from_seed(seed, **kind)}")
+        with open_trial(seed, self._counts, self.interrupt, echo, **kind) as trial:
             run_rounds(trial, seed, self._options.rounds, self._counts, self._deadline)
         _print_lines(f"seed {seed}: passed")
 
@@ -73,7 +74,7 @@ class Campaign:
         return (
             f"{(time.monotonic() - self._began) / 60:.1f} min: {counts['round']} rounds, {counts['operation']} operations,"
             f" {counts['acknowledged']} acknowledged commands ({counts['update']} updates),"
-            f" {counts['launch']} server starts, {len(self.violations)} violations"
+            f" {counts['launch'] + counts['begin-start']} server starts, {len(self.violations)} violations"
         )
 
 
@@ -83,6 +84,14 @@ def main() -> int:
     if reason := booted.reason_against() or lone_node.reason_against("corosync"):
         print(f"torture: {reason}; run ./run torture as root", file=sys.stderr)
         return 2
+    if options.clones and not OCF_PROVIDERS.is_dir():
+        print(f"torture: --clones needs {OCF_PROVIDERS}; install resource-agents", file=sys.stderr)
+        return 2
+    if options.plant or options.clones:
+        kernel_calls.unshare(kernel_calls.NEW_MOUNTS)
+        kernel_calls.make_mounts_private()
+    if options.clones:
+        kernel_calls.bind_mount(PROGRAMS / "ocf", OCF_PROVIDERS)
     if options.plant:
         _plant_bug(options.plant)
     campaign = Campaign(options)
@@ -97,9 +106,7 @@ def main() -> int:
 
 
 def _plant_bug(breakage: Breakage) -> None:
-    """Cover the source files with broken copies, for this process and its descendants only."""
-    kernel_calls.unshare(kernel_calls.NEW_MOUNTS)
-    kernel_calls.make_mounts_private()
+    """Cover the source files with broken copies, in the private mount namespace of this process."""
     with broken_tree(breakage) as tree:
         for file in {edit.file for edit in breakage.edits}:
             kernel_calls.bind_mount(tree / "standfast" / file, SOURCE / file)
@@ -125,7 +132,11 @@ def _parse_options() -> argparse.Namespace:
     add("--seeds", type=count, help="stop after this many seeds; each has a cluster of its own")
     add("--rounds", type=count, default=5, help="rounds of faults and recovery for each seed (5)")
     add("--jobs", type=count, default=1, help="seeds that run side by side (1)")
-    add("--disks", action="store_true", help="use fence disks and a quorum disk, and make them fail or hang")
+    add_kind = parser.add_mutually_exclusive_group().add_argument
+    add_kind("--clones", action="store_true", help="use clones, primaries, constraints and node attributes")
+    add_kind(
+        "--disks", action="store_true", help="use fence disks and a quorum disk, and make them fail or hang"
+    )
     add("--plant", type=_find_breakage, metavar="NAME", help="run with this bug of breakages.toml")
     add("--verbose", action="store_true", help="print the sequence as it happens")
     options = parser.parse_args()

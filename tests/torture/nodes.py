@@ -16,7 +16,7 @@ from tests.corosync.booted import BootedMachine, some_machines
 from tests.corosync.power_strip import power_strip
 from tests.corosync.storm_lab import ask_power_switch
 from tests.daemon_calls import status_at
-from tests.torture.workload import Variant, Workload
+from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant, Workload
 
 from standfast.conf.structural_edits import Services
 from standfast.lab.client_protocol import DiskState
@@ -182,5 +182,8 @@ def boot_nodes(workload: Workload, services: Services, log: Callable[[str], None
         for machine in machines:
             machine.shared = (workload.directory,)
             machine.install(conf=workload.write_configuration(1, services, power).read_text())
+            if workload.variant.clones:
+                agent = "torture/Recorder"
+                machine.put(str(OCF_PROVIDERS / agent), (PROGRAMS / "ocf" / agent).read_text(), 0o755)
             nodes.switch_power(machine.name, "on")
         yield nodes

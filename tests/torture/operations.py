@@ -1,9 +1,9 @@
 """The random operations. None of them waits for the cluster to react, so their effects overlap."""
 
+from collections.abc import Callable, Mapping
 from functools import partial
 from random import Random
 
-from tests.torture import disk_faults
 from tests.torture.expectations import DISABLED, DRAINED, FROZEN
 from tests.torture.trial import Trial
 from tests.torture.workload import TYPOS, map_servers, set_typos
@@ -15,9 +15,8 @@ ANSWER_WAIT_S = 6
 FENCING_WAIT_S = 25
 
 
-def apply_operation(trial: Trial, rng: Random) -> None:
+def apply_operation(trial: Trial, rng: Random, weights: Mapping[Callable[..., None], int]) -> None:
     """Apply one random operation, and pause for a random time."""
-    weights = WEIGHTS | (disk_faults.WEIGHTS if trial.workload.variant.disks else {})
     (operation,) = rng.choices(list(weights), list(weights.values()))
     pause_s, awaits_answer = rng.choice(PAUSES_S), rng.random() < 0.6
     operation(trial, rng)
@@ -25,18 +24,19 @@ def apply_operation(trial: Trial, rng: Random) -> None:
     if awaits_answer:
         trial.watch(ANSWER_WAIT_S, until=lambda: not trial.pending)
     trial.watch(pause_s)
+    trial.counts["operation"] += 1
 
 
 def slow_down_servers(trial: Trial, rng: Random) -> None:
     """Make some starts and stops slow, so that other operations meet them in progress."""
     for server in map_servers(trial.expected.services):
         if rng.random() < 0.4:
-            _inject_fault(trial, server, "slow-stop")
+            inject_fault(trial, server, "slow-stop")
         if rng.random() < 0.25 and server.startswith("script"):
-            _inject_fault(trial, server, "slow-start")
+            inject_fault(trial, server, "slow-start")
 
 
-def _choose_node(trial: Trial, rng: Random) -> str:
+def choose_node(trial: Trial, rng: Random) -> str:
     """Prefer a node whose daemon runs."""
     nodes = rng.sample(trial.names, len(trial.names))
     return next(filter(trial.nodes.find_daemon, nodes), nodes[0])
@@ -46,7 +46,7 @@ def _choose_service(trial: Trial, rng: Random) -> str:
     return rng.choice(trial.expected.services).get("name")
 
 
-def _inject_fault(trial: Trial, subject: str, fault: str) -> None:
+def inject_fault(trial: Trial, subject: str, fault: str) -> None:
     trial.log(f"inject {fault} into {subject}")
     trial.workload.inject_fault(subject, fault)
 
@@ -56,12 +56,12 @@ def edit_structure(trial: Trial, rng: Random) -> None:
     edited = apply_random_service_edits(
         trial.expected.services, rng, tag, partial(trial.workload.create_resource, rng)
     )
-    trial.update_services(_choose_node(trial, rng), edited.services, "; ".join(edited.edits))
+    trial.update_services(choose_node(trial, rng), edited.services, "; ".join(edited.edits))
 
 
 def mistype_parameter(trial: Trial, rng: Random) -> None:
     typo = rng.choice(TYPOS)
-    trial.update_services(_choose_node(trial, rng), set_typos(trial.expected.services, typo), "=".join(typo))
+    trial.update_services(choose_node(trial, rng), set_typos(trial.expected.services, typo), "=".join(typo))
 
 
 def toggle_service_flag(flag: str, trial: Trial, rng: Random) -> None:
@@ -69,7 +69,7 @@ def toggle_service_flag(flag: str, trial: Trial, rng: Random) -> None:
     flagged = [one for one in trial.expected.list_subjects(flag) if trial.expected.get_flag(flag, one)]
     if flagged and rng.random() < 0.5:
         service = rng.choice(flagged)
-    node = _choose_node(trial, rng)
+    node = choose_node(trial, rng)
     trial.set_flag(node, flag, service, value=service not in flagged, permanent=rng.random() < 0.5)
 
 
@@ -77,25 +77,25 @@ def toggle_drain(trial: Trial, rng: Random) -> None:
     """Drain at most one node, so that every service has a node to run on."""
     drained = trial.expected.list_subjects(DRAINED)
     subject = rng.choice(drained or trial.names)
-    trial.set_flag(_choose_node(trial, rng), DRAINED, subject, value=not drained, permanent=True)
+    trial.set_flag(choose_node(trial, rng), DRAINED, subject, value=not drained, permanent=True)
 
 
 def relocate_service(trial: Trial, rng: Random) -> None:
     service = _choose_service(trial, rng)
     if trial.expected.get_flag(DISABLED, service) is False:
-        trial.start_command(service, _choose_node(trial, rng), f"clusvcadm -{rng.choice('rrR')} {service}")
+        trial.start_command(service, choose_node(trial, rng), f"clusvcadm -{rng.choice('rrR')} {service}")
 
 
 def crash_server(trial: Trial, rng: Random) -> None:
     """Crash a server once or repeatedly; the next start of a script may fail or time out."""
     server = rng.choice(list(map_servers(trial.expected.services)))
     if server.startswith("script") and rng.random() < 0.6:
-        _inject_fault(trial, server, rng.choice(("failed-start", "hung-start")))
-    _inject_fault(trial, server, rng.choice(("crash", "crash", "crash-loop")))
+        inject_fault(trial, server, rng.choice(("failed-start", "hung-start")))
+    inject_fault(trial, server, rng.choice(("crash", "crash", "crash-loop")))
 
 
 def crash_daemon(trial: Trial, rng: Random) -> None:
-    node = _choose_node(trial, rng)
+    node = choose_node(trial, rng)
     trial.log(f"kill the daemon of {node}")
     trial.nodes.kill_daemon(node)
     trial.watch(rng.choice((0.3, 1, 3)))
@@ -106,12 +106,12 @@ def crash_daemon(trial: Trial, rng: Random) -> None:
 
 
 def restart_daemons(trial: Trial, rng: Random) -> None:
-    for node in rng.choice((trial.names, [_choose_node(trial, rng)])):
+    for node in rng.choice((trial.names, [choose_node(trial, rng)])):
         trial.start_command(f"daemon {node}", node, "standfast daemon restart")
 
 
 def stop_node(trial: Trial, rng: Random) -> None:
-    _stop_node(trial, rng, _choose_node(trial, rng), "standfast down")
+    _stop_node(trial, rng, choose_node(trial, rng), "standfast down")
 
 
 def _stop_node(trial: Trial, rng: Random, node: str, command: str) -> None:
@@ -158,7 +158,7 @@ def cut_links(trial: Trial, rng: Random) -> None:
     """Isolate a node or cut one of its links, sometimes while the fence device is unavailable."""
     node, *others = rng.sample(trial.names, len(trial.names))
     if rng.random() < 0.4 and not trial.workload.variant.disks:
-        _inject_fault(trial, "fencing", "outage")
+        inject_fault(trial, "fencing", "outage")
     for other in rng.choice((others, others, others[:1])):
         trial.log(f"cut the link between {node} and {other}")
         trial.nodes.cut_link(node, other)
@@ -178,6 +178,8 @@ WEIGHTS = {
     toggle_drain: 2,
     relocate_service: 3,
     crash_server: 6,
+}
+NODE_FAULTS = {
     crash_daemon: 4,
     restart_daemons: 2,
     stop_node: 2,

@@ -13,12 +13,15 @@ from random import Random
 from threading import Event
 
 from tests.torture import disk_faults
+from tests.torture.clones import operations as clone_operations
+from tests.torture.clones import trial as clone_trial
+from tests.torture.clones.policy import CloneWorkload
 from tests.torture.judge import Violation
 from tests.torture.nodes import boot_nodes
-from tests.torture.operations import apply_operation, slow_down_servers
+from tests.torture.operations import NODE_FAULTS, WEIGHTS, apply_operation, slow_down_servers
 from tests.torture.recovery import await_recovery
 from tests.torture.trial import Transcript, Trial
-from tests.torture.workload import Variant, Workload, map_servers
+from tests.torture.workload import Variant, Workload
 
 COMMANDS_MAX = 32  # running at the same time
 
@@ -31,6 +34,7 @@ def open_trial(
     echo: Callable[[str], None],
     *,
     disks: bool = False,
+    clones: bool = False,
 ) -> Iterator[Trial]:
     """Boot the seed's cluster and wait for its servers.
 
@@ -38,14 +42,15 @@ def open_trial(
     """
     transcript = Transcript(echo)
     with tempfile.TemporaryDirectory(prefix="sf-torture-", dir="/tmp") as directory:
-        workload = Workload(Path(directory, "shared"), Variant.from_seed(seed, disks=disks))
+        variant = Variant.from_seed(seed, disks=disks, clones=clones)
+        workload = (CloneWorkload if clones else Workload)(Path(directory, "shared"), variant)
         services = workload.create_services(Random(seed))
-        transcript.add_line(f"{workload.variant}; servers {map_servers(services)}")
+        transcript.add_line(f"{workload.variant}; {workload.describe_services(services)}")
         with (
             ThreadPoolExecutor(COMMANDS_MAX) as executor,
             boot_nodes(workload, services, lambda text: transcript.add_line(f"      power: {text}")) as nodes,
         ):
-            trial = Trial(
+            trial = (clone_trial.CloneTrial if clones else Trial)(
                 nodes=nodes,
                 workload=workload,
                 services=services,
@@ -55,7 +60,7 @@ def open_trial(
                 interrupt=interrupt,
             )
             try:
-                await_recovery(trial)
+                (clone_trial.await_recovery if clones else await_recovery)(trial)
                 yield trial
             except Violation as violation:
                 transcript.add_line(f"VIOLATION: {violation}")
@@ -82,18 +87,23 @@ def run_rounds(
     Each step has its own generator, so a command that is refused in one run does not change later kinds of operations.
     """
     for number in range(1, rounds + 1):
-        rng = Random(f"{seed}/{number}")
-        steps = rng.randint(4, 9)
         trial.log(f"round {number}")
-        slow_down_servers(trial, rng)
-        if trial.workload.variant.disks:
-            disk_faults.begin_round(trial, Random(f"{seed}/{number}/disks"))
-        for step in range(steps):
-            apply_operation(trial, Random(f"{seed}/{number}/{step}"))
-            counts["operation"] += 1
-        if trial.workload.variant.disks:
-            disk_faults.restore_disks(trial, rng)
-        await_recovery(trial)
+        (clone_operations.run_round if trial.workload.variant.clones else _run_round)(trial, seed, number)
         counts["round"] += 1
         if time.monotonic() > deadline:
             return
+
+
+def _run_round(trial: Trial, seed: int, number: int) -> None:
+    rng = Random(f"{seed}/{number}")
+    steps = rng.randint(4, 9)
+    weights = WEIGHTS | NODE_FAULTS
+    slow_down_servers(trial, rng)
+    if trial.workload.variant.disks:
+        weights |= disk_faults.WEIGHTS
+        disk_faults.begin_round(trial, Random(f"{seed}/{number}/disks"))
+    for step in range(steps):
+        apply_operation(trial, Random(f"{seed}/{number}/{step}"), weights)
+    if trial.workload.variant.disks:
+        disk_faults.restore_disks(trial, rng)
+    await_recovery(trial)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from tests.torture.expectations import DISABLED, DRAINED, FROZEN, Decision, Expectations
 from tests.torture.judge import Judge
 from tests.torture.nodes import Nodes
-from tests.torture.workload import Workload, map_servers
+from tests.torture.workload import Workload
 
 from standfast.conf.structural_edits import Services
 from standfast.errors import StandfastError
@@ -73,7 +73,7 @@ class Trial:
         self.is_idle = False  # nothing has happened since the last recovery
         self.crashed: set[str] = set()  # servers, since the last recovery
         self.boot_ids: dict[str, str] = {}  # of the nodes that are on, and neither stopped nor fenced
-        self._counts = counts
+        self.counts = counts
         self._executor = executor
         self._interrupt = interrupt
 
@@ -94,9 +94,9 @@ class Trial:
         }
         self.expected.expire_decisions(self.boot_ids)
         for event in events:
-            if event.kind not in ("write", "locked"):
+            if event.kind not in ("write", "locked", "monitor"):
                 self.log(f"      {event.node}: {event.kind} {event.server}", float(event.time))
-                self._counts[event.kind] += 1
+                self.counts[event.kind] += 1
             if event.kind == "crash":
                 self.crashed.add(event.server)
             self.judge.check_event(event)
@@ -137,7 +137,7 @@ class Trial:
         )
         assert result.returncode != 127, output  # a missing program must not pass for a refusal
         if result.returncode == 0 and "may not hold" not in output:
-            self._counts["acknowledged"] += 1
+            self.counts["acknowledged"] += 1
             command.on_success()
 
     def set_flag(self, node: str, flag: str, subject: str, *, value: bool, permanent: bool) -> None:
@@ -162,9 +162,9 @@ class Trial:
 
         def acknowledge() -> None:
             self.expected.acknowledged = version
-            self._counts["update"] += 1
+            self.counts["update"] += 1
 
-        self.log(f"version {version}: {description}; servers {map_servers(services)}")
+        self.log(f"version {version}: {description}; {self.workload.describe_services(services)}")
         self.start_command("configuration", node, f"ccs_tool update {path}", acknowledge)
 
     def switch_power(self, node: str, action: str) -> None:

@@ -15,6 +15,8 @@ from tests.torture.judge import Event
 from standfast.conf.model import ResourceElement
 from standfast.conf.structural_edits import INDEPENDENT, Services, drop_resources_without_agent
 
+OCF_PROVIDERS = Path("/usr/lib/ocf/resource.d")
+PROGRAMS = Path(__file__).with_name("programs")
 MARKER = "version-"  # with a number: the server that shows which configuration is active
 START_TIMEOUT_S = 10
 WATCHDOG_S = 8
@@ -29,10 +31,13 @@ class Variant(NamedTuple):
     storage_fencing: bool
     fence_disks: int = 0
     quorum_disk: bool = False
+    clones: bool = False
 
     @classmethod
-    def from_seed(cls, seed: int, *, disks: bool = False) -> "Variant":
+    def from_seed(cls, seed: int, *, disks: bool = False, clones: bool = False) -> "Variant":
         nodes = ("vapp1", "vapp2", "vapp3")[: 2 + seed % 2]
+        if clones:
+            return cls(nodes, bool(seed & 2), False, clones=True)
         if disks:
             return cls(nodes, False, False, fence_disks=3 if seed & 2 else 1, quorum_disk=not seed & 4)
         return cls(nodes, bool(seed & 2), bool(seed & 4))
@@ -61,7 +66,7 @@ class Workload:
         self.variant = variant
         self._offset = 0
         self._servers = 0
-        shutil.copytree(Path(__file__).with_name("programs"), directory)
+        shutil.copytree(PROGRAMS, directory)
         (directory / "faults").mkdir()
         (directory / "revoked").mkdir()
         (directory / "journal").touch()
@@ -107,26 +112,38 @@ class Workload:
             for name in "abc"
         )
 
+    def describe_services(self, services: Services) -> str:
+        return f"servers {map_servers(services)}"
+
+    def render_node_settings(self, services: Services) -> str:
+        return ""
+
+    def render_services(self, services: Services) -> str:
+        return "".join(map(_render_element, services))
+
     def write_configuration(self, version: int, services: Services, power: Path) -> Path:
         """Write a cluster.conf where all nodes can read it. `power` is the power controller's socket."""
         storage = self.variant.storage_fencing
-        nodes = ""
+        nodes, settings = "", self.render_node_settings(services)
         for number, node in enumerate(self.variant.nodes, 1):
             port = "" if self.variant.disks else f'port="{node}"'
             device = f'<device name="fence" {port} action="%s"/>'
             fence = f'<fence><method name="1">{device % ("off" if storage else "reboot")}</method></fence>'
             unfence = f"<unfence>{device % 'on'}</unfence>" if storage else ""
-            nodes += f'<clusternode name="{node}" nodeid="{number}">{fence}{unfence}</clusternode>\n'
+            nodes += (
+                f'<clusternode name="{node}" nodeid="{number}">{fence}{unfence}{settings}</clusternode>\n'
+            )
         cman = '<cman two_node="1" expected_votes="1"/>' if len(self.variant.nodes) == 2 else "<cman/>"
         if self.variant.quorum_disk:
             cman = '<quorumd enabled="1" label="torture"/>'
+        polling = ' status_poll_interval="2"' if self.variant.clones else ""
         path = self.directory / f"{version}.conf"
         path.write_text(f"""<cluster name="torture" config_version="{version}">
 <clusternodes>{nodes}</clusternodes>
 {cman}<totem token="3000"/><fence_daemon post_join_delay="6"/>
 <fencedevices><fencedevice name="fence" {self._render_fence_attributes(power)}/></fencedevices>
-<rm><service name="version"><process name="version" command="{self.directory}/server {MARKER}{version}"/></service>
-{"".join(map(_render_element, services))}</rm></cluster>
+<rm{polling}><service name="version"><process name="version" command="{self.directory}/server {MARKER}{version}"/></service>
+{self.render_services(services)}</rm></cluster>
 """)
         return path
 
