@@ -1,5 +1,7 @@
 """Primaries and notifications of clones, on the complete state machine of each node."""
 
+from random import Random
+
 import pytest
 from msgspec.structs import replace
 
@@ -352,3 +354,51 @@ def test_fence_race_favours_the_primary_and_ignores_copies():
     db = Database()
     db.run("ask -d copy:db@node1 by=1")
     assert has_fence_priority(db.state, 1, 2)
+
+
+def _disturb(db, random):
+    """Cause one random event while agents and log entries are in progress."""
+    node = random.randint(1, 3)
+    machine, copy = db.world.machines[node], f"copy:db@node{node}"
+    if machine.daemon is None:
+        db.run(f"daemon {node} starts" if node in db.world.network.hosts else f"boots {node}")
+    elif machine.at_work and random.random() < 0.7:
+        name, is_start = random.choice(sorted(machine.at_work.items()))
+        db.run(f"ended {node} {name} {'failed' if is_start and random.random() < 0.2 else 'ok'}")
+    elif random.random() < 0.7:
+        db.run(random.choice(["settle", f"reads {node} 3"]))
+    elif random.random() < 0.2:
+        db.set_score(node, random.choice([-1, 1, 5]))
+    else:
+        requests = [
+            "ask -r service:db",
+            f"ask -R {copy}",
+            "ask -R primary:db",
+            f"drain {node}",
+            f"undrain {node}",
+        ]
+        faults = [f"check {copy} failed", f"dies {node}", f"daemon {node} dies", f"leave {node}"]
+        db.run(random.choice([*faults, *(f"{request} by={node}" for request in requests)]))
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_clone_recovers_from_random_events(seed):
+    db, random = Database(10, 5, 1, primaries=1 + seed % 2), Random(seed)
+    db.run("agents by hand", "slowly")
+    for _ in range(120):
+        _disturb(db, random)
+    db.world.agents.by_hand = db.world.slowly = False
+    for node, machine in list(db.world.machines.items()) * 3:
+        if machine.daemon is None:
+            db.run(f"daemon {node} starts" if node in db.world.network.hosts else f"boots {node}")
+        db.run(*(f"ended {node} {name} ok" for name in machine.at_work), "settle")
+    for node in db.world.machines:
+        db.run(f"undrain {node} by=1")
+        db.set_score(node, 1)
+    db.run("time 70000")
+    assert (db.locate("copy"), len(db.locate())) == ([1, 2, 3], 1 + seed % 2)
+    assert db.locate("service:vip")[0] in db.locate()
+    assert not db.state.requests
+    barrier = db.state.notifications["service:db"]
+    assert (barrier.stage, barrier.plan, barrier.active) == ("idle", None, ALL)
+    assert barrier.promoted == tuple(f"node{node}" for node in db.locate())
