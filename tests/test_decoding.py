@@ -13,6 +13,7 @@ OWN_READERS = {
     "cli/events.py": "an event script must start at once, and reads what the daemon gives it",
     "cli/subcommand_process.py": "a program of ours",
     "client/_connection.py": "applications import it without msgspec",
+    "node/attributes/pacemaker_client.py": "it runs without site-packages, to start quickly",
     "cli/doctor/probes.py": "a program of ours",
 }
 """Modules that read JSON by themselves, and why."""

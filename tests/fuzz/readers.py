@@ -7,6 +7,7 @@ import zlib
 
 from hypothesis import strategies as st
 from tests.fuzz import reading
+from tests.fuzz.attribute_readers import ATTRIBUTE_READERS
 from tests.fuzz.boot_readers import BOOT_READERS
 from tests.fuzz.daemon_file_readers import DAEMON_FILE_READERS
 from tests.fuzz.dlm_readers import DLM_READERS
@@ -426,6 +427,7 @@ READERS = (
     *QUORUM_DISK_READERS,
     *SELF_FENCING_READERS,
     *DAEMON_FILE_READERS,
+    *ATTRIBUTE_READERS,
     *RICCI_READERS,
     *BOOT_READERS,
     *GFS2_READERS,

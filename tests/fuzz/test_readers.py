@@ -25,6 +25,7 @@ NOT_LISTED = {
     "this_machine/facts.py": "a report of iproute2, by from_json alone",
     "node/control/storage_inspector.py": "a Standfast program",
     "this_machine/storage_inspection.py": "a question that the daemon has decoded and encoded again",
+    "node/attributes/pacemaker_client.py": "the daemon's answer, in a script that cannot import Standfast",
     "cli/subcommand_process.py": "a Standfast program",
     "conf/parse.py": "against_schema, whose file was read already",
     "conf/redact_output.py": "what others in the list have read",

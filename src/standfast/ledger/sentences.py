@@ -32,6 +32,8 @@ _EVENT_TEMPLATES = {
     "link.down": "{subject}: {text}",
     "health.degraded": "{subject}: {text}",
     "health.restored": "{subject}: {text}",
+    "attribute.changed": "{subject}: {text}",
+    "agent.pacemaker-call": "{subject}: {text}",
     "lock.lost": '{node} lost the lock "{subject}": {text}',
     "lock.killed": '{node} killed a holder of the lock "{subject}": {text}',
     "storage.ok": "{subject} works again {text}",

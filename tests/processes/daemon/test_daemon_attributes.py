@@ -89,6 +89,7 @@ def test_other_node_reads_what_an_agent_wrote(cluster, write, read, expected):
         ("crm_attribute -N vapp1 -n standby -v on", 3),
         ("attrd_updater -n 'a b' -v 1", 64),
         ("attrd_updater -n a -v 1 -d soon", 64),
+        pytest.param("attrd_updater -n a -v \udcff", 64, id="invalid-utf-8"),
         ("cibadmin -Q -o constraints", 3),
     ],
 )

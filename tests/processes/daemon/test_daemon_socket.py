@@ -13,6 +13,7 @@ from tests.processes.daemon.town import Node, eventually, town
 
 from standfast.ids import ServiceName
 from standfast.node.control.control_socket import BUFFERED_BYTES_MAX
+from standfast.wire.attributes import NodeAttribute, RunPacemakerCommand, SetAttribute
 from standfast.wire.control import (
     LINE_BYTES_MAX,
     PROTOCOL_VERSION,
@@ -86,6 +87,11 @@ def test_ordinary_user_may_not_act() -> None:
         operate = OperateService(operation=Operation.DISABLE, service=ServiceName("service:web"))
         answers = [ask_as_nobody(first, call) for call in (operate, LeaveCluster())]
         assert [isinstance(a, Failure) and a.code for a in answers] == ["permission-denied"] * 2
+        assert (
+            ask_as_nobody(first, SetAttribute(NodeAttribute("vapp1", "a", "1"))).code == "permission-denied"
+        )
+        assert ask_as_nobody(first, RunPacemakerCommand("attrd_updater", ("-na", "-v1"))).status == 4
+        assert ask_as_nobody(first, RunPacemakerCommand("attrd_updater", ("-na", "-Q"))).status == 105
         assert first.daemon is not None
         assert first.daemon.poll() is None
 

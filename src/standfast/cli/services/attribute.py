@@ -92,7 +92,9 @@ def _fetch_attributes(args: Invocation) -> tuple[str, tuple[NodeAttribute, ...]]
         raise UsageError("--cluster cannot be combined with --node or --transient")
     status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
     if status.services is None:
-        raise StandfastError(f"{status.unavailable}; see: standfast status", code="request-failed")
+        raise StandfastError(
+            f"cannot read the attributes: {status.unavailable}; see: standfast status", code="request-failed"
+        )
     if args.node is None:
         return CLUSTER if args.cluster else next(n.name for n in status.nodes if n.local), status.attributes
     names = [node.name for node in status.nodes]

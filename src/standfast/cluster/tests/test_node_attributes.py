@@ -5,6 +5,8 @@ import pytest
 from standfast.cluster.attributes.write_queue import list_local_attributes
 from standfast.cluster.participant_events import AttributeSubmitted
 from standfast.cluster.replication.feature_level import find_required_feature_level
+from standfast.cluster.state import MemberStatus
+from standfast.cluster.store.store_replication import is_store_durable
 from standfast.cluster.tests.test_durable_store import THREE, Cluster
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 
@@ -98,6 +100,15 @@ def test_damped_values_take_effect_together_and_a_brief_change_never_does(cluste
     assert cluster.get_placed() == {node: {"a": "1"} for node in (1, 2, 3)}
     cluster.write(1, None, ends_damping=True)
     assert cluster.get_placed() == {1: {"a": "0"}, 2: {"a": "0"}, 3: {"a": "1"}}
+
+
+def test_durable_write_is_stored_while_all_nodes_are_still_probing(cluster):
+    cluster.story.world.agents.take_stock = lambda machine: None
+    cluster.cold_start()
+    cluster.write(1, "1", kind=DURABLE)
+    assert {member.status for member in cluster.state().members} == {MemberStatus.SYNCED}
+    assert is_store_durable(cluster.state())
+    assert "=1" in [record.permanent for record in cluster.machines[2].disk_store]
 
 
 def test_size_is_limited_for_each_node(cluster):

@@ -6,6 +6,7 @@ Agents make dozens of calls per action, so this script runs without site-package
 import _socket
 import json
 import os
+import re
 import sys
 import time
 
@@ -38,21 +39,22 @@ def run_command(path: str, *arguments: str) -> int:
     call = {
         "type": "pacemaker-command",
         "program": program,
-        "arguments": arguments,
+        # JSON cannot carry invalid UTF-8. The daemon rejects the substitute character.
+        "arguments": [re.sub(r"[\ud800-\udfff]", "\x1a", word) for word in arguments],
         "environment": environment,
     }
     # An agent could mistake a failed query for a missing value, so its calls outlast a daemon restart.
     deadline = time.monotonic() + (WAIT_S if environment else 0)
-    while True:
+    answer = None
+    while answer is None:
         try:
             os.chdir(directory)
             answer = json.loads(_exchange_line(json.dumps({"v": 1, "call": call}).encode() + b"\n"))["answer"]
-            break
         except (OSError, ValueError) as error:
             if time.monotonic() >= deadline:
                 answer = {"text": f"not connected to the daemon ({error}); start it with: standfast up"}
-                break
-            time.sleep(0.2)
+            else:
+                time.sleep(0.2)
     if message := answer.get("stderr") or answer.get("text"):
         sys.stderr.write(f"{program}: {message}\n")
     try:

@@ -19,6 +19,7 @@ from standfast.wire.operations import Operation
 
 # Pacemaker's exit statuses
 UNSUPPORTED, DENIED, USAGE, NOT_CONNECTED, NOT_FOUND = 3, 4, 64, 102, 105
+COMMAND_CHARS_MAX = 8192
 META_PREFIX = "OCF_RESKEY_CRM_meta_"
 
 Result = str | NodeAttribute | OperatePermanently
@@ -75,6 +76,8 @@ def interpret_command(
     """Return a command's output without the final newline, or the change that it requests. Raises CommandError."""
     if call.program not in _COMMANDS:
         raise CommandError("this command is not emulated")
+    if sum(len(word) + 1 for word in call.arguments) > COMMAND_CHARS_MAX:
+        raise CommandError(f"the command line exceeds {COMMAND_CHARS_MAX} characters", USAGE)
     run, declaration = _COMMANDS[call.program]
     options = _parse_options(call.arguments, f"{declaration} version,$ verbose,V")
     if "version" in options:

@@ -1,0 +1,60 @@
+"""The readers of node attributes and of Pacemaker command lines."""
+
+from functools import cache
+
+from hypothesis import strategies as st
+from msgspec.structs import replace
+from tests.fuzz.reader import Reader, made
+from tests.fuzz.reading import BOOT, from_file, plain
+
+from standfast.cluster.tests.test_durable_store import THREE, Cluster
+from standfast.node.attributes.pacemaker_commands import COMMAND_CHARS_MAX, CommandError, interpret_command
+from standfast.node.files import files
+from standfast.node.files.attribute_file import SavedAttributes, read_saved_attributes
+from standfast.node.files.node_paths import build_node_paths
+from standfast.wire.attributes import NodeAttribute, RunPacemakerCommand
+
+LINES = (
+    b"crm_attribute -l reboot -n a -G -q -d 0",
+    b"crm_attribute --promotion=r:1 -v -INFINITY",
+    b"attrd_updater -p -n a -B 1 -d 5s",
+    b"crm_mon -1 --output-as=xml",
+    b"crm_node -l",
+    b"cibadmin -Q --xpath //node_state[@crmd='online']//nvpair[@name='a']",
+)
+
+
+@cache
+def _build_session():
+    return Cluster(THREE).machines[1].daemon.session
+
+
+def _interpret_line(data):
+    session, (program, *arguments) = _build_session(), data.decode(errors="replace").split(" ")
+    call = RunPacemakerCommand(program, tuple(arguments))
+    return interpret_command(call, session, (NodeAttribute(session.me.name, "a", "1"),))
+
+
+ATTRIBUTE_READERS = (
+    Reader(
+        name="a Pacemaker command line",
+        writer="any local user",
+        bytes_max=COMMAND_CHARS_MAX,
+        depth="1",
+        sound=st.sampled_from(LINES),
+        read=plain(_interpret_line),
+        refuses=(CommandError,),
+        is_cut_before=True,
+    ),
+    Reader(
+        name="the saved transient attributes",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=made(SavedAttributes, boot_id=BOOT),
+        read=from_file(
+            lambda path: read_saved_attributes(replace(build_node_paths(""), run_dir=path.parent), BOOT),
+            "attributes.json",
+        ),
+        covers=("node/files/attribute_file.py:read_saved_attributes",),
+    ),
+)
