@@ -60,7 +60,11 @@ class Constraints:
             return fits
         followers, rivals = self.list_followers(name), self._find_rivals(name)
         group = {name, *followers}
-        ready = set(nodes).intersection(*map(self._find_started_nodes, unit.leaders))
+        record = self._counts.get_record(name)
+        has_run = (
+            record is not None and record.last_owner is not None
+        )  # first starts must not crowd the fastest node
+        ready = set(nodes).intersection(*map(self._find_started_nodes, unit.leaders if has_run else ()))
         ranks = self.rank_preferences(name, unit.preferences + unit.tie_breakers, nodes)
         for nodeid in nodes:
             refusal, displaces = self._find_room(name, nodeid, rivals.get(nodeid, ()), group)

@@ -135,17 +135,17 @@ class NodeVerdict(Struct, frozen=True):
         return Score.ILLEGAL if is_refused else self.domain_reason.score
 
     @property
-    def sort_key(self) -> tuple[int, int, bool, bool, int, int, tuple[Rank, ...], int, NodeId]:
+    def sort_key(self) -> tuple[int, int, bool, int, int, tuple[Rank, ...], bool, int, NodeId]:
         """The key that ranks eligible nodes, best first. `explain_ranking` has a sentence for each part."""
         fit = self.fit
         return (
             -fit.promotion_score,
             len(fit.stranded),
             fit.displaces,
-            fit.is_early,
             -self.domain_reason.score,
             self.priority,
             fit.preferences,
+            fit.is_early,
             self.load,
             self.nodeid,
         )
@@ -331,7 +331,10 @@ def explain_ranking(
     service: Service, worse: NodeVerdict, better: NodeVerdict, context: PlacementContext
 ) -> str:
     """Return the constraint that ranks one eligible node below another, or "" if something else decides."""
-    constraints, fit, best = build_constraints(service.name, context), worse.fit, better.fit
+    fit, best = worse.fit, better.fit
+    if fit == best or fit.refusal is not None:
+        return ""
+    constraints = build_constraints(service.name, context)
     if constraints is None or not worse.score or not better.score or worse.sort_key < better.sort_key:
         return ""
     name = context.names.get(better.nodeid, better.nodeid)
@@ -339,14 +342,13 @@ def explain_ranking(
         return f"its promotion score is {fit.promotion_score}, and that of {name} is {best.promotion_score}"
     if len(fit.stranded) != len(best.stranded) or fit.displaces != best.displaces:
         return explain_harm(fit, best)
+    if (worse.score, worse.priority) != (better.score, better.priority):
+        return ""
+    if fit.preferences != best.preferences:
+        return f"the service prefers {constraints.describe_advantage(service.name, best, fit)}"
     if fit.is_early != best.is_early:
         return f"what the service must run with is still starting there, and has started on {name}"
-    if (worse.score, worse.priority) != (
-        better.score,
-        better.priority,
-    ) or fit.preferences == best.preferences:
-        return ""
-    return f"the service prefers {constraints.describe_advantage(service.name, best, fit)}"
+    return ""
 
 
 def explain_harm(there: Fit, here: Fit) -> str:

@@ -60,6 +60,15 @@ def test_service_yields_the_only_promotable_node_before_the_promotion():
     assert cluster.placed["primary:db"] == node != cluster.placed["reports"]
 
 
+def test_first_starts_do_not_crowd_the_node_whose_copy_started_first():
+    apps = [define(name, '<after service="db" local="1"/>') for name in "abc"]
+    cluster = ConstrainedCluster(
+        '<clone copies="all"><service name="db"/></clone>', *apps, setup=["agents by hand"]
+    )
+    cluster.tell(*(f"ended {n} copy:db@node{n} ok" for n in (1, 2, 3)))
+    assert cluster.placed == {"a": 1, "b": 2, "c": 3}
+
+
 def test_virtual_ip_leaves_a_failed_copy_at_once_and_does_not_return():
     cluster = ConstrainedCluster('<clone copies="all"><service name="db"/></clone>', define("vip", WITH_DB))
     node = cluster.placed["vip"]
