@@ -20,11 +20,12 @@ from standfast.services.instance_index import (
     index_instances,
 )
 from standfast.services.pending_services import prepare_scheduler_context
-from standfast.services.placement import PlacementContext, cache_placement_counts
+from standfast.services.placement import PlacementContext, cache_placement_counts, update_placement_counts
 from standfast.services.promotion_score import index_score_attributes
 from standfast.services.proposal import ServiceRequest
 from standfast.services.rule_index import index_rules
 from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.sorted_records import find_incremental_changes
 from standfast.wire.attributes import NodeAttribute
 
 _nodeid = attrgetter("nodeid")
@@ -36,6 +37,26 @@ class SchedulerContextCache(Struct, frozen=True):
     config: Cluster
     situation: SchedulerContext
     attribute_sources: tuple[Store, tuple[NodeAttribute, ...]] = ((), ())
+
+
+class _IncrementalCounter:
+    """Derives placement counts from those of the previous call. Every node needs them for each decision with starts."""
+
+    _last: PlacementContext | None = None  # replaced atomically, because another thread may call concurrently
+
+    def add_counts(self, context: PlacementContext) -> PlacementContext:
+        """Return the context with its counts cached."""
+        last, new = self._last, None
+        if last is not None and last.services is context.services:
+            new = find_incremental_changes(last.records, context.records)
+        if last is None or new is None or 2 * len(new) > len(context.records):
+            self._last = counted = cache_placement_counts(context)
+        else:
+            self._last = counted = update_placement_counts(context, last, new)
+        return counted
+
+
+_counter = _IncrementalCounter()
 
 
 def update_context_cache(
@@ -61,11 +82,11 @@ def update_context_cache(
 
 
 def build_scheduler_context(state: ClusterState, now_ms: int) -> SchedulerContext:
-    """Build the input of service policy without using a cache."""
+    """Build the input of service policy without the index of pending services."""
     found = _build_base_context(state, now_ms, _build_placement_context(state))
     return replace(
         found,
-        placement=cache_placement_counts(replace(found.placement, drained=tuple(sorted(found.drained)))),
+        placement=_counter.add_counts(replace(found.placement, drained=tuple(sorted(found.drained)))),
     )
 
 
