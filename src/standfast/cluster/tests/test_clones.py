@@ -31,7 +31,8 @@ def make_clone(copies: object = "all", options: str = "", **service: str) -> str
 
 def make_config(rm: str, nodes: int, version: int) -> Cluster:
     members = "".join(
-        f'<clusternode name="node{n}" nodeid="{n}"><fence><method name="m"><device name="pdu" port="{n}"/>'
+        f'<clusternode name="node{n}" nodeid="{n}"><attribute name="master-web" value="1"/>'
+        f'<fence><method name="m"><device name="pdu" port="{n}"/>'
         "</method></fence></clusternode>"
         for n in range(1, nodes + 1)
     )
@@ -263,6 +264,21 @@ def test_change_reaches_one_copy_at_a_time() -> None:
     assert {record.running_definition for record in scene.state.services} == {2}
 
 
+def test_primary_is_last() -> None:
+    options = 'primaries="1" notify="0"'
+    scene = Scene(make_clone(options=options))
+    for disturb in (
+        lambda: scene.run("ask -R service:web by=1"),
+        lambda: scene.update(make_clone(options=options, script="b")),
+    ):
+        scene.run("ask -r service:web on=2 by=1")
+        found = re.findall(r"node (\d) (?:stops|changes) (\w+):", disturb())
+        assert found == [("1", "copy"), ("3", "copy"), ("2", "primary"), ("2", "copy")]
+        assert scene.state.service("primary:web").owner is not None
+    scene.run("ask -r service:web on=3 by=1")
+    assert list_actions(scene.update(make_clone(1, options, script="b"))) == ["1 stops", "2 stops"]
+
+
 def test_change_waits_for_dependent_copies() -> None:
     app = make_clone(name="app", script="app", rules='<after service="web" local="1"/>')
     scene = Scene(make_clone() + app)
@@ -335,6 +351,14 @@ def test_conversion_keeps_service_disabled() -> None:
 def test_daemon_restart_adopts_copy() -> None:
     scene = Scene(make_clone(2))
     assert not list_actions(scene.run("daemon 1 dies", "daemon 1 starts", "daemon 3 dies", "daemon 3 starts"))
+
+
+def test_partitioned_copy_keeps_its_place_until_the_merge() -> None:
+    scene = Scene(make_clone(2), "fencing by hand")
+    scene.run("cut 1 2,3", "time 5000")
+    assert scene.running == [2]
+    scene.run("heal", "time 5000")
+    assert (len(scene.running), scene.peak) == (2, 2)
 
 
 def test_surplus_found_at_startup_is_stopped() -> None:
