@@ -11,6 +11,7 @@ NEEDS_PACKAGES = (
     "src/*/test_agent_descriptions.py",
     "src/*/test_ccs.py::test_programs_learn",
     "src/*/test_config.py::test_example_is_complete",
+    "src/*/test_clone_agent_checks.py",
     "src/*/test_cpio.py",
     "src/*/test_fact_gathering.py",
     "src/*/test_facts.py",

@@ -33,6 +33,7 @@ from standfast.resources.resource import ResourceNode, ServiceTrees, iter_subtre
 from standfast.resources.rg_test_delta import Resources, render_changes
 from standfast.resources.rg_test_operation import begin_test_operation, list_planned_calls
 from standfast.resources.tree import build_trees, load_resources
+from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "rg_test"
@@ -167,6 +168,7 @@ def _run_subcommand(
                     agents=agents,
                     prefix=environ.get(PREFIX_VARIABLE, ""),
                     path=environ.get("PATH") or PATH_DEFAULT,
+                    nodename=find_node_name(environ),
                 ),
                 out,
                 is_real=mode == "test",

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec import Struct, structs
 
 from standfast.conf.model import ResourceElement
-from standfast.conf.policy_model import Role
+from standfast.conf.policy_model import ACTION_ROLES, Role
 
 TIME_S_MAX = 2**31 - 1  # longest duration in metadata or an attribute; a longer one is read as 0
 LEVEL_MAX = 100  # highest start or stop level of a child type
@@ -16,11 +16,6 @@ _UNITS_S = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "y": 3
 # The possessive ++ prevents catastrophic backtracking on long runs of digits.
 _TIME = re.compile(r"(?:[0-9]++[smhdwy]?)+", re.IGNORECASE)
 _TIME_PART = re.compile(r"([0-9]+)([smhdwy]?)", re.IGNORECASE)
-_ROLES = {
-    **dict.fromkeys(("", "any", "started"), Role.ANY),
-    **dict.fromkeys(("primary", "promoted", "master"), Role.PRIMARY),
-    **dict.fromkeys(("secondary", "unpromoted", "slave"), Role.SECONDARY),
-}
 _NUMBER = re.compile(r"\s*([+-]?[0-9]{1,18})")
 
 
@@ -148,7 +143,7 @@ def parse_leading_integer(text: str) -> int | None:
 
 def parse_role(text: str) -> Role | None:
     """Parse the `role` of an <action>, which may use Pacemaker's names; return None if it is invalid."""
-    return _ROLES.get(text.strip().lower())
+    return ACTION_ROLES.get(text.strip().lower())
 
 
 def is_true(text: str) -> bool:

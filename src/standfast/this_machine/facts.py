@@ -168,6 +168,7 @@ def collect_machine_facts(
             )
             for kind, agent in known_agents.items()
         },
+        unpromotable=frozenset(kind for kind, agent in known_agents.items() if not agent.is_promotable),
         hints=frozenset(kind for kind, agent in known_agents.items() if agent.hints),
         disks=_read_device_numbers(of_rm),
     )
@@ -258,7 +259,7 @@ def _list_ocf_agents(root: Path) -> Iterator[str]:
 
 
 def _find_unsupported_agents(root: Path, text: str) -> Mapping[str, str]:
-    """Return why OCF agents that the file names cannot run in this cluster."""
+    """Return why OCF agents that the file names cannot run outside a clone."""
     files = {
         f"{OCF_PREFIX}{provider}.{name}".lower(): root / "resource.d" / provider / name
         for provider, name in find_referenced_agents(text)

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from standfast.conf.clone_agent_checks import list_resources_with_roles
 from standfast.conf.document import Document, Element
 from standfast.conf.load import load_document
 from standfast.conf.model import Arguments, ResourceManager
@@ -57,12 +58,18 @@ def collect_invalid_values(
     }
     inherits = any(element.name.lower() in _INHERITING for element in of_rm)
     in_place = _check_inheriting_resources(document, agents) if inherits else {}
+    with_roles = {one.attributes for one in list_resources_with_roles(document.root)}
     found = {}
     for element in of_rm:
         if element.get("ref") is not None:
             continue
         kind = element.name.lower()
-        invalid = _check_values(kind, (*defaults.get(kind, ()), *element.attributes), agents)
+        invalid = _check_values(
+            kind,
+            (*defaults.get(kind, ()), *element.attributes),
+            agents,
+            has_roles=element.attributes in with_roles,
+        )
         # An absent value may have a default, and missing required attributes have a check of their own.
         reasons = {one.name: one.text for one in invalid if element.get(one.name) is not None}
         if in_place:
@@ -87,13 +94,20 @@ def _check_tree(
 ) -> Iterator[tuple[ResourceNode, InvalidValue]]:
     for node in () if tree.root is None else iter_subtree(tree.root):
         if (kind := node.type.lower()) in kinds:
-            yield from ((node, value) for value in _check_values(kind, node.parameters, agents))
+            yield from (
+                (node, value)
+                for value in _check_values(
+                    kind, node.parameters, agents, has_roles=bool(node.primary_actions)
+                )
+            )
 
 
-def _check_values(kind: str, parameters: Arguments, agents: Agents) -> list[InvalidValue]:
+def _check_values(kind: str, parameters: Arguments, agents: Agents, *, has_roles: bool) -> list[InvalidValue]:
     values = {name: text.strip() for name, text in parameters}
     if kind in RULES and agents[kind] is BUILTIN_AGENTS[kind]:
         return find_invalid_values(kind, values)
+    if has_roles:
+        return []
     return [
         InvalidValue(name, ParameterRole.START, reason) for name, reason in find_role_parameters(kind, values)
     ]

@@ -18,6 +18,7 @@ from standfast.node.services.walker import ResourceTreeWalker, WalkContext, Walk
 from standfast.resources.agent_call import AgentOperation
 from standfast.resources.resource import ResourceNode
 from standfast.resources.rg_test_operation import begin_test_operation
+from standfast.resources.roles import begin_clone_walk
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 
@@ -27,6 +28,7 @@ class AgentContext(Struct, frozen=True, kw_only=True):
     agents: InstalledAgents
     prefix: str
     path: str
+    nodename: str = ""
 
 
 async def run_offline_operation(
@@ -48,6 +50,7 @@ async def run_offline_operation(
                 context.agents.programs,
                 output_directory=_open_output_directory(context.prefix) or Path(directory),
                 prefix=context.prefix,
+                nodename=context.nodename,
             )
             never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             walked = []
@@ -59,6 +62,8 @@ async def run_offline_operation(
                     cancel=never,
                     target=target,
                 )
+                if operation is AgentOperation.STOP and await walker.find_promoted(errand, subtree):
+                    await walker.execute(errand, begin_clone_walk(subtree, AgentOperation.DEMOTE))
                 walked.append(await walker.execute(errand, begin_test_operation(subtree, operation)))
             await server.close()
     return walked

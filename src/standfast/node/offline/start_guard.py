@@ -3,9 +3,11 @@
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from standfast.conf.instances import get_configured_name
 from standfast.conf.load import load_services
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
+from standfast.ids import ServiceName
 from standfast.resources.agent import Agents
 from standfast.resources.identity import Identifier, identify_resolved_resource
 from standfast.resources.resource import ResourceNode, iter_subtree
@@ -45,7 +47,9 @@ def find_conflict(
     names = set(_find_services_using_resources(cluster, agents, wanted))
     listed = (status and status.services) or ()
     # A service that was removed from the configuration is listed for as long as it may still run.
-    names |= {f"{kind}:{value}" for kind, _, value in wanted} & {one.name for one in listed}
+    names |= {f"{kind}:{value}" for kind, _, value in wanted} & {
+        get_configured_name(ServiceName(one.name)) for one in listed
+    }
     if holders := [one.name for one in listed if one.has_old_resources]:
         return f"{holders[0]} may still run resources of an earlier configuration; see: standfast status"
     if not names:
@@ -57,7 +61,8 @@ def find_conflict(
         )
     local = next((node.name for node in status.nodes if node.local), "")
     return _explain_running_elsewhere(
-        [one for one in status.services if one.name in names], "" if is_migration else local
+        [one for one in status.services if get_configured_name(ServiceName(one.name)) in names],
+        "" if is_migration else local,
     )
 
 

@@ -1,5 +1,8 @@
 """The runners of a clone: one for this node's copy, and one for each primary role, which acts through the copy."""
 
+# typing.override needs Python 3.12.
+# mypy: disable-error-code="explicit-override"
+
 import asyncio
 from collections.abc import Awaitable, Callable
 
@@ -17,7 +20,7 @@ from standfast.resources.agent_call import FAILED_PROMOTED, PROMOTED, AgentOpera
 from standfast.resources.identity import Identifier
 from standfast.resources.resource import ResourceNode
 from standfast.resources.roles import begin_clone_walk, list_promotable
-from standfast.resources.walk import Walk, WalkKind, WalkTransition, make_step
+from standfast.resources.walk import Walk, WalkKind, WalkTransition
 from standfast.services.clone_plan import CloneAction, ClonePlan
 from standfast.services.tasks import NotifyCopy
 
@@ -208,18 +211,13 @@ class CopyRunner(ServiceRunner):
         """Return True if an agent reports the primary role although the cluster has not promoted this copy."""
         if self._is_role_known or self._was_seen_promoted:
             return self._was_seen_promoted
-        context = structs.replace(self._make_walk_context(root, cancel), is_search=True)
-        for node in list_promotable(root):
-            step = make_step(node, AgentOperation.STATUS)
-            if not step.declared or (not self.tree.has_started(node) and self.tree.is_used_by_others(node)):
-                continue
-            outcome = await self._context.walker.query(context, step.call)
-            if outcome is not None and outcome.exit_code in {*PROMOTED, FAILED_PROMOTED}:
-                self._was_seen_promoted = outcome.exit_code in PROMOTED
-                text = f'{node.type} "{node.name}" reports the primary role without a promotion; demoting and stopping it'
-                self._context.record_event("role.unexpected", self.service, text)
-                return True
-        return False
+        found = await self._context.walker.find_promoted(self._make_walk_context(root, cancel), root)
+        if found is not None:
+            node, exit_code = found
+            self._was_seen_promoted = exit_code in PROMOTED
+            text = f'{node.type} "{node.name}" reports the primary role without a promotion; demoting and stopping it'
+            self._context.record_event("role.unexpected", self.service, text)
+        return found is not None
 
     async def _call_agents(
         self,

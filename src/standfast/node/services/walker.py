@@ -10,6 +10,7 @@ from typing import Protocol
 from msgspec import Struct, structs
 
 from standfast.conf.model import Arguments
+from standfast.conf.policy_model import Role
 from standfast.conf.redact import redact_agent_output
 from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentCommand, AgentExecutorProtocol, AgentOutcome
@@ -24,6 +25,7 @@ from standfast.resources import agent_call, ocf_agents
 from standfast.resources.agent import Action
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.resource import ResourceKey, ResourceNode, find_resource, iter_subtree
+from standfast.resources.roles import list_promotable
 from standfast.resources.walk import (
     AgentExited,
     Failure,
@@ -34,6 +36,7 @@ from standfast.resources.walk import (
     WalkKind,
     WalkTransition,
     advance_walk,
+    make_step,
 )
 from standfast.services.clone_plan import ClonePlan
 from standfast.services.tasks import NotifyCopy
@@ -175,6 +178,19 @@ class ResourceTreeWalker:
     async def query(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
         """Run one read-only action outside any walk. Return None if it was cancelled before it began."""
         return await self._call_with_retries(context, call)
+
+    async def find_promoted(
+        self, context: WalkContext, subtree: ResourceNode
+    ) -> tuple[ResourceNode, int] | None:
+        """Probe the promotable resources. Return the first that is or may be promoted, with its exit code."""
+        context, tracker = structs.replace(context, is_search=True), context.tracker
+        for node in list_promotable(subtree):
+            step = make_step(node, agent_call.AgentOperation.STATUS)
+            is_foreign = tracker and not tracker.has_started(node) and tracker.is_used_by_others(node)
+            outcome = await self.query(context, step.call) if step.declared and not is_foreign else None
+            if outcome and outcome.exit_code and agent_call.is_wrong_role(Role.SECONDARY, outcome.exit_code):
+                return node, outcome.exit_code
+        return None
 
     async def _find_hung_agents(self, context: WalkContext) -> list[str]:
         """Describe the service's agents that hang in the kernel. Read errors are retried for up to `shortage_s_max`."""
