@@ -28,7 +28,8 @@ class MachineFacts(Struct, frozen=True, kw_only=True):
     instances: Mapping[str, int] = {}  # how often a resource of the type may be used, 0 without a limit
     unique: Mapping[str, frozenset[str]] = {}  # parameters whose values must be unique, by type
     hints: frozenset[str] = frozenset()  # types for which `required` and `unique` are advisory
-    refused: Mapping[str, str] = {}  # why an installed agent cannot run, by type
+    refused: Mapping[str, str] = {}  # why an installed agent cannot run outside a clone, by type
+    unpromotable: frozenset[str] = frozenset()  # types whose agents are known to lack promote or demote
     lacks_drbdadm: bool = False  # a `drbd` resource is configured, but drbdadm is missing
     without_status: frozenset[str] = frozenset()  # `script` files that have no status action
     # The rejected attributes and the reasons, by resource type and attributes.

@@ -18,6 +18,14 @@ class Role(StrEnum):
     SECONDARY = "secondary"
 
 
+ACTION_ROLES = {
+    **dict.fromkeys(("", "any", "started"), Role.ANY),
+    **dict.fromkeys(("primary", "promoted", "master"), Role.PRIMARY),
+    **dict.fromkeys(("secondary", "unpromoted", "slave"), Role.SECONDARY),
+}
+"""The values of `role` in an <action>, in lower case, including Pacemaker's."""
+
+
 class Clone(Struct, frozen=True, kw_only=True, gc=False):
     """The <clone> around a service. The word `all` in the file is resolved to a number."""
 

@@ -141,7 +141,11 @@ REMEDIES = {
     "I125": 'Add `key_value="hash"` to the fence device before starting the cluster. If it has already run, '
     "reboot all nodes afterwards.",
     "I126": "Keep the reservation keys of existing nodes unchanged while the cluster runs.",
-    "I131": "Use a built-in resource type instead; `ccs --lsresourceopts` lists them.",
+    "I131": "Put the service in a `clone`, or use a built-in resource type; `ccs --lsresourceopts` lists them.",
+    "I450": "Use an OCF agent that has the actions `promote` and `demote`, or remove `primaries`.",
+    "I451": "Use at most 64 letters, digits, dots, hyphens and underscores.",
+    "I453": "Use `primary` or `secondary`.",
+    "I452": "Rename one resource or set its `__id`; agents name files and node attributes after the id.",
     "I132": "Rename the custom agent's type, or remove its file to keep the built-in agent.",
     "I133": "Add a `status` action that exits with 0 if the program is running, and with 3 if not.",
     "I134": "See the agent's manual page, for example `man ocf_heartbeat_Filesystem`.",

@@ -351,7 +351,7 @@ def find_shared_resource(reference: Element, shared: Shared) -> Element | None:
 def _get_primary_attribute(element: Element) -> str | None:
     """Return the primary attribute of a resource, or None if a third-party agent defines it."""
     kind = element.name.lower()
-    if kind.startswith("ocf.") and element.get("__id") is not None:
+    if kind.startswith("ocf.") and element.get("__id") is not None and element.get("name") is None:
         return "__id"
     return "name" if kind in _NAMED or kind.startswith("ocf.") else _KEYS.get(kind)
 

@@ -80,9 +80,6 @@ def _check_agent_availability(of_rm: Sequence[Element], machine: MachineFacts) -
     """Warn about agents that cannot run here, and custom agents that a built-in one hides."""
     for element in of_rm:
         kind = element.name.lower()
-        if kind in machine.refused:
-            what = f"{element.name} {element.get('name') or ''}: its agent cannot run here, so its service does not start"
-            yield warning(element.spot, "I131", f"{what}; {machine.refused[kind]}")
         if kind == "drbd" and machine.lacks_drbdadm:
             yield warning(
                 element.spot,

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from standfast.conf import semantic_checks
 from standfast.conf.build import build_cluster, build_services
+from standfast.conf.clone_agent_checks import check_clone_agents
 from standfast.conf.clone_resources import check_clone_resources
 from standfast.conf.corosync import corosync_limits
 from standfast.conf.corosync.node_addresses import check_service_addresses
@@ -83,6 +84,7 @@ def restrict_to_services(document: Document, verdict: ValidationResult) -> Valid
 
 
 def _run_checks(written: Element, text: str, agents: Agents, machine: MachineFacts) -> Iterator[Finding]:
+    yield from check_clone_agents(written, machine)
     root = strip_policy(written)
     everything, of_rm = walk(written), list_rm_elements(root)
     resources = exclude_actions(of_rm)
