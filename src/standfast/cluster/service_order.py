@@ -58,7 +58,7 @@ class ClusterOrder:
             if (
                 self._state.fence.victim(other.owner) is None
                 and name not in self._kept_exports
-                and self._is_going_to_stop(other, dependency)
+                and self._is_going_to_stop(other)
             ):
                 yield other
 
@@ -74,6 +74,10 @@ class ClusterOrder:
     def iter_unmet_dependencies(self, record: ServiceRecord) -> Iterator[Dependency]:
         """Yield the required dependencies that are not available to the instance on its node."""
         return (one for one in self.iter_required(record) if not any(self.iter_providers(one, record)))
+
+    def lacks_hard_dependency(self, record: ServiceRecord) -> bool:
+        """Return True if the instance cannot keep running."""
+        return any(dependency.is_hard for dependency in self.iter_unmet_dependencies(record))
 
     def iter_required(self, record: ServiceRecord) -> Iterator[Dependency]:
         """Yield the dependencies without which the instance cannot start."""
@@ -103,14 +107,14 @@ class ClusterOrder:
                 return f"{rule.service} has moved to another node"
         return ""
 
-    def _is_going_to_stop(self, record: ServiceRecord, dependency: Dependency) -> bool:
+    def _is_going_to_stop(self, record: ServiceRecord) -> bool:
         if record.state in _STOPPING:
             return True
         if record.state is ServiceState.STARTED and record.owner in self._leaving:
             return True
         if record.frozen:
             return False
-        return record.removed or (dependency.is_hard and not any(self.iter_providers(dependency, record)))
+        return record.removed or self.lacks_hard_dependency(record)
 
     @cached_property
     def _leaving(self) -> Container[NodeId | None]:
@@ -193,7 +197,7 @@ class OrderGate:
         return self._local.own_work.get_service(provider.name).phase not in _NOT_SERVING
 
     def _filter_change(self, record: ServiceRecord, step: ChangeService) -> Step:
-        if any(dependency.is_hard for dependency in self._order.iter_unmet_dependencies(record)):
+        if self._order.lacks_hard_dependency(record):
             return None  # the service is about to be stopped
         if not record.change_interrupts:
             return step

@@ -122,10 +122,10 @@ def build_dependency_graph(config: Cluster, removed: tuple[Edge, ...]) -> Depend
 def list_removed_edges(old: DependencyGraph, removed: Collection[ServiceName]) -> tuple[Edge, ...]:
     """Return the edges that still order the stops of instances which a new configuration has removed."""
     return tuple(
-        (name, dependent, Dependency(dependency.service, dependency.role, dependency.is_local))
+        (name, dependent, dependency)
         for name, dependents in old.dependents.items()
         for dependent, dependency in dependents
-        if dependent in removed
+        if name in removed or dependent in removed
     )
 
 

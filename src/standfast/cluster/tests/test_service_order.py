@@ -15,6 +15,7 @@ from standfast.services.dependencies import UNPLANNED_WAIT_MS
 
 AFTER_DB = '<after service="db"/>'
 PREFERS_DB = '<after service="db" required="0"/>'
+CLONE = '<clone><service name="db"/></clone>'
 IP = '<ip address="10.0.0.1"/>'
 
 
@@ -222,13 +223,27 @@ def test_cycle_of_running_services_can_be_stopped():
 
 @pytest.mark.parametrize(("local", "first"), [(0, "-copy:db@2"), (1, "-app@2")])
 def test_only_a_local_dependency_needs_the_copy_on_its_node(local, first):
-    scene = Scene(
-        '<clone><service name="db"/></clone>', define("app", 2, f'<after service="db" local="{local}"/>')
-    )
+    scene = Scene(CLONE, define("app", 2, f'<after service="db" local="{local}"/>'))
     scene.finish("ask -r service:app by=1 on=2")
     assert scene.finish("ask -d copy:db@node1 by=1") == ["-copy:db@1"]
     assert scene.finish("ask -d copy:db@node2 by=1")[0] == first
     assert scene.finish("ask -d copy:db@node3 by=1") == [f"-app@{2 + local}", "-copy:db@3"]
+
+
+def test_colocation_with_a_clone_makes_the_order_local():
+    scene = Scene(CLONE, define("app", 2, AFTER_DB + '<colocate service="db"/>'))
+    scene.finish("ask -d service:app by=1", "ask -d copy:db@node2 by=1")
+    assert scene.finish("ask -e copy:db@node2 by=1", "ask -e service:app by=1 on=2") == [
+        "+copy:db@2",
+        "+app@2",
+    ]
+
+
+def test_dependents_stop_first_when_a_service_becomes_a_clone_or_ceases_to_be_one(app):
+    plain = define("db", 1, '<script name="db" file="/etc/init.d/db"/>')
+    scene = Scene(plain, app)
+    assert scene.update(f"<clone>{plain}</clone>", app).finish()[:2] == ["-app@2", "-db@1"]
+    assert scene.update(plain, app).finish()[:2] == ["-app@2", "-copy:db@1 -copy:db@2 -copy:db@3"]
 
 
 def test_leader_starts_elsewhere_only_after_its_follower_has_stopped():
