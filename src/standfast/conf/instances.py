@@ -4,12 +4,12 @@ An ordinary service is its own only instance. The clone `service:db` has one cop
 `copy:db@node1`, and one instance for each primary: `primary:db`, `primary2:db` and so on.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
 from standfast.conf.model import Cluster, Service
-from standfast.conf.policy_model import Constraint, Relation, Role
+from standfast.conf.policy_model import AttributeRule, Clone, Constraint, Relation, Role
 from standfast.ids import ServiceName
 
 
@@ -48,9 +48,27 @@ def get_configured_name(name: ServiceName) -> ServiceName:
 def list_instances(config: Cluster) -> tuple[Service, ...]:
     """Return the instances of all services, in file order."""
     services = config.rm.services
-    if not any(service.clone for service in services):
+    if not (clones := {service.name: service.clone for service in services if service.clone}):
         return services
+    services = tuple(_localize_order(service, clones) for service in services)
     return tuple(instance for service in services for instance in _expand_service(service, config))
+
+
+def _localize_order(service: Service, clones: Mapping[ServiceName, Clone]) -> Service:
+    """Make an <after> local if the service must also share a node with one of several instances of that target."""
+
+    def localize(rule: Constraint | AttributeRule) -> Constraint | AttributeRule:
+        if (
+            not isinstance(rule, Constraint)
+            or rule.relation is not Relation.AFTER
+            or rule.service not in clones
+        ):
+            return rule
+        has_several = rule.role is not Role.PRIMARY or clones[rule.service].primaries > 1
+        is_colocated = replace(rule, relation=Relation.COLOCATE, required=True) in service.rules
+        return replace(rule, local=True) if has_several and is_colocated else rule
+
+    return replace(service, rules=tuple(map(localize, service.rules))) if len(service.rules) > 1 else service
 
 
 def _expand_service(service: Service, config: Cluster) -> Iterator[Service]:
