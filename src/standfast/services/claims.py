@@ -27,6 +27,8 @@ def get_active_node(record: ServiceRecord) -> NodeId | None:
 def get_claimed_nodes(record: ServiceRecord) -> tuple[NodeId, ...]:
     """Return the nodes that the instance claims; there are two during a live migration."""
     intent = record.intent
+    if record.removed and not record.frozen and not is_stuck(record):
+        return ()
     if record.state in _ACTIVE_STATES:
         node = record.owner
     elif record.state is ServiceState.MIGRATING:

@@ -141,12 +141,14 @@ class Constraints:
         used: Counter[str] = Counter()
         overflow = {}
         for name in sorted(usage.names, key=lambda n: (self._is_movable(n), self._index.get_order(n))):
-            reason = self.find_violation(name, nodeid) if self._is_on(name, nodeid) else None
-            reason = reason or self._check_capacity(name, nodeid, used)
-            if reason is not None and self._is_movable(name):
-                overflow[name] = reason
+            reason = None
+            if self._is_movable(name):
+                reason = self.find_violation(name, nodeid) if self._is_on(name, nodeid) else None
+                reason = reason or self._check_capacity(name, nodeid, used)
+            if reason is None:
+                used.update(dict(self._counts.get_demand(self._counts.records[name])))
             else:
-                used.update(dict(self._units[name].demand))
+                overflow[name] = reason
         return overflow
 
     def list_displaced(self, name: ServiceName, nodeid: NodeId) -> list[ServiceName]:
@@ -234,7 +236,7 @@ class Constraints:
         unit = self._units[name]
         rivals = [rival for rival in rivals if rival not in group]
         for rival in rivals:
-            if self._units[rival].position <= unit.position or not self._is_movable(rival):
+            if not self._is_movable(rival) or self._units[rival].position <= unit.position:
                 return ReasonCode.NEEDS_SEPARATION(service=rival), False
         if not unit.demand:
             return None, bool(rivals)
@@ -244,7 +246,9 @@ class Constraints:
         if self._check_capacity(name, nodeid, used) is None:
             return None, bool(rivals)
         lesser = [
-            n for n in usage.names - gone if self._units[n].priority > unit.priority and self._is_movable(n)
+            n
+            for n in usage.names - gone
+            if self._units.get(n, unit).priority > unit.priority and self._is_movable(n)
         ]
         return self._check_capacity(name, nodeid, self._add_demands(used, lesser, -1)), True
 
@@ -324,7 +328,7 @@ class Constraints:
 
     def _is_movable(self, name: ServiceName) -> bool:
         record = self._counts.get_record(name)
-        return record is not None and not record.frozen and not is_stuck(record)
+        return record is not None and not (record.frozen or record.removed or is_stuck(record))
 
 
 def describe_target(rule: Constraint) -> str:

@@ -4,11 +4,13 @@ A cluster may have thousands of services, and each placement depends on all the 
 """
 
 from collections.abc import Collection, Iterable, Mapping
+from operator import attrgetter
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.model import Service
+from standfast.conf.policy_model import Amounts
 from standfast.ids import NodeId, ServiceName
 from standfast.services.claims import Usage, UsageEditor, get_claimed_nodes
 from standfast.services.record import (
@@ -23,6 +25,8 @@ from standfast.services.rule_index import RuleIndex
 from standfast.services.targets import Targets
 
 NAMED_MAX = 2  # names kept per node: enough for the service being placed and one that conflicts with it
+
+_get_counted_fields = attrgetter("state", "owner", "last_owner", "may_run_on", "intent", "flags", "because")
 
 
 class PlacementCounts(Struct, frozen=True):
@@ -46,6 +50,11 @@ class PlacementCounts(Struct, frozen=True):
     def targets(self) -> Targets:
         """The instances of each clone."""
         return self.rules.targets
+
+    def get_demand(self, record: ServiceRecord) -> Amounts:
+        """Return the demand of an instance, even if it is no longer configured."""
+        unit = self.rules.units.get(record.name)
+        return record.last_demand if unit is None else unit.demand
 
     def get_claims(self, record: ServiceRecord) -> tuple[NodeId, ...]:
         """Return the nodes that an instance claims, followed by the node that is reserved for it."""
@@ -164,12 +173,14 @@ class _Counts:
         self, before: ServiceRecord | None, after: ServiceRecord, services: Mapping[ServiceName, Service]
     ) -> None:
         """Subtract a service's old record from the counters and add its new one."""
+        if before is not None and _get_counted_fields(before) == _get_counted_fields(after):
+            return
         service = services.get(after.name)
         is_exclusive = service is not None and service.exclusive
         if before is not None:
             self._count_record(before, -1, is_exclusive=is_exclusive)
         self._count_record(after, 1, is_exclusive=is_exclusive)
-        if self._usage and service is not None and (demand := self._base.rules.units[after.name].demand):
+        if self._usage and (demand := self._base.get_demand(after)):
             (claimed, held), get_claims = self._usage, self._base.get_claims
             claimed.move(after.name, demand, () if before is None else get_claims(before), get_claims(after))
             held.move(after.name, demand, () if before is None else before.may_run_on, after.may_run_on)

@@ -46,7 +46,8 @@ class RuleIndex(Struct, frozen=True):
 
     def get_order(self, name: ServiceName) -> tuple[int, ServiceName]:
         """Return the key that sorts instances for placement."""
-        return self.units[name].position, name
+        unit = self.units.get(name)
+        return 0 if unit is None else unit.position, name
 
 
 @cache_by_identity

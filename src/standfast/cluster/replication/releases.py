@@ -65,6 +65,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Service.demand": 3,
     "Service.on_fail": 3,
     "Service.rules": 3,
+    "ServiceRecord.last_demand": 3,
     "ServiceRecord.passed_over": 3,
     "Evaluated.passed_over": 3,
     "ClusterState.store": 3,

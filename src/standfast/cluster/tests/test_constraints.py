@@ -117,6 +117,19 @@ def test_service_that_cannot_be_stopped_keeps_its_node(rule, obstacle):
     assert cluster.placed == {"db": 1, "x": 2}
 
 
+@pytest.mark.parametrize(("result", "placed"), [("ok", {"b": 1}), ("failed", {"old": 1})])
+def test_removed_service_uses_its_capacity_until_it_has_stopped(result, placed):
+    cluster = ConstrainedCluster(
+        define("old", CPU), define("b", CPU, options='priority="1"'), nodes=list_nodes(1, 0, 0)
+    )
+    cluster.tell("agents by hand")
+    for _ in range(2):
+        cluster.update(define("b", CPU), nodes=list_nodes(1, 0, 0))
+        assert "it waits until service:old has left node1" in cluster.explain("service:b")
+    cluster.tell(f"ended 1 service:old {result}")
+    assert cluster.placed == placed
+
+
 def test_only_one_side_of_a_mutual_separation_yields():
     cluster = ConstrainedCluster(define("x"), define("db"))
     cluster.tell("ask -r service:x by=1 on=1")
