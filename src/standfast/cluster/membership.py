@@ -452,8 +452,11 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
     is_current = state.protocol >= releases.EXCLUSION_SINCE
     running, broken = frozenset(inventory.running), frozenset(inventory.broken)
     pending = frozenset(inventory.pending if is_current else ())
-    records = []
+    records, not_running = [], ReasonCode.NOT_RUNNING_AT_JOIN()
     for record in state.services:
+        if not record.is_allowed_on(sender) and record.name not in broken:
+            records.append(record)
+            continue
         if record.name in pending:
             merged = add_possible_host(record, sender)
         elif record.name in running:
@@ -461,9 +464,7 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
         elif record.name in broken:
             merged = _mark_service_stop_failed(record, sender, state.wall_s)
         else:
-            merged = transitions.apply_not_running_report(
-                record, sender, ReasonCode.NOT_RUNNING_AT_JOIN(), state.wall_s
-            )
+            merged = transitions.apply_not_running_report(record, sender, not_running, state.wall_s)
         records.append(transitions.update_state_dependent_fields(record, merged) if is_current else merged)
     if not is_current or not inventory.resources:
         return tuple(records)

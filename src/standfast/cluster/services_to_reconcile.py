@@ -9,10 +9,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
-from standfast.services.record import ServiceRecord
+from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.sorted_records import find_by_name, find_incremental_changes
 from standfast.services.work import Phase, ServiceWork, needs_no_reconciliation
 
+FILTER_MIN = 40  # changed records from which it pays to discard those of other nodes first
 FULL_SCAN_MARGIN = 8  # a full scan is faster once more than half of the records plus this many have changed
 
 
@@ -56,13 +57,25 @@ def compare_services(
             find_incremental_changes(last.records, records),
             find_incremental_changes(last.works, works),
         )
+        if recorded is not None and len(recorded) >= FILTER_MIN and len(records) == len(last.records):
+            recorded = _select_local_records(recorded, last)
         if (
             recorded is not None
             and worked is not None
             and len(recorded) <= FULL_SCAN_MARGIN + len(records) // 2
         ):
             return _update_comparison(replace(last, records=records, works=works), recorded, worked)
-    return _update_comparison(ServiceComparison(me=me, records=records, works=works), records, works)
+    local = [record for record in records if record.pinned_to in (None, me)]
+    return _update_comparison(ServiceComparison(me=me, records=records, works=works), local, works)
+
+
+def _select_local_records(changed: list[ServiceRecord], last: ServiceComparison) -> list[ServiceRecord]:
+    """Omit the records that are stopped on this node and do not name it; they need no reconciliation."""
+    me, stopped, migrating = last.me, Phase.STOPPED, ServiceState.MIGRATING
+    busy = {work.name for work in last.works if work.phase is not stopped}.union(last.open)
+    return [
+        r for r in changed if r.owner == me or me in r.may_run_on or r.state is migrating or r.name in busy
+    ]
 
 
 def _update_comparison(

@@ -5,6 +5,7 @@ from enum import IntFlag, StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.conf.policy_model import Amounts
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.identity import Identifier
 from standfast.wire.reasons import NO_REASON, Reason
@@ -120,6 +121,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     start_ms: int = 0  # durations of the last start and stop; 0: not measured yet
     stop_ms: int = 0
     removed: bool = False  # no longer configured; the record is dropped once the service stops
+    last_demand: Amounts = ()  # of a removed service, which uses it until it has stopped
     because: Reason = NO_REASON
     sought: int = -1
     takes_from: tuple[ServiceName, ...] = ()
@@ -199,4 +201,4 @@ def remove_possible_host(record: ServiceRecord, nodeid: NodeId) -> ServiceRecord
     """Return the record with the node removed from `may_run_on`."""
     if nodeid not in record.may_run_on:
         return record
-    return replace(record, may_run_on=tuple(n for n in record.may_run_on if n != nodeid))
+    return replace(record, may_run_on=tuple([n for n in record.may_run_on if n != nodeid]))

@@ -161,12 +161,16 @@ def _update_service_records(state: ClusterState, new: Cluster) -> tuple[ServiceR
     records: list[ServiceRecord] = []
     for record in state.services:
         if record.name not in after:
-            records.append(replace(record, removed=True))
+            old = index_instances(state.config).get(record.name)
+            records.append(
+                replace(record, removed=True, last_demand=old.demand if old else record.last_demand)
+            )
             continue
         records.append(
             replace(
                 record,
                 removed=False,
+                last_demand=(),
                 definition=new.config_version if record.name in others else record.definition,
                 parked=False,
                 retry_at_ms=None,

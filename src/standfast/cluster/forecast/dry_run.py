@@ -311,7 +311,9 @@ def _derive_node_work(state: ClusterState, member: Member) -> NodeWork:
         epoch_kept=state.current_epoch,
         manager_stopped=member.manager_stopped,
     )
-    return node_work.mark_services_probed(own_work, [r.name for r in state.services])
+    return node_work.mark_services_probed(
+        own_work, [r.name for r in state.services if r.is_allowed_on(member.nodeid)]
+    )
 
 
 def _complete_instant_task(own_work: NodeWork, task: Task) -> NodeWork:
