@@ -102,6 +102,15 @@ class Constraints:
             dict(zip(nodes, zip(*columns, strict=True), strict=True)) if rules else dict.fromkeys(nodes, ())
         )
 
+    def has_moving_target(self, name: ServiceName) -> bool:
+        """Return True if an instance that this one's preferences refer to is on its way to a node."""
+        rules = (rule for rule in self._units[name].preferences if isinstance(rule, Constraint))
+        records = (record for rule in rules for record in self._list_records(rule.service, rule.role))
+        return any(
+            r.state is not ServiceState.STARTED and not is_stuck(r) and self._counts.get_claims(r)
+            for r in records
+        )
+
     def describe_advantage(self, name: ServiceName, better: Fit, worse: Fit) -> str:
         """Return the first preference in which two nodes differ, as the object of "prefers"."""
         unit = self._units[name]

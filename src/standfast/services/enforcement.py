@@ -79,7 +79,7 @@ def propose_preferred_move(
     if (passed_over := tuple(n for n in record.passed_over if n in preferred)) != record.passed_over:
         return _keep_placement(record, passed_over)
     nodes = [n for n in preferred if n not in passed_over and n not in record.may_run_on]
-    if not nodes or not is_dependency_met(service, placement):
+    if not nodes or constraints.has_moving_target(record.name) or not is_dependency_met(service, placement):
         return None
     here, *others = evaluate_nodes(service, record, placement, (record.owner, *nodes))
     if not (moves := list_harmless_moves(here, others)):

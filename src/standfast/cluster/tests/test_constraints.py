@@ -69,6 +69,41 @@ def test_first_starts_do_not_crowd_the_node_whose_copy_started_first():
     assert cluster.placed == {"a": 1, "b": 2, "c": 3}
 
 
+@pytest.mark.parametrize("rule", [WITHOUT_DB, CPU])
+def test_request_for_a_whole_clone_displaces_a_service(rule):
+    clone = f'<clone copies="all"><service name="db" autostart="0">{CPU}</service></clone>'
+    cluster = ConstrainedCluster(clone, define("x", rule, options='priority="1"'), nodes=list_nodes(1, 1, 1))
+    assert "SUCCESS" in cluster.tell("ask -e service:db by=1")
+    assert "service:x" not in cluster.tell("ask -R service:db by=1")
+    assert [list(machine.truth) for machine in cluster.world.machines.values()] == [
+        [f"copy:db@node{n}"] for n in (1, 2, 3)
+    ]
+
+
+def test_read_addresses_spread_over_the_secondaries_after_a_switchover():
+    reader = '<colocate service="db" role="secondary"/>'
+    cluster = ConstrainedCluster(
+        PROMOTABLE, define("a", reader), define("b", reader, '<separate service="a" required="0"/>')
+    )
+    for node in (1, 2, 3):
+        cluster.write(node, "master-db", "1")
+    for node in (2, 3, 1):
+        cluster.tell(f"ask -r primary:db by=1 on={node}")
+        assert cluster.placed["primary:db"] == node
+        assert sorted(cluster.placed.values()) == [1, 2, 3]
+
+
+def test_service_fails_over_to_its_replica_which_leaves_only_afterwards():
+    server = define("db", '<prefer attribute="replica" equals="1"/>')
+    cluster = ConstrainedCluster(server, define("replica", '<separate service="db" required="0"/>'))
+    cluster.tell("agents by hand")
+    cluster.write(2, "replica", "1")
+    cluster.tell("ended 1 service:db ok")
+    assert cluster.world.machines[2].at_work == {"service:db": True}
+    cluster.tell("ended 2 service:db ok", "ended 2 service:replica ok")
+    assert cluster.placed == {"db": 2, "replica": 1}
+
+
 def test_virtual_ip_leaves_a_failed_copy_at_once_and_does_not_return():
     cluster = ConstrainedCluster('<clone copies="all"><service name="db"/></clone>', define("vip", WITH_DB))
     node = cluster.placed["vip"]
