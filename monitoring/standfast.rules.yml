@@ -103,6 +103,14 @@ groups:
           summary: "{{ $labels.service }} of cluster {{ $labels.cluster }} was disabled within the last hour"
           description: "Check whether an operator or a failure disabled it: standfast why {{ $labels.service }}. To start it: clusvcadm -e {{ $labels.service }}."
 
+      - alert: StandfastCloneDegraded
+        expr: max by (cluster, service) (standfast_clone_copies_wanted - (standfast_clone_copies > 0)) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service }} of cluster {{ $labels.cluster }} is missing {{ $value }} of its copies"
+          description: "Find the cause: standfast why {{ $labels.service }}."
+
       - alert: StandfastServicePartial
         expr: max by (cluster, service) (standfast_service_partial) == 1
         for: 5m

@@ -124,17 +124,18 @@ def test_old_node_limits_the_protocol_only_while_it_is_a_member(mixed: MixedTown
 
 
 @pytest.mark.parametrize("old", COMMITS)
-def test_shared_storage_cannot_be_enabled_during_an_upgrade(mixed: MixedTown, old: int) -> None:
-    """The old node coordinates, and does not see the attribute."""
+def test_shared_storage_and_clones_cannot_be_enabled_during_an_upgrade(mixed: MixedTown, old: int) -> None:
+    """The old node coordinates, and does not see the new settings."""
     mixed.install_all((old, CURRENT, CURRENT))
     if not mixed.releases.are_distinct:
         return
     version = mixed.town.status("vapp2").config_version
-    edit = 's,</cluster>,<dlm enabled="1"/>&,; s,config_version=",&9,'
-    update = f"cd /etc/cluster; sed '{edit}' cluster.conf >new.conf; ! ccs_tool update new.conf 2>&1"
     assert "all nodes to be upgraded" in mixed.typed("vapp2", "! standfast storage enable --yes dlm 2>&1")
-    for name in ("vapp1", "vapp2"):
-        assert "upgrade vapp1 first" in mixed.typed(name, update)
+    for change in ('s,</cluster>,<dlm enabled="1"/>&,', 's,</rm>,<clone><service name="c"/></clone>&,'):
+        edit = f'{change}; s,config_version=",&9,'
+        update = f"cd /etc/cluster; sed '{edit}' cluster.conf >new.conf; ! ccs_tool update new.conf 2>&1"
+        for name in ("vapp1", "vapp2"):
+            assert "upgrade vapp1 first" in mixed.typed(name, update)
     assert {mixed.town.status(name).config_version for name in NODES} == {version}
 
 

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 
 from standfast.alerting.problem import Problem, Severity
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control import CloneStatus, ServiceStatus
 
 MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -20,6 +20,10 @@ CLUSTER_METRICS = {
     "standfast_cluster_problems": "number of current problems, by severity",
     "standfast_node_member": "1 if the node is an active member",
     "standfast_service_started": "1 if the service is running",
+    "standfast_clone_copies": "number of started copies",
+    "standfast_clone_copies_wanted": "number of copies that should be running",
+    "standfast_clone_primaries": "number of promoted copies",
+    "standfast_clone_primaries_wanted": "number of copies that should be promoted",
 }
 
 
@@ -42,7 +46,14 @@ def build_cluster_samples(
     for node, state in nodes.items():
         yield "standfast_node_member", {**cluster, "node": node}, state in {"member", "drained"}
     for service in services:
-        yield "standfast_service_started", {**cluster, "service": service.name}, service.state == "started"
+        labels = {**cluster, "service": service.name}
+        if not service.is_copy and not service.idle:
+            yield "standfast_service_started", labels, service.state == "started"
+        if isinstance(service, CloneStatus):
+            yield "standfast_clone_copies", labels, len(service.copies)
+            yield "standfast_clone_copies_wanted", labels, service.copies_wanted
+            yield "standfast_clone_primaries", labels, len(service.primaries)
+            yield "standfast_clone_primaries_wanted", labels, service.primaries_wanted
 
 
 def render_exposition(meanings: Mapping[str, str], samples: Iterable[Sample]) -> str:

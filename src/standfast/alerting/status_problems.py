@@ -9,9 +9,10 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem import Place, Problem, Severity
 from standfast.wire.boot_receipt import RAM_ONLY
-from standfast.wire.control import NodeState, NodeStatus, ServiceStatus, Status
+from standfast.wire.control import CloneStatus, NodeState, NodeStatus, ServiceStatus, Status
 from standfast.wire.fencing import FenceReport, Proof
 from standfast.wire.health import ADVISORY, Check, get_warning_subject
+from standfast.wire.status_rows import list_notable_rows
 from standfast.wire.storage import DATA_KINDS, find_warning_item
 from standfast.wire.storage_overview import describe_locks
 
@@ -121,10 +122,17 @@ def _find_service_problems(status: Status) -> Iterator[Problem]:
             place=Place("services"),
             cure=("clusvcadm", "-u"),
         )
-    for service in status.services or ():
+    clones = {str(clone.name): clone for clone in status.clones}
+    for service in list_notable_rows(status):
         place = Place("services", service.name)
         if found := _classify_service_state(service):
             severity, text, remedy = found
+            if (clone := clones.get(service.service)) and (
+                service.is_copy or clone.primaries or not clone.copies
+            ):
+                severity = max(
+                    severity, Severity.DANGER
+                )  # either the clone still works, or it reports the outage
             because = f": {service.because}" if service.because else ""
             yield Problem(severity=severity, text=f"{service.name} {text}{because}", place=place, cure=remedy)
         if service.frozen:
@@ -140,6 +148,14 @@ def _find_service_problems(status: Status) -> Iterator[Problem]:
 
 def _classify_service_state(service: ServiceStatus) -> tuple[Severity, str, tuple[str, ...]] | None:
     match service.state:
+        case "started" if (
+            isinstance(service, CloneStatus)
+            and len(service.copies) < service.copies_wanted
+            and not service.under_way
+        ):
+            return Severity.DANGER, "has too few copies", ()
+        case "failed" if service.is_copy:
+            return Severity.DOWN, "could not be stopped", ("clusvcadm", "-d", service.name)
         case "failed":
             text = "could not be stopped and cannot start on any node"
             return Severity.DOWN, text, ("clusvcadm", "-d", service.name)

@@ -18,6 +18,7 @@ from msgspec import Struct
 
 from standfast.cli.client import make_daemon_client
 from standfast.cli.services.service_state import qualify_service_name
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import ResourceManager, Service
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
@@ -25,6 +26,7 @@ from standfast.wire.agent_calls import STOP_PROCESSING
 from standfast.wire.control import GetStatus, OperateService, ServiceOperationResult, ServiceStatus, Status
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.status_rows import list_all_rows
 
 ANSWER_S_MAX = 30.0  # timeout for status queries; operations have none
 
@@ -75,7 +77,7 @@ def service_list() -> list[str]:
 
 def service_status(name: str) -> ServiceStatus:
     """Return what is known of a service: state, owner, last_owner, restarts. Raises KeyError for an unknown one."""
-    found = {service.name: service for service in status().services or ()}
+    found = {service.name: service for service in list_all_rows(status())}
     return found[ServiceName(qualify_service_name(name))]
 
 
@@ -158,7 +160,7 @@ def _configured(name: str) -> tuple[Service, ResourceManager]:
     if loaded.cluster is None:
         raise StandfastError(f"{path} is not valid; see: standfast check", code="script-no-conf")
     services = {service.name: service for service in loaded.cluster.rm.services}
-    return services[ServiceName(qualify_service_name(name))], loaded.cluster.rm
+    return services[get_configured_name(ServiceName(qualify_service_name(name)))], loaded.cluster.rm
 
 
 def _operate(operation: Operation, name: str, node: str | None = None) -> Code:

@@ -181,7 +181,7 @@ def _build_resource_manager(rm: Element, nodes: Mapping[str, str]) -> model.Reso
             for element in section.elements()
         ),
         services=tuple(
-            _build_service(group, clone and build_clone(clone, len(nodes)), known, by_name)
+            _build_service(group, None if clone is None else build_clone(clone, len(nodes)), known, by_name)
             for group, clone in iter_services_with_clones(rm)
         ),
         status_poll_interval_s=poll_s if poll_s >= 1 else default.status_poll_interval_s,

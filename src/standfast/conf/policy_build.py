@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 from standfast.conf.document import BLANKS, Element
-from standfast.conf.model import Arguments
+from standfast.conf.model import Arguments, Cluster
 from standfast.conf.policy_model import (
     Amounts,
     AttributeRule,
@@ -12,6 +12,7 @@ from standfast.conf.policy_model import (
     Comparison,
     Constraint,
     NodeCheck,
+    OnFail,
     Relation,
     Role,
 )
@@ -103,6 +104,18 @@ def build_node_check(element: Element) -> NodeCheck:
         target=(element.get(kind) or "").strip(BLANKS),
         **{name: seconds for name, seconds in times.items() if seconds is not None},
     )
+
+
+def describe_policy_use(config: Cluster) -> str:
+    """Name the features of this module that a configuration uses and earlier releases overlook; "" if none."""
+    if any(
+        one.clone or one.rules or one.demand or one.on_fail is not OnFail.RECOVER
+        for one in config.rm.services
+    ):
+        return "clones, constraints or on_fail"
+    if config.rm.checks or any(node.attributes or node.capacity for node in config.nodes):
+        return "node attributes, capacity or health checks"
+    return ""
 
 
 def _read_tests(element: Element) -> Iterator[tuple[Comparison, str]]:

@@ -59,7 +59,8 @@ def check_policy(root: Element, resources: Iterable[Element]) -> Iterator[Findin
         yield from _check_clone(element, len(nodes))
     groups = list(iter_services_with_clones(rm))
     clones = {
-        f"{one.name}:{service_name(one)}": clone and build_clone(clone, len(nodes)) for one, clone in groups
+        f"{one.name}:{service_name(one)}": None if clone is None else build_clone(clone, len(nodes))
+        for one, clone in groups
     }
     for group, _ in groups:
         if group.elements(*RULE_ELEMENTS):

@@ -19,7 +19,7 @@ class Subject(NamedTuple):
     service: str
     is_primary: bool = False
 
-    def __str__(self) -> str:
+    def __str__(self) -> str:  # type: ignore[explicit-override]
         name = self.service.removeprefix("service:")
         return f"the primary of {name}" if self.is_primary else name
 

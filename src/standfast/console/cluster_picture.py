@@ -9,6 +9,7 @@ from standfast.alerting.problem import Problem
 from standfast.wire.control import ServiceStatus, Status
 from standfast.wire.fencing import FenceReport
 from standfast.wire.ricci import Daemon
+from standfast.wire.status_rows import list_all_rows
 
 
 class NodePicture(Struct, frozen=True, kw_only=True):
@@ -41,3 +42,13 @@ class ClusterPicture(Struct, frozen=True, kw_only=True):
     status: Status | None = None
     fencing: FenceReport | None = None  # by "standfast fence check --last --json"; None: not asked yet
     seen_ms: int = 0  # Unix time of the displayed status
+
+    @property
+    def rows(self) -> tuple[ServiceStatus, ...]:
+        """The services and instances, followed by the clones."""
+        return list_all_rows(self.status) if self.status and self.status.clones else self.services
+
+    @property
+    def configured_services(self) -> list[ServiceStatus]:
+        """The ordinary services and the clones."""
+        return [row for row in self.rows if not row.service]

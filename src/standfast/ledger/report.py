@@ -5,15 +5,18 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.conf.instances import get_configured_name
+from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence, find_absences
 from standfast.ledger.causes import trace_causes
+from standfast.ledger.clone_outages import get_outage_subject, merge_clone_outages
 from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.line_fields import get_fence_failure, get_fence_outcome
 from standfast.ledger.sentences import describe_event, describe_root_cause, get_requester, strip_daemon_prefix
-from standfast.ledger.service_state import Interruption
+from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.ledger.storage_periods import StoragePeriod, find_storage_periods
 from standfast.ledger.unknown_time import UnknownPeriod, find_unknown_periods
-from standfast.wire.ledger import FAILED_ALONE, PART_DOWN, CauseKind, LedgerLine, split_operator
+from standfast.wire.ledger import CauseKind, LedgerLine, split_operator
 
 
 class Step(Struct, frozen=True):
@@ -103,7 +106,6 @@ class Report(Struct, frozen=True, kw_only=True):
     lost_locks: tuple[Step, ...] = ()
 
 
-FAILURE_EVENTS = frozenset({"service.recoverable", PART_DOWN, FAILED_ALONE})
 _LOCK_LOSSES = frozenset({"lock.lost", "lock.killed"})
 _TROUBLES = frozenset({"service.recoverable", "service.failed"})
 
@@ -115,26 +117,32 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
     """
     recent = [line for line in lines if since_ms <= line.at_ms <= until_ms]
     told = find_interruptions(lines)
+    outages = merge_clone_outages(told, lines)
     found = [
         one
-        for one in told
+        for one in outages
         if one.from_ms <= until_ms
         and (one.until_ms is None or one.until_ms >= since_ms)
-        and service in ("", one.service)
+        and is_selected(one.service, service)
     ]
     end_ms = max(until_ms, lines[-1].at_ms) if lines else until_ms
     away = tuple(one for one in find_absences(lines, since_ms, end_ms, told) if one.from_ms <= until_ms)
-    unknown = find_unknown_periods(lines, told, away, since_ms, until_ms)
+    unknown = find_unknown_periods(lines, outages, away, since_ms, until_ms)
     fencings, blackouts = _list_fencings(lines, since_ms), _list_quorum_losses(lines, since_ms)
     if service:
-        away = tuple(replace(one, unwatched=(service,) if service in one.unwatched else ()) for one in away)
+        away = tuple(
+            replace(one, unwatched=tuple(name for name in one.unwatched if is_selected(name, service)))
+            for one in away
+        )
     asked = {line.request: line for line in lines if line.event == "operator.asked"}
     refusals = {line.request: line.text for line in lines if line.event == "operator.refused"}
     last = {
         one.subject: one.event for one in lines if one.at_ms <= until_ms and one.event.startswith("service.")
     }
     services = {
-        name for name, event in last.items() if event != "service.forgotten" and service in ("", name)
+        get_outage_subject(name)
+        for name, event in last.items()
+        if event != "service.forgotten" and is_selected(name, service)
     }
     listed = services | {one.service for one in found}
     return Report(
@@ -149,16 +157,21 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
             Step(line.at_ms, describe_event(line)) for line in recent if line.event in _LOCK_LOSSES
         ),
         storage=find_storage_periods(lines, since_ms, until_ms),
-        unknown=tuple(one for one in unknown if one.service in listed),
+        unknown=tuple(one for one in unknown if get_outage_subject(one.service) in listed),
         configs=tuple(
             _build_config_change(line, asked) for line in recent if line.event == "config.activated"
         ),
         deeds=tuple(
             _build_operator_action(line, refusals.get(line.request, ""))
             for line in recent
-            if line.event == "operator.asked" and service in ("", line.subject)
+            if line.event == "operator.asked" and is_selected(line.subject, service)
         ),
     )
+
+
+def is_selected(name: str, service: str) -> bool:
+    """Return True if a report on `service` covers this name. A clone covers its instances, and "" everything."""
+    return not service or service in (name, get_configured_name(ServiceName(name)))
 
 
 def _build_outage(one: Interruption, lines: Sequence[LedgerLine], until_ms: int) -> Outage:

@@ -5,6 +5,8 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.conf.instances import is_copy
+from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.report import Outage
 from standfast.ledger.service_state import UP
 from standfast.wire.ledger import LedgerLine
@@ -36,8 +38,13 @@ def build_service_rows(
 ) -> tuple[TimelineRow, ...]:
     """Return a row for each service, showing its nodes and its outages."""
     rows: list[TimelineRow] = []
+    starts: dict[str, list[tuple[int, str]]] = {}
+    for line in lines:
+        if line.event in UP:
+            label = "copies" if is_copy(line.subject) else line.node
+            starts.setdefault(get_outage_subject(line.subject), []).append((line.at_ms, label))
     for service in services:
-        places = [(line.at_ms, line.node) for line in lines if line.subject == service and line.event in UP]
+        places = starts.get(service, [])
         broken = [one for one in outages if one.service == service]
         if places or broken:
             segments = _build_service_segments(places, broken, until_ms)

@@ -10,11 +10,13 @@ from msgspec import Struct
 
 from standfast.alerting.prometheus_format import Sample
 from standfast.ledger.absences import find_absences
+from standfast.ledger.clone_outages import merge_clone_outages
 from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.line_fields import get_fence_outcome
 from standfast.ledger.unknown_time import find_unknown_periods
 from standfast.wire.control import Status
 from standfast.wire.ledger import DAY_MS, LedgerLine
+from standfast.wire.status_rows import list_all_rows
 
 WINDOWS_MS = {"1h": DAY_MS // 24, "24h": DAY_MS, "30d": 30 * DAY_MS}
 
@@ -52,11 +54,12 @@ def compute_history_statistics(lines: Sequence[LedgerLine], since_ms: int = 0) -
     """Compute the statistics from events that are ordered, and complete from `since_ms` onward."""
     spans: defaultdict[str, list[Span]] = defaultdict(list)
     outages = find_interruptions(lines)
-    for one in outages:
+    merged = merge_clone_outages(outages, lines)
+    for one in merged:
         spans[one.service].append((one.from_ms, one.until_ms))
     unknown: defaultdict[str, list[Span]] = defaultdict(list)
     away = find_absences(lines, since_ms, _OPEN_END_MS, outages)
-    for period in find_unknown_periods(lines, outages, away, since_ms, _OPEN_END_MS):
+    for period in find_unknown_periods(lines, merged, away, since_ms, _OPEN_END_MS):
         unknown[period.service].append(
             (period.from_ms, None if period.until_ms == _OPEN_END_MS else period.until_ms)
         )
@@ -89,7 +92,7 @@ def build_history_samples(past: HistoryStatistics, status: Status, now_ms: int) 
     cluster = {"cluster": status.cluster}
     if past.begin_ms is not None:
         yield "standfast_ledger_begin_timestamp_seconds", cluster, past.begin_ms // 1000
-    for service in status.services or ():
+    for service in list_all_rows(status):
         yield from _build_service_samples(past, service.name, {**cluster, "service": service.name}, now_ms)
     for node in status.nodes:
         for window, length_ms in WINDOWS_MS.items():

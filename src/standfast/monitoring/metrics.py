@@ -17,6 +17,7 @@ from standfast.alerting.status_problems import (
     find_status_problems,
     select_worst_problems,
 )
+from standfast.conf.attribute_syntax import parse_number
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import (
     PAST_METRICS,
@@ -29,6 +30,7 @@ from standfast.wire.fencing import FenceReport, PathReport, Proof
 from standfast.wire.health import Check
 from standfast.wire.monitoring import Monitoring
 from standfast.wire.ricci import Daemon
+from standfast.wire.status_rows import collect_node_attributes, list_all_rows
 from standfast.wire.storage_overview import group_storage_items
 
 METRICS = {
@@ -56,6 +58,7 @@ METRICS = {
     "standfast_node_drained": "1 if the node is drained (in standby)",
     "standfast_node_victim": "1 if fencing of the node is pending",
     "standfast_node_coordinator": "1 if the node is the coordinator",
+    "standfast_node_attribute": "the value of a numeric node attribute",
     "standfast_service_state": "always 1; the state label gives the state shown by clustat",
     "standfast_service_owner": "always 1; the node label gives the service's owner",
     "standfast_service_frozen": "1 if the service is frozen",
@@ -102,7 +105,7 @@ def _build_samples(look: PollResult, past: HistoryStatistics | None, now_ms: int
         seen_ms=now_ms,
         problems=select_worst_problems(find_status_problems(status, look.fencing)),
         nodes={node.name: describe_node_state(node, quorate=status.quorate) for node in status.nodes},
-        services=status.services or (),
+        services=list_all_rows(status),
     )
     yield from _build_membership_samples(status, cluster)
     yield from _build_warning_samples(status, cluster)
@@ -163,7 +166,10 @@ def _build_state_samples(status: Status, cluster: Mapping[str, str]) -> Iterator
         yield "standfast_node_drained", labels, node.drained
         yield "standfast_node_victim", labels, node.victim
         yield "standfast_node_coordinator", labels, node.decides
-    for service in status.services or ():
+        for name, value in collect_node_attributes(status, node.name).items():
+            if (number := parse_number(value)) is not None:
+                yield "standfast_node_attribute", {**labels, "attribute": name}, number
+    for service in list_all_rows(status):
         labels = {**cluster, "service": service.name}
         yield "standfast_service_state", {**labels, "state": service.state}, 1
         if service.owner is not None:

@@ -15,11 +15,11 @@ from standfast.alerting.alerts import LASTING_MS, Alert, Key, News, make_alert_k
 from standfast.alerting.problem import Place, Problem, Severity
 from standfast.alerting.status_problems import find_status_problems, select_worst_problems
 from standfast.ledger.causes import trace_causes
+from standfast.ledger.clone_outages import merge_clone_outages
 from standfast.ledger.incidents import STABLE_MS
 from standfast.ledger.interruptions import find_interruptions
-from standfast.ledger.report import FAILURE_EVENTS
 from standfast.ledger.sentences import describe_event, describe_root_cause
-from standfast.ledger.service_state import Interruption
+from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import is_node_fenced_event
 from standfast.wire.control import Status
@@ -113,7 +113,7 @@ def extract_event_alerts(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Al
         for line in lines
         if line.at_ms >= since_ms and is_node_fenced_event(line)
     ][-EVENTS_MAX:]
-    outages = _skip_repeated_failures(find_interruptions(lines))
+    outages = _skip_repeated_failures(merge_clone_outages(find_interruptions(lines), lines))
     ended = [(one, one.until_ms) for one in outages if one.until_ms is not None and one.target]
     for one, until_ms in [pair for pair in ended if pair[1] >= since_ms][-EVENTS_MAX:]:
         causes = trace_causes(one.first, lines)

@@ -7,9 +7,11 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
+from standfast.conf.instances import get_configured_name
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.ricci.old.status_document import RUNNING
 from standfast.wire.control import NodeStatus, Status
+from standfast.wire.status_rows import list_all_rows
 
 Oid = tuple[int, ...]
 Value = int | str
@@ -87,7 +89,9 @@ def _get_node_status_code(node: NodeStatus, *, quorate: bool) -> int:
 
 def _list_services(look: PollResult) -> list[_Service]:
     """List the configured services. Without quorum none of them is running."""
-    known = {} if look.status is None else {one.name: one for one in look.status.services or ()}
+    known = (
+        {} if look.status is None else {one.name: one for one in list_all_rows(look.status) if not one.idle}
+    )
     configured = () if look.monitoring is None else look.monitoring.services
     modes = {one.name: "automatic" if one.autostart else "manual" for one in configured}
     names = known.keys() | modes.keys()
@@ -101,7 +105,9 @@ def _list_services(look: PollResult) -> list[_Service]:
             code, node = 0, service.owner or ""
         elif service is not None and service.state == "failed":
             code = 2
-        found.append(_Service(name if is_taken else short, code, modes.get(name, ""), node))
+        found.append(
+            _Service(name if is_taken else short, code, modes.get(get_configured_name(name), ""), node)
+        )
     return sorted(found, key=lambda one: one.name)
 
 

@@ -27,6 +27,7 @@ class ServicePlan(Struct, frozen=True, kw_only=True):
     is_bound: bool = False
     endings: tuple[str, ...] = ()
     waits_for: tuple[str, ...] = ()
+    order: str = ""  # how a rolling change or a dependency orders this action
 
 
 class Dependent(Struct, frozen=True):

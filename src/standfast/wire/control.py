@@ -242,6 +242,23 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     unconfirmed_on: tuple[str, ...] = ()  # nodes other than the owner that have not confirmed a stop
     has_old_resources: bool = False  # it may still run resources of an earlier configuration
     has_remedy: bool | None = None  # if disabled: `because` names a command; None from an earlier release
+    service: str = ""  # the clone that this instance belongs to
+    role: str = ""  # in a clone: primary (the role, and the copy that has it), secondary, or copy
+    idle: bool = False  # stopped by design: a spare, or an instance that no available node is meant to run
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether the row is a copy of a clone."""
+        return self.name.startswith("copy:")
+
+
+class CloneStatus(ServiceStatus, frozen=True, kw_only=True):
+    """A clone as a whole. It is started while any copy is, and its owner is the node of its only primary."""
+
+    copies: tuple[str, ...]  # the nodes with a started copy
+    copies_wanted: int
+    primaries: tuple[str, ...]
+    primaries_wanted: int
 
 
 class Status(Struct, frozen=True, tag="status", kw_only=True):
@@ -256,6 +273,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     local: NodeId
     nodes: tuple[NodeStatus, ...]
     services: tuple[ServiceStatus, ...] | None
+    clones: tuple[CloneStatus, ...] = ()
     unavailable: str = ""
     fencing: tuple[str, ...] = ()  # one message for each pending fencing victim
     alarms: tuple[str, ...] = ()  # one sentence for each fence device that would fail if it were needed

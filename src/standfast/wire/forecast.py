@@ -28,8 +28,8 @@ class FailureKind(StrEnum):
 class ServiceForecast(Struct, frozen=True, kw_only=True):
     """The predicted outcome for a service that runs on `source`. `target` is None if the service would stay down.
 
-    `after_ms` is the downtime, estimated from its last start and recent fencings. If `is_bound` is set, some of these
-    were never measured and the estimate is a lower bound.
+    `after_ms` is the time from the failure until it runs again, estimated from its last start and recent fencings.
+    If `is_bound` is set, some of these were never measured and the estimate is a lower bound.
     """
 
     service: ServiceName
@@ -38,6 +38,7 @@ class ServiceForecast(Struct, frozen=True, kw_only=True):
     after_ms: int = 0
     is_bound: bool = False
     because: str = ""
+    is_redundant: bool = False  # a copy or primary that stops while others of its clone run
 
 
 class FailureForecast(Struct, frozen=True, kw_only=True):

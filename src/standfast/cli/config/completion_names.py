@@ -41,21 +41,30 @@ def extract_names(text: bytes, kind: str) -> list[str]:
     """Return the names of that kind in a cluster.conf, as far as it can be read."""
     places = _PLACES[kind]
     last_words = {place.rpartition("/")[2] for place in places}
+    clones: list[str] = []
     found: dict[str, None] = {}
     path: list[str] = []
+    primaries: list[str] = []  # of each clone so far
 
     def begin(element: str, attributes: dict[str, str]) -> None:
         path.append(element)
+        if element == "clone":
+            primaries.append(attributes.get("primaries", "0").strip())
         if element not in last_words or len(path) > 4:
             return
         before = places.get("/".join(path))
         name = attributes.get("name") or attributes.get("ref")
         if before is not None and name and name.isprintable():
             found[before + name] = None
+            if path[-2] == "clone":
+                if primaries[-1] != "0":
+                    found[f"primary:{name}"] = None
+                clones.append(name)
 
     parser = expat.ParserCreate()
     parser.StartElementHandler = begin
     parser.EndElementHandler = lambda _: path.pop()
     with suppress(expat.ExpatError):
         parser.Parse(text, True)
-    return list(found)
+    nodes = extract_names(text, "nodes") if clones else ()
+    return [*found, *(f"copy:{name}@{node}" for name in clones for node in nodes)]

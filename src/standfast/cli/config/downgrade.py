@@ -12,6 +12,7 @@ from standfast.cli.version import print_versions
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.load import load
 from standfast.conf.parse import BYTES_MAX
+from standfast.conf.policy_build import describe_policy_use
 from standfast.errors import UnreachableError
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS, OVERRIDABLE_TYPES
@@ -45,9 +46,9 @@ def main(args: Invocation) -> int:
         raise UsageError(f'"{release}" is not a valid release; expected a version such as {FIRST}')
     path = Path(paths_under(args.environ.get(PREFIX_VARIABLE, "")).cluster_conf)
     try:
-        found = [*_check_conf_compatibility(path), *_check_no_rollout(ask)] if release == FIRST else []
+        found = [*_check_no_rollout(ask)] if release == FIRST else []
         if tuple(map(int, release.split(".")[:4])) <= LAST_WITH_PROTOCOL_2:
-            found += _check_feature_level(ask)
+            found += (*_check_conf_compatibility(path, release), *_check_feature_level(ask))
     except OSError as failure:
         args.print_error(f"{path}: {failure.strerror}; run this as root")
         return 1
@@ -57,7 +58,7 @@ def main(args: Invocation) -> int:
     return REFUSED if found else 0
 
 
-def _check_conf_compatibility(path: Path) -> Iterator[str]:
+def _check_conf_compatibility(path: Path, release: str) -> Iterator[str]:
     try:
         with path.open("rb") as file:
             data = file.read(BYTES_MAX + 1)
@@ -66,6 +67,10 @@ def _check_conf_compatibility(path: Path) -> Iterator[str]:
     cluster = load(str(path), data, tuple(BUILTIN_AGENTS)).cluster
     if cluster is None:
         return  # no release runs with it
+    if used := describe_policy_use(cluster):
+        yield f"{path} uses {used}, which that release would ignore; remove them first"
+    if release != FIRST:
+        return
     if len(json.encode((data.decode(errors="replace"), cluster))) > FIRST_CONFIG_BYTES_MAX:
         yield f"{path} is too long for that release, which supports about 100 services; shorten it first"
     theirs = {file.stem.lower() for file in Path(AGENT_DIRECTORY).glob("*")} & set(OVERRIDABLE_TYPES)

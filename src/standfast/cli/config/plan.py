@@ -10,6 +10,7 @@ from standfast.cli.client import DaemonRequestSender, make_daemon_client
 from standfast.cli.config.conf_file import read_file
 from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
+from standfast.conf.instances import is_primary
 from standfast.conf.machine import FactCollector
 from standfast.conf.model import Cluster
 from standfast.linux.command_wrapper import INTERRUPTED
@@ -136,6 +137,10 @@ def _describe_service_action(each: ServicePlan) -> str:
         *(f"reconfigure {name}" for name in each.tells),
     ]
     match each.what:
+        case "start" if is_primary(each.service) and each.after:
+            done = f"promoted on {each.after}"
+        case "stop" | "restart" | "relocate" if is_primary(each.service):
+            done = f"demoted on {each.before}" + (f", then promoted on {each.after}" if each.after else "")
         case "start":
             done = f"started on {each.after}" if each.after else "cannot be started anywhere"
         case "stop":
@@ -152,6 +157,7 @@ def _describe_service_action(each: ServicePlan) -> str:
             done = f"on {each.after}: {', '.join(parts)}"
     because = f" ({each.because})" if each.because and not parts else ""
     wait = f"; starts only after the stops of {', '.join(each.waits_for)}" if each.waits_for else ""
+    wait += f"; {each.order}" if each.order else ""
     return f"{each.service}: {done}{because}{wait}{_describe_downtime(each)}"
 
 

@@ -10,7 +10,10 @@ from standfast.cli.ledger import ledger_files
 from standfast.cli.ledger.report_text import describe_event_log_gap
 from standfast.cli.ledger.times import format_local_time, parse_past_time
 from standfast.cli.services.service_state import match_node_name
+from standfast.conf.instances import get_configured_name, is_copy
 from standfast.errors import UnreachableError
+from standfast.ids import ServiceName
+from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.service_location import list_known_nodes, list_known_services, locate_service
 from standfast.wire.control import GetStatus, Status
 from standfast.wire.ledger import DAY_MS, Gap, LedgerLine
@@ -141,14 +144,19 @@ def list_gap_and_skew_caveats(lines: Iterable[LedgerLine], gap: Gap | None, at_m
     )
 
 
-def require_known_service(known: FactsAtTime, name: str) -> None:
-    """Raise QueryError, listing the known services, if the service is unknown."""
+def resolve_instances(known: FactsAtTime, name: str) -> list[str]:
+    """Return the named instance, or those of the named clone. Raises QueryError, listing the known services."""
     names = set(known.services)
     if known.status is not None and known.status.services is not None:
         names = {service.name for service in known.status.services}
-    if name not in names:
+    found = (
+        [name] if name in names else [one for one in names if get_configured_name(ServiceName(one)) == name]
+    )
+    if not found:
+        names = set(map(get_outage_subject, names))
         trouble = f"{known.status_error}; " if known.status_error else ""
         raise QueryError(f'{trouble}no service "{name}"; known services: {_join_names(names)}')
+    return sorted(found, key=lambda one: (is_copy(one), len(one), one))
 
 
 def resolve_node_name(known: FactsAtTime, text: str) -> str:

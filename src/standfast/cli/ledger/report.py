@@ -20,13 +20,15 @@ from standfast.cli.services.status import render_warnings_and_notes
 from standfast.command_line.declaration import JSON, Command, Invocation, Option
 from standfast.errors import RefusedError, StandfastError
 from standfast.ledger.absences import exclude_removed_nodes
+from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.incidents import merge_repeated_outages
-from standfast.ledger.report import Report, build_report
+from standfast.ledger.report import Report, build_report, is_selected
 from standfast.ledger.timeline_rows import build_node_rows, build_service_rows
 from standfast.linux.control_client import parse_status
 from standfast.wire.control import Status
 from standfast.wire.health import get_warning_subject
 from standfast.wire.ledger import Gap, LedgerLine
+from standfast.wire.status_rows import list_all_rows
 
 PROGRAM = "standfast report"
 
@@ -129,10 +131,11 @@ def build_report_document(
 
 def _list_current_problems(status: Status, service: str) -> list[str]:
     """Return the current problems. With `service`, those of other services are left out."""
-    others = {one.name for one in status.services or () if service not in ("", one.name)}
+    others = {one.name for one in list_all_rows(status) if not is_selected(one.name, service)}
     shown = replace(
         status,
         services=tuple(one for one in status.services or () if one.name not in others),
+        clones=tuple(one for one in status.clones if one.name not in others),
         worries=tuple(line for line in status.worries if get_warning_subject(line) not in others),
     )
     return [note for note in render_warnings_and_notes(shown).splitlines() if note]
@@ -144,6 +147,7 @@ def _resolve_service_name(name: str, lines: Sequence[LedgerLine]) -> str:
         return ""
     service = qualify_service_name(name)
     known = {line.subject for line in lines if line.event.startswith("service.")}
+    known = set(map(get_outage_subject, known))
     if service not in known:
         there = ", ".join(sorted(known)) or "none"
         raise RefusedError(

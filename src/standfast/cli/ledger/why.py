@@ -16,13 +16,14 @@ from standfast.cli.ledger.query_context import (
     load_all_service_facts,
     load_service_facts,
     make_query_context,
-    require_known_service,
+    resolve_instances,
     resolve_node_name,
 )
 from standfast.cli.ledger.times import TimeError, format_local_time
 from standfast.cli.services.clustat_text import join_printable_lines, replace_unprintable
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
+from standfast.conf.instances import get_configured_name, is_copy, make_copy_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.ledger.line_fields import get_service_node
@@ -74,6 +75,7 @@ class ServiceExplanation(Struct, frozen=True, kw_only=True):
     steps: tuple[CauseChainEvent, ...]
     not_on: tuple[AlternativeNode, ...]
     notes: tuple[str, ...]
+    instances: dict[str, str] = {}  # for a clone: a sentence about each primary and copy
 
 
 @Command(
@@ -106,9 +108,13 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
         else:
             service = qualify_service_name(args.service)
             known = load_service_facts(ask, here, service, args.at)
-            require_known_service(known, service)
+            instances = resolve_instances(known, service)
             node = resolve_node_name(known, args.node) if args.subcommand == "why-not" else None
-            found = explain_service(ask, known, service)
+            found = (
+                explain_service(ask, known, service)
+                if instances == [service]
+                else explain_clone(ask, known, service, instances)
+            )
             found = replace(found, not_on=tuple(one for one in found.not_on if node in (None, one.node)))
             text = render_explanation(found) if node is None else render_why_not(found, node)
     except (TimeError, QueryError, UnreachableError) as error:
@@ -180,9 +186,35 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
     )
 
 
+def explain_clone(
+    ask: DaemonRequestSender, known: FactsAtTime, name: str, instances: Sequence[str]
+) -> ServiceExplanation:
+    """Return the answer for a clone. Its causes and other nodes are those of the primary role, if it has one."""
+    sentences = summarize_services(known)
+    own = {one: sentences[one] for one in instances if one in sentences}
+    found = explain_service(ask, known, next(iter(own), name))
+    if is_copy(found.service.name):
+        found = replace(found, causes=(), steps=(), not_on=())
+    clone = next((one for one in (known.status.clones if known.status else ()) if one.name == name), None)
+    if clone is None:
+        return replace(
+            found, sentence=f"{name} was a clone at {format_local_time(found.at_ms)}", instances=own
+        )
+    return replace(
+        found,
+        service=clone,
+        sentence=f"{name} is {clone.state}: {clone.because}",
+        not_on=tuple(
+            one for one in found.not_on if one.node in clone.copies and one.node not in clone.primaries
+        ),
+        instances=own,
+    )
+
+
 def render_explanation(found: ServiceExplanation) -> str:
     """Format the summary, the chain of causes, and a line for each other node."""
     lines = [found.sentence, *([found.service.remark] if found.service.remark else [])]
+    lines += [f"  {sentence}" for sentence in found.instances.values()]
     if found.steps:
         lines += [
             "",
@@ -192,7 +224,10 @@ def render_explanation(found: ServiceExplanation) -> str:
     if not found.steps:
         text += render_history(control.History(found.causes))
     own = found.service.because  # already in the summary
-    places = [f"  not on {place.node}: {place.because}" for place in found.not_on if place.because != own]
+    where = "primary on" if found.instances else "on"
+    places = [
+        f"  not {where} {place.node}: {place.because}" for place in found.not_on if place.because != own
+    ]
     return text + "".join(f"{replace_unprintable(line)}\n" for line in (["", *places] if places else []))
 
 
@@ -200,6 +235,10 @@ def render_why_not(found: ServiceExplanation, node: str) -> str:
     """Return why the service is not on this node, or that it is."""
     place = next((place for place in found.not_on if place.node == node), None)
     verb = "was" if found.is_past else "is"
+    if found.instances:
+        copy = found.instances.get(make_copy_name(get_configured_name(found.service.name), node))
+        role = found.sentence if place is None else f"it {verb} not the primary: {place.because}"
+        return join_printable_lines([copy or f"no copy is recorded on {node}", role])
     text = found.sentence if place is None else f"{found.service.name} {verb} not on {node}: {place.because}"
     return f"{replace_unprintable(text)}\n"
 

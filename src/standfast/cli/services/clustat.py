@@ -43,12 +43,12 @@ from standfast.wire.control import (
     LINE_BYTES_MAX,
     GetStatus,
     NodeStatus,
-    ServiceStatus,
     Status,
     encode_call,
     read_answer_fields,
 )
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.status_rows import list_all_rows, sort_by_service
 
 PROGRAM = "clustat"
 COLUMNS = 80  # where standard output is no terminal
@@ -278,7 +278,7 @@ def _show_all(
     chosen: _Options, status: Status, out: TextIO, screen: DisplayEnvironment, *, ages: Ages
 ) -> None:
     members = _sort_members(status.nodes)
-    services = None if status.services is None else _sort_services(status.services)
+    services = None if status.services is None else sort_by_service(status.services)
     if "-x" in chosen.letters:
         groups = "" if services is None else render_groups(services, ages)
         out.write(render_document(render_cluster(status), render_nodes(members, ages), groups))
@@ -316,27 +316,22 @@ def _show_service(
             out.write(render_document())
         return NOT_FOUND
     name = chosen.service
-    found = [service for service in status.services if service.name == name]
+    found = sort_by_service(row for row in status.services if name in (row.name, row.service))
     if "-x" in chosen.letters:
         out.write(render_document(render_groups(found, ages)))
     elif found:
         long = "-l" in chosen.letters
         out.write(render_service_blocks(found) if long else render_services(found, columns=screen.columns()))
     if not found:
-        known = ", ".join(service.name for service in _sort_services(status.services))
+        known = ", ".join(service.name for service in sort_by_service(status.services))
         err.write(f'{PROGRAM}: no service "{name}"; known services: {known or "none"}\n')
         return NOT_FOUND
-    return get_service_exit_status(found[0])
+    return get_service_exit_status(next(row for row in list_all_rows(status) if row.name == name))
 
 
 def _sort_members(members: Sequence[NodeStatus]) -> list[NodeStatus]:
     """The configured ones by node id, then the others."""
     return sorted(members, key=lambda m: (m.estranged, m.nodeid))
-
-
-def _sort_services(services: Sequence[ServiceStatus]) -> list[ServiceStatus]:
-    """By name, in byte order."""
-    return sorted(services, key=lambda s: s.name.encode("utf-8", "surrogatepass"))
 
 
 def _describe_connection_error(error: UnreachableError) -> str:

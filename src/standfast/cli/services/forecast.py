@@ -99,7 +99,7 @@ def _describe_outcome(fate: ServiceForecast) -> str:
 
 def _describe_destination(fate: ServiceForecast) -> str:
     if fate.target is None:
-        return f"down: {fate.because}"
+        return f"{'stops' if fate.is_redundant else 'down'}: {fate.because}"
     return f"restarts on {fate.target}" if fate.target == fate.source else f"-> {fate.target}"
 
 

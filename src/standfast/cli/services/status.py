@@ -1,6 +1,7 @@
-"""standfast status: prints clustat's output, followed by shared storage and any unexpected conditions and their causes."""
+"""standfast status: prints clustat's output, followed by clones, attributes, storage and unexpected conditions."""
 
 from collections.abc import Callable, Sequence
+from shlex import quote
 from typing import TextIO
 
 from standfast.cli.services import clustat
@@ -8,6 +9,7 @@ from standfast.cli.services.clustat_text import join_printable_lines
 from standfast.command_line.declaration import Argument, Command, Invocation, load_command
 from standfast.linux.control_client import parse_status
 from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status
+from standfast.wire.status_rows import collect_node_attributes, list_notable_rows
 from standfast.wire.storage_overview import describe_locks, group_storage_items
 
 _LIFETIMES = {PERMANENT: "permanently", UNTIL_FULL_STOP: "until the whole cluster is stopped"}
@@ -50,8 +52,25 @@ def main(
     status = clustat.main(argv, ask_once, out, err, screen)
     if status == 0:
         answer = parse_status(lines[-1])
-        out.write(render_storage_summary(answer) + render_warnings_and_notes(answer))
+        out.write(
+            render_clones_and_attributes(answer)
+            + render_storage_summary(answer)
+            + render_warnings_and_notes(answer)
+        )
     return status
+
+
+def render_clones_and_attributes(status: Status) -> str:
+    """Return a line for each clone and for each node that has attributes, or "" if there are none."""
+    clones = [(one.name, "disabled" if one.state == "disabled" else one.because) for one in status.clones]
+    attributes = [
+        (node.name, " ".join(f"{name}={quote(value)}" for name, value in values.items()))
+        for node in status.nodes
+        if (values := collect_node_attributes(status, node.name))
+    ]
+    return _render_table(status, ("Clone", "State"), clones) + _render_table(
+        status, ("Node", "Attributes"), attributes
+    )
 
 
 def render_storage_summary(status: Status) -> str:
@@ -68,9 +87,13 @@ def render_storage_summary(status: Status) -> str:
     ]
     if status.locks is not None:
         rows.append(("application locks", describe_locks(status.locks)))
+    return _render_table(status, ("Storage", "State"), rows)
+
+
+def _render_table(status: Status, titles: tuple[str, str], rows: Sequence[tuple[str, str]]) -> str:
     if not rows:
         return ""
-    rows[:0] = ("Storage", "State"), ("-------", "-----")
+    rows = [titles, ("-" * len(titles[0]), "-" * len(titles[1])), *rows]
     width = max(len(title) for title, _ in rows)
     table = join_printable_lines([f" {title:{width}}  {text}" for title, text in rows])
     return f"\n{table}" if status.services else f"{table}\n"
@@ -89,7 +112,7 @@ def render_warnings_and_notes(status: Status) -> str:
     ]
     notes += [
         f"{service.name}: {note}"
-        for service in status.services or []
+        for service in list_notable_rows(status)
         for note in (*_list_service_notes(service, status.time_s), service.remark)
         if note
     ]

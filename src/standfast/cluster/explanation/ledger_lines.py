@@ -16,17 +16,28 @@ from standfast.cluster.explanation.why_not_chosen import explain_rejected_nodes
 from standfast.cluster.proposal import ActivateConfig, Kill, Override, SetDrained, SetLock
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.timers import DetectionDelay
+from standfast.conf.policy_model import Constraint
 from standfast.ids import NodeId, ServiceName
 from standfast.ledger.line_fields import extract_stop_reason
 from standfast.services import proposal as service_proposal
+from standfast.services.constraints import describe_target
+from standfast.services.dependencies import (
+    Dependency,
+    build_dependency_graph,
+    is_available,
+    iter_dependencies,
+)
 from standfast.services.proposal import get_parent_request
 from standfast.services.record import Goal, ServiceRecord, ServiceState, get_migration_target
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine, RejectedNode
 from standfast.wire.operations import Code
 from standfast.wire.reason_encoding import encode_reason
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import Reason, ReasonCode
 
 _SUCCESS_CODES = frozenset({Code.SUCCESS, Code.WARNING})
+_RULE_REASONS = frozenset(
+    {ReasonCode.DEPENDENCY_DOWN, ReasonCode.MUST_LEAVE, ReasonCode.PREFERRED_NODE, ReasonCode.SURPLUS_COPY}
+)
 _AFTER_FAILURE = frozenset({ServiceState.RECOVERABLE, ServiceState.RECOVERING})
 
 _REPLICATED_EVENTS = frozenset(
@@ -270,19 +281,46 @@ def _find_service_cause(old: ServiceRecord, new: ServiceRecord, applied: Applied
         return Cause(CauseKind.NODE, before.name_of(old.owner))
     if intent is None or applied.fact is not None or intent.tried or old.state in _AFTER_FAILURE:
         return None
+    reason = extract_stop_reason(new.because)
+    if reason.code in _RULE_REASONS:
+        return _find_rule_cause(new, reason, after)
     match intent.goal:
         case Goal.RELOCATE | Goal.MIGRATE if intent.origin is not None:
             return Cause(CauseKind.NODE, after.name_of(intent.origin))
         case Goal.FAILBACK if intent.target is not None:
             return Cause(CauseKind.NODE, after.name_of(intent.target))
-        case Goal.RECONFIGURE if (
-            reason := extract_stop_reason(new.because)
-        ).code is ReasonCode.DEPENDENCY_DOWN:
-            return Cause(CauseKind.SERVICE, str(reason.arguments["service"]))
         case Goal.RECONFIGURE | Goal.REMOVE:
             return Cause(CauseKind.CONFIG, str(after.config.config_version))
         case _:
             return None
+
+
+def _find_rule_cause(record: ServiceRecord, reason: Reason, state: ClusterState) -> Cause | None:
+    """Return the instance that made a dependent or follower stop, or None if the reason itself is the root cause."""
+    inner = reason.arguments.get("reason")
+    if isinstance(inner, Reason) and inner.code is ReasonCode.NEEDS_COLOCATION:
+        reason = inner
+    graph = build_dependency_graph(state.config, ())
+    service, text = graph.services.get(record.name), reason.arguments.get("service")
+    if service is None or text is None:
+        return None
+    rules: list[Dependency | Constraint] = [one for one in iter_dependencies(service) if str(one) == text]
+    rules += [one for one in service.rules if isinstance(one, Constraint) and describe_target(one) == text]
+    names = [name for rule in rules for name in graph.targets.list_instances(rule.service, rule.role)]
+    origin = record.last_owner if record.intent is None else record.intent.origin
+    is_local = any(isinstance(rule, Dependency) and rule.is_local for rule in rules) or reason is inner
+    found = max(
+        filter(None, map(state.service, names)),
+        key=lambda other: (
+            not is_available(other),
+            is_local and origin in (other.owner, other.last_owner),
+            other.transition_s,
+        ),
+        default=None,
+    )
+    if found is not None and found.interrupted:
+        return Cause(CauseKind.CONFIG, str(state.config.config_version))
+    return None if found is None else Cause(CauseKind.SERVICE, found.name)
 
 
 def _has_node_departed(nodeid: NodeId, before: ClusterState, after: ClusterState) -> bool:

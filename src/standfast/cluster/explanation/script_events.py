@@ -5,9 +5,10 @@ from collections.abc import Callable
 from msgspec import Struct
 
 from standfast.cluster.state import ClusterState
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import EventScript
 from standfast.conf.values import read_flag
-from standfast.ids import BootId, NodeId
+from standfast.ids import BootId, NodeId, ServiceName
 from standfast.services.sorted_records import find_changed_records
 
 
@@ -74,8 +75,9 @@ def matches_script_filter(script: EventScript, event: ScriptEvent, me: str) -> b
     else:
         if script.kind == "node":
             return False
+        names = event.service_name, get_configured_name(ServiceName(event.service_name))
         wanted = {
-            "service": lambda text: text in (event.service_name, event.service_name.partition(":")[2]),
+            "service": lambda text: any(text in (name, name.partition(":")[2]) for name in names),
             "service_state": lambda text: text.lower() == event.service_state,
             "service_owner": lambda text: text.lower() == event.service_owner.lower(),
         }

@@ -1,6 +1,7 @@
 """Builds the status that clustat shows from one node's view of the cluster."""
 
 from standfast.cluster.attributes.values import list_attributes
+from standfast.cluster.explanation.clone_status import add_clone_status
 from standfast.cluster.explanation.cman_status import (
     Addresses,
     build_cman_node_row,
@@ -34,7 +35,7 @@ from standfast.ids import NodeId
 from standfast.services.handover import may_run_removed_resources
 from standfast.services.record import ServiceRecord, get_migration_target
 from standfast.services.scheduler_context import SchedulerContext
-from standfast.wire.control import NodeStatus, ServiceStatus, Status
+from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
 
 
 def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses, clients: int) -> Status:
@@ -55,6 +56,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         victims = state.fence.victims
         fencing = tuple(describe_victim(v, state, time_s, is_decided=not unavailable) for v in victims)
     services = None
+    clones: tuple[CloneStatus, ...] = ()
     if state is not None and not unavailable:
         now_ms = state.now_ms + max(0, time_s - state.wall_s) * 1000
         context = build_scheduler_context(state, now_ms)
@@ -69,6 +71,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
             )
             for record in state.services
         )
+        services, clones = add_clone_status(services, context.placement)
     required = Requirement(0) if state is None else find_required_feature_level(state)
     health = list_health_warnings(node)
     return Status(
@@ -81,6 +84,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         local=me.nodeid,
         nodes=_build_node_statuses(node, config, addresses, time_s),
         services=services,
+        clones=clones,
         unavailable=unavailable,
         fencing=fencing,
         alarms=() if state is None else _list_fence_alarms(state, time_s),

@@ -42,7 +42,7 @@ def explain_rejected_nodes(
                 or _explain_rejection(node.nodeid, choice, context.placement),
             )
             for node in state.config.nodes
-            if node.nodeid != owner
+            if node.nodeid != owner and record.pinned_to is None
         )
         placed = replace(record, state=ServiceState.STARTING, owner=owner)
         context = replace(context, placement=placement.add_planned_placement(context.placement, placed))

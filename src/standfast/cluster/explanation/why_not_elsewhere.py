@@ -22,7 +22,7 @@ from standfast.services.placement import (
     explain_harm,
     explain_ranking,
     find_failback_node,
-    is_dependency_met,
+    find_unmet_dependency,
     list_preferred_nodes,
 )
 from standfast.services.record import ServiceRecord, ServiceState, get_migration_target
@@ -40,7 +40,7 @@ def explain_other_nodes(state: ClusterState, name: ServiceName, now_ms: int) -> 
     here = get_migration_target(record) or record.owner
     found: list[AlternativeNode] = []
     for node in state.config.nodes:
-        if node.nodeid == here:
+        if node.nodeid == here or record.pinned_to not in (None, node.nodeid):
             continue
         because = describe_node_unavailability(node.nodeid, state, context)
         if because and state.member(node.nodeid) is None and state.fence.victim(node.nodeid) is None:
@@ -83,8 +83,8 @@ def _explain_not_running(record: ServiceRecord, service: Service, context: Sched
         return "it could run there, but is disabled"
     if context.locked:
         return "it could run there, but the services are locked; unlock them with: clusvcadm -u"
-    if not is_dependency_met(service, context.placement):
-        return f"it could run there once its dependency {service.depend} is started"
+    if dependency := find_unmet_dependency(service, context.placement):
+        return f"it could run there once its dependency {dependency} is started"
     why = explain_stopped_service(record, context) or record.because
     return f"it could run there, but is {record.state.value}{f': {why}' if why else ''}"
 

@@ -1,15 +1,24 @@
 """Turns the forecast for a new configuration into a plan that describes the effect on each service."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 
 from msgspec.structs import replace
 
 from standfast.cluster.explanation.service_reason import describe_handover_wait
-from standfast.cluster.forecast.planned_actions import Action, PlannedAction, group_by_service
+from standfast.cluster.forecast.planned_actions import (
+    RESOURCES_CHANGED,
+    Action,
+    PlannedAction,
+    group_by_service,
+)
 from standfast.cluster.forecast.request_forecast import RequestForecast
 from standfast.cluster.state import ClusterState
+from standfast.conf.instances import get_configured_name, get_copy_node, is_copy
+from standfast.ids import ServiceName
+from standfast.services.dependencies import build_dependency_graph, iter_dependencies
 from standfast.services.handover import Handovers
+from standfast.services.instance_index import index_instances
 from standfast.services.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.sorted_records import find_by_name
 from standfast.wire.config_plan import Dependent, Plan, ServicePlan
@@ -20,6 +29,12 @@ NAMES_SHOWN = 5  # the most service names listed in one sentence
 def build_config_plan(state: ClusterState, forecast: RequestForecast, *, version: int) -> Plan:
     """Build the plan from a forecast and the state it was made from. The caller adds the texts about the file itself."""
     services = tuple(_plan_services(state, forecast))
+    affected_services = {
+        get_configured_name(ServiceName(one.service)) for one in services if one.what != "tell"
+    }
+    services = tuple(
+        replace(one, order=_describe_order(one, forecast.after, affected_services)) for one in services
+    )
     moved = {planned.service for planned in services}
     running = [r.name for r in state.services if r.state is ServiceState.STARTED]
     kept = [name for name in running if name not in moved and name not in forecast.in_transition]
@@ -36,18 +51,40 @@ def build_config_plan(state: ClusterState, forecast: RequestForecast, *, version
     )
 
 
+def _describe_order(plan: ServicePlan, after: ClusterState, affected: Collection[ServiceName]) -> str:
+    """Return why an action is not concurrent with those on the other `affected` services, or ""."""
+    service = index_instances(after.config).get(ServiceName(plan.service))
+    if service is None or not plan.after:
+        return ""
+    if (
+        service.clone
+        and is_copy(plan.service)
+        and (service.clone.ordered or plan.because == RESOURCES_CHANGED)
+    ):
+        return "one copy at a time"
+    if plan.what not in {"start", "restart", "relocate"}:
+        return ""
+    earlier = [str(one) for one in iter_dependencies(service) if one.service in affected]
+    return f"starts after {_abbreviate_names(earlier)}" if earlier else ""
+
+
 def _map_interrupted_dependencies(after: ClusterState, plans: Sequence[ServicePlan]) -> dict[str, str]:
     """Map each service that is not interrupted itself to an interrupted one that it depends on."""
-    children: dict[str | None, list[str]] = {}
-    for service in after.config.rm.services:
-        children.setdefault(service.depend, []).append(service.name)
+    children: dict[str, list[str]] = {
+        name: [dependent for dependent, dependency in edges if dependency.is_local or not is_copy(name)]
+        for name, edges in build_dependency_graph(after.config, ()).dependents.items()
+    }
     interrupted = {plan.service for plan in plans if plan.outage_ms != 0}
     found: dict[str, str] = {}
     pending = sorted(interrupted)
     while pending:
         parent = pending.pop()
         for name in children.pop(parent, ()):
-            if name not in interrupted:
+            record, node = after.service(name), get_copy_node(parent)
+            is_affected = node is None or bool(
+                record and record.owner and after.name_of(record.owner) == node
+            )
+            if is_affected and name not in interrupted:
                 found[name] = found.get(parent, parent)
                 pending.append(name)
     return found
@@ -150,7 +187,8 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast) -> Iterat
     for nodeid, name in sorted(new.items()):
         if nodeid not in old:
             yield f"copy the new cluster.conf and the key to {name}, then start it there: standfast up"
-    added = [r.name for r in forecast.after.services if state.service(r.name) is None]
+    existing = {get_configured_name(record.name) for record in state.services}
+    added = sorted({get_configured_name(record.name) for record in forecast.after.services} - existing)
     if added := [name for name in added if not is_guest(name)]:  # guests keep running
         yield (
             f"make sure that nobody uses {_abbreviate_names(added)} yet: an instance that was started manually or at "

@@ -17,12 +17,16 @@ from standfast.cluster.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.fencing.fence_option_names import normalize_option_name
 from standfast.conf.fencing.race import has_delay
+from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.messaging import QuorumDisk
+from standfast.conf.policy_model import Role
 from standfast.fencing.device_checks import has_only_bmc_fencing
 from standfast.fencing.two_node_race import compute_head_start_ms
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.disk_election import rank_partition
 from standfast.membership.quorum_after_failure import would_be_quorate
+from standfast.services.dependencies import iter_dependencies
+from standfast.services.placement import get_counts
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.wire.forecast import FailureForecast, FailureKind, Forecasts, ServiceForecast
@@ -181,10 +185,14 @@ def _list_service_outcomes(
     fence_forecast: FencingForecast,
     missed_ms: int,
 ) -> Iterator[ServiceForecast]:
-    """Yield the outcome for each running service that a node's loss affects, sorted by name."""
+    """Yield the outcome for each running service that a node's loss affects, in start order if there is one."""
     context = build_scheduler_context(dry_run.state, dry_run.now_ms)
     touched = {action.service for action in dry_run.actions}
-    for before in first.state.services:
+    records = list(first.state.services)
+    if any(one.depend or one.rules for one in context.placement.services.values()):
+        order = {action.service: number for number, action in enumerate(dry_run.actions)}
+        records.sort(key=lambda record: order.get(record.name, -1))
+    for before in records:
         after = dry_run.state.service(before.name)
         if before.owner is None or after is None or not (before.owner == lost or before.name in touched):
             continue
@@ -195,11 +203,13 @@ def _list_service_outcomes(
                 service=before.name,
                 source=source,
                 target=dry_run.state.name_of(after.owner),
-                after_ms=dry_run.started_ms.get(before.name, first.now_ms)
-                - first.now_ms
-                + (missed_ms if by_fencing else 0),
-                is_bound=not before.start_ms or (by_fencing and not fence_forecast.is_known),
-                because="" if by_fencing else _explain_interruption(dry_run.state, after),
+                after_ms=dry_run.started_ms.get(before.name, first.now_ms) - first.now_ms + missed_ms,
+                is_bound=not before.start_ms or not fence_forecast.is_known,
+                because="" if by_fencing else _explain_interruption(after, context, touched),
+            )
+        elif survivors := _describe_survivors(before, first, dry_run, context):
+            yield ServiceForecast(
+                service=before.name, source=source, target=None, because=survivors, is_redundant=True
             )
         else:
             because = _explain_outage(
@@ -208,9 +218,31 @@ def _list_service_outcomes(
             yield ServiceForecast(service=before.name, source=source, target=None, because=because)
 
 
-def _explain_interruption(state: ClusterState, record: ServiceRecord) -> str:
-    depend = next((s.depend for s in state.config.rm.services if s.name == record.name), None)
-    return str(record.because) if depend is None else f"it depends on {depend}"
+def _describe_survivors(
+    lost: ServiceRecord, first: DryRunCluster, dry_run: DryRunCluster, context: SchedulerContext
+) -> str:
+    """Return where the other copies or primaries of the same clone run after a failure, or "" if none does."""
+    targets, clone = get_counts(context.placement).targets, get_configured_name(lost.name)
+    role = Role.PRIMARY if is_primary(lost.name) else Role.ANY
+    before, after = (targets.find_started_nodes(run.state.service, clone, role) for run in (first, dry_run))
+    nodes = [
+        dry_run.state.name_of(n) + ("" if n in before else " (new)")
+        for n in sorted(after)
+        if n in dry_run.works
+    ]
+    return f"other {'copies' if role is Role.ANY else 'primaries'} run on {', '.join(nodes)}" if nodes else ""
+
+
+def _explain_interruption(
+    record: ServiceRecord, context: SchedulerContext, touched: Collection[ServiceName]
+) -> str:
+    service, targets = context.placement.services.get(record.name), get_counts(context.placement).targets
+    for dependency in iter_dependencies(service) if service else ():
+        if dependency.is_hard and any(
+            name in touched for name in targets.list_watched(dependency.service, dependency.role)
+        ):
+            return f"it depends on {dependency}"
+    return str(record.because)
 
 
 def _explain_outage(
@@ -374,6 +406,8 @@ def _forecast_qdevice_failure(state: ClusterState, members: tuple[NodeId, ...]) 
 
 def _rank_severity(failure: FailureForecast) -> tuple[int, int, int, int]:
     """Return a sort key: services or disks left down, services interrupted, longest outage, then services at risk."""
-    down = sum(outcome.target is None for outcome in failure.fates) + (failure.kind is FailureKind.DATA_DISK)
+    down = sum(outcome.target is None and not outcome.is_redundant for outcome in failure.fates) + (
+        failure.kind is FailureKind.DATA_DISK
+    )
     longest_ms = max((outcome.after_ms for outcome in failure.fates), default=0)
     return -down, -len(failure.fates), -longest_ms, -len(failure.exposed)

@@ -4,12 +4,15 @@ No running cluster is contacted. `standfast place` shows the result.
 """
 
 from collections.abc import Collection, Mapping
+from functools import reduce
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster import apply as folding
+from standfast.cluster.attributes.facts import write_attribute
 from standfast.cluster.entry import Inventory, Joiner, Snapshot
+from standfast.cluster.forecast.assumed_attributes import list_assumed_attributes
 from standfast.cluster.forecast.dry_run import ROUNDS_MAX, DryRunCluster
 from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.scheduler_input import build_scheduler_context
@@ -22,14 +25,20 @@ from standfast.membership.votes import build_vote_table
 from standfast.services.occupancy import Occupancy
 from standfast.services.placement import (
     PlacementContext,
+    PlacementReason,
     Score,
+    build_constraints,
     compute_occupancy,
     describe_verdict,
     evaluate_nodes,
-    is_dependency_met,
+    explain_ranking,
+    find_unmet_dependency,
     rank_candidate_nodes,
 )
 from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.waiting import explain_stopped_service
+from standfast.wire.attributes import NodeAttribute
 
 NO_FENCE_DELAYS = FenceDaemon(post_join_delay_s=0, post_fail_delay_s=0)
 VIEW = 1
@@ -66,17 +75,21 @@ def forecast_placement(
     online: Collection[NodeId],
     running: Mapping[ServiceName, NodeId],
     decisions_max: int = ROUNDS_MAX,
+    *,
     unstartable: Collection[ServiceName] = (),
+    attributes: Collection[NodeAttribute] = (),
 ) -> PlacementForecast:
     """Predict the placement of all services. `running` maps the services that are already started to their nodes.
 
     A service on an offline node fails over after that node is fenced. `unstartable` services fail to start on every
-    node. `decisions_max` is passed to `DryRunCluster` and affects only the running time.
+    node. `decisions_max` is passed to `DryRunCluster` and affects only the running time. `attributes` override the static
+    and the assumed ones.
     """
     all_nodes = tuple(sorted(node.nodeid for node in cluster.nodes))
     ballot = apply_quorum_event(Ballot(table=build_vote_table(cluster)), MembersChanged(all_nodes))
     quorate = would_be_quorate(cluster, ballot, online)
     before = _build_initial_state(replace(cluster, fence_daemon=NO_FENCE_DELAYS), all_nodes, ballot, running)
+    before = reduce(write_attribute, (*list_assumed_attributes(cluster, attributes), *attributes), before)
     dry_run = DryRunCluster(
         before, fence_ms=lambda _victim: 0, decisions_max=decisions_max, unloadable=unstartable
     )
@@ -86,7 +99,8 @@ def forecast_placement(
     context = _build_placement_inputs(
         replace(build_scheduler_context(before, 0).placement, online=tuple(sorted(online)))
     )
-    later = _build_placement_inputs(build_scheduler_context(dry_run.state, dry_run.now_ms).placement)
+    final = build_scheduler_context(dry_run.state, dry_run.now_ms)
+    later = _build_placement_inputs(final.placement)
     after = (
         {
             record.name: record
@@ -98,7 +112,10 @@ def forecast_placement(
     )
     return PlacementForecast(
         quorate,
-        tuple(_build_placement(record, after.get(record.name), context, later) for record in before.services),
+        tuple(
+            _build_placement(record, after.get(record.name), context, later, final)
+            for record in before.services
+        ),
     )
 
 
@@ -142,7 +159,11 @@ def _build_placement_inputs(context: PlacementContext) -> _PlacementInputs:
 
 
 def _build_placement(
-    record: ServiceRecord, after: ServiceRecord | None, now: _PlacementInputs, later: _PlacementInputs
+    record: ServiceRecord,
+    after: ServiceRecord | None,
+    now: _PlacementInputs,
+    later: _PlacementInputs,
+    final: SchedulerContext,
 ) -> Placement:
     """Return a service's final placement or, if it was not started, the node on which it would start."""
     service, view = now.placement.services[record.name], now
@@ -151,12 +172,28 @@ def _build_placement(
         target = after.owner
     elif after is not None:
         target, view = next(iter(rank_candidate_nodes(service, after, later.placement)), None), later
+    if after is not None and build_constraints(record.name, now.placement) is not None:
+        record, view = after, later  # its rules refer to where the other services end up
+    nodes = view.placement.names if record.pinned_to is None else (record.pinned_to,)
+    verdicts = {v.nodeid: v for v in evaluate_nodes(service, record, view.placement, nodes)}
+    rows = {}
+    for nodeid, verdict in verdicts.items():
+        ranking = (
+            "" if target is None else explain_ranking(service, verdict, verdicts[target], view.placement)
+        )
+        text = ranking or describe_verdict(service, verdict, lambda: view.occupied)
+        if verdict.reason is PlacementReason.NO_DOMAIN and not ranking and (service.rules or service.demand):
+            text = "the node meets all requirements"
+        rows[nodeid] = NodeSuitability(min(verdict.score, Score.BETTER) if ranking else verdict.score, text)
+    if after is not None and target is not None and record.pinned_to and after.state is ServiceState.STOPPED:
+        rows[target], target = (
+            replace(rows[target], because=explain_stopped_service(after, final) or str(after.because)),
+            None,
+        )
+    dependency = find_unmet_dependency(service, now.placement)
     return Placement(
         service=record.name,
-        verdicts={
-            v.nodeid: NodeSuitability(v.score, describe_verdict(service, v, lambda: view.occupied))
-            for v in evaluate_nodes(service, record, view.placement, view.placement.names)
-        },
+        verdicts=rows,
         target=target,
-        waits_for=None if is_dependency_met(service, now.placement) else service.depend,
+        waits_for=None if dependency is None else dependency.service,
     )

@@ -12,6 +12,8 @@ from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.services.record import ServiceRecord
 from standfast.services.tasks import ChangeService, MigrateService, ReleaseService, StartService, StopService
 
+RESOURCES_CHANGED = "its resource definitions have changed"
+
 Trees = Mapping[ServiceName, ResourceNode]
 
 PlannableTask = StartService | ChangeService | StopService | MigrateService | ReleaseService
@@ -81,7 +83,7 @@ def build_change_action(
         nodeid=nodeid,
         service=service,
         action=Action.CHANGE,
-        because="its resource definitions have changed",
+        because=RESOURCES_CHANGED,
         stops=_format_resource_names(old, delta.stop),
         starts=_format_resource_names(new, delta.start),
         reconfigures=_format_resource_names(new, delta.reconfig),

@@ -16,8 +16,9 @@ from standfast.cluster.replication import log
 from standfast.cluster.replication.initial_state import create_service_records
 from standfast.cluster.replication.replica import Session, cluster_now_ms, get_coordinator
 from standfast.cluster.state import ClusterState
-from standfast.conf.model import Cluster
-from standfast.ids import NodeId
+from standfast.conf.model import Cluster, Service
+from standfast.conf.policy_model import Constraint
+from standfast.ids import NodeId, ServiceName
 from standfast.membership.quorum import Ballot, MembersChanged, apply_quorum_event
 from standfast.membership.votes import VoteTable, allows_minority_quorum, build_vote_table
 from standfast.services.proposal import Answer, FinishOperation
@@ -98,6 +99,11 @@ def list_unreplayable_config_diffs(recorded: Cluster, other: Cluster) -> tuple[s
     names, others = ({s.name for s in config.rm.services} for config in (recorded, other))
     lines.extend(f"{name} is not in the recording and is ignored" for name in sorted(others - names))
     lines.extend(f"{name} is only in the recording and is left unchanged" for name in sorted(names - others))
+    changed = names & others - _index_replayable_services(recorded, other).keys()
+    lines.extend(
+        f"{name} needs instances that are not in the recording and is left unchanged"
+        for name in sorted(changed)
+    )
     nodes, new = ({node.name.lower() for node in config.nodes} for config in (recorded, other))
     lines.extend(f"{name} is not in the recording and is ignored" for name in sorted(new - nodes))
     lines.extend(f"{name} is only in the recording and is left unchanged" for name in sorted(nodes - new))
@@ -175,9 +181,24 @@ def _reset_alternative(
     return replace(alternative, state=other, deciding_ms=None)
 
 
+def _index_replayable_services(recorded: Cluster, other: Cluster) -> dict[ServiceName, Service]:
+    """Return the alternative's services whose instances, and those that their rules name, are in the recording."""
+    shapes = {one.name: one.clone and one.clone.primaries for one in recorded.rm.services}
+    same = {
+        one.name: one
+        for one in other.rm.services
+        if shapes.get(one.name, -1) == (one.clone and one.clone.primaries)
+    }
+    return {
+        name: one
+        for name, one in same.items()
+        if all(rule.service in same for rule in one.rules if isinstance(rule, Constraint))
+    }
+
+
 def _overlay_alternative_config(recorded: Cluster, other: Cluster) -> Cluster:
     """Return the recorded configuration with the alternative's settings for the nodes and services that both define."""
-    services = {service.name: service for service in other.rm.services}
+    services = _index_replayable_services(recorded, other)
     nodes = {node.name.lower(): node for node in other.nodes}
     return replace(
         recorded,
@@ -185,7 +206,13 @@ def _overlay_alternative_config(recorded: Cluster, other: Cluster) -> Cluster:
         expected_votes=other.expected_votes,
         fence_daemon=other.fence_daemon,
         nodes=tuple(
-            replace(node, methods=known.methods, votes=known.votes)
+            replace(
+                node,
+                methods=known.methods,
+                votes=known.votes,
+                attributes=known.attributes,
+                capacity=known.capacity,
+            )
             if (known := nodes.get(node.name.lower())) is not None
             else node
             for node in recorded.nodes

@@ -5,9 +5,10 @@ from collections.abc import Collection
 from msgspec import Struct
 
 from standfast.cluster.configuration.plan_staleness import compute_plan_fingerprint
+from standfast.cluster.forecast.assumed_attributes import assume_new_attributes
 from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.planned_actions import PlannedAction, Trees
-from standfast.cluster.state import ClusterState, OperatorRequest
+from standfast.cluster.state import ClusterState, ConfigRequest, OperatorRequest
 from standfast.ids import ServiceName
 from standfast.services.record import ServiceRecord
 from standfast.wire.operations import Code
@@ -41,7 +42,12 @@ def forecast_request(
     """
     first = DryRunCluster(state)
     first.run()
-    dry_run = DryRunCluster(first.state, first.works, old=old, new=new, unloadable=unloadable)
+    start = (
+        assume_new_attributes(first.state, request.cluster)
+        if isinstance(request, ConfigRequest)
+        else first.state
+    )
+    dry_run = DryRunCluster(start, first.works, old=old, new=new, unloadable=unloadable)
     dry_run.submit_request(request)
     dry_run.run()
     outcome = next((o for o in dry_run.state.outcomes if o.request == request.id), None)

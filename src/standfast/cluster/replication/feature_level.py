@@ -21,7 +21,7 @@ from standfast.cluster.store.durable_store import ATTRIBUTE, DISABLED, ENABLED, 
 from standfast.conf.fencing.self_fencing import uses_self_fencing
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
-from standfast.conf.policy_model import OnFail
+from standfast.conf.policy_build import describe_policy_use
 from standfast.ids import ServiceName
 from standfast.services.handover import Handovers
 from standfast.services.instance_index import (
@@ -102,13 +102,8 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
         yield Requirement(STORAGE_SINCE, "cluster.conf imports iSCSI disks")
     if config.storage:
         yield Requirement(STORAGE_SINCE, f"cluster.conf enables {', '.join(config.storage)}")
-    if any(
-        one.clone or one.rules or one.demand or one.on_fail is not OnFail.RECOVER
-        for one in config.rm.services
-    ):
-        yield Requirement(CLONES_SINCE, "cluster.conf uses clones, constraints or on_fail")
-    if config.rm.checks or any(node.attributes or node.capacity for node in config.nodes):
-        yield Requirement(CLONES_SINCE, "cluster.conf uses node attributes, capacity or health checks")
+    if used := describe_policy_use(config):
+        yield Requirement(CLONES_SINCE, f"cluster.conf uses {used}")
 
 
 def _list_stored_features(config: Cluster, store: Store) -> Iterator[Requirement]:

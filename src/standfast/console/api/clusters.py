@@ -80,8 +80,8 @@ def _summarize_cluster(cluster: ClusterPicture) -> ClusterSummary:
         quorate=cluster.quorate,
         nodes=len(cluster.nodes),
         members=sum(node.state in {"member", "drained"} for node in cluster.nodes),
-        services=len(cluster.services),
-        started=sum(service.state == "started" for service in cluster.services),
+        services=len(cluster.configured_services),
+        started=sum(service.state == "started" for service in cluster.configured_services),
         worst=cluster.problems[0] if cluster.problems else None,
         seen_ms=cluster.seen_ms,
     )

@@ -23,7 +23,7 @@ def render_metrics(clusters: Iterable[ClusterPicture]) -> str:
             seen_ms=cluster.seen_ms,
             problems=cluster.problems,
             nodes={node.name: node.state for node in cluster.nodes},
-            services=cluster.services,
+            services=cluster.rows,
         )
     )
     return prometheus_format.render_exposition(prometheus_format.CLUSTER_METRICS, samples)

@@ -62,7 +62,7 @@ def _get_requested_action(visit: RequestContext, name: str, target: str) -> Acti
 def _build_return_url(visit: RequestContext, action: Action) -> str:
     """Return the URL of the page that offers this action."""
     cluster = get_requested_cluster(visit)
-    if any(service.name == action.name for service in cluster.services):
+    if any(service.name == action.name for service in cluster.rows):
         return service_url(cluster.id, action.name)
     if any(node.name == action.name for node in cluster.nodes):
         return node_url(cluster.id, action.name)

@@ -13,7 +13,7 @@ from standfast.alerting.problem import Problem
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages.badges import find_node_status
 from standfast.wire.command_rights import get_required_permission
-from standfast.wire.control import NodeStatus, ServiceStatus, Status
+from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.operations import PERMANENT_SINCE, Operation
 from standfast.wire.ricci import Daemon, Right
 
@@ -170,7 +170,7 @@ def find_action(cluster: ClusterPicture, key: str, name: str, target: str = "") 
         for action in (*list_cluster_actions(cluster), *list_fencing_actions(cluster))
         if action.name == name
     ]
-    for service in cluster.services:
+    for service in cluster.rows:
         if service.name == name:
             found += list_service_actions(cluster, service, target)
     for node in cluster.nodes:
@@ -186,7 +186,7 @@ def list_remedy_actions(cluster: ClusterPicture, problem: Problem) -> tuple[Acti
         *list_cluster_actions(cluster),
         *(
             action
-            for one in cluster.services
+            for one in cluster.rows
             if one.name == name
             for action in list_service_actions(cluster, one)
         ),
@@ -209,10 +209,23 @@ def _is_equivalent_command(action: Sequence[str], remedy: Sequence[str]) -> bool
     return core(action) == core(remedy)
 
 
+def _list_service_targets(cluster: ClusterPicture, service: ServiceStatus) -> tuple[str, ...]:
+    """Return the nodes to offer: those without a copy for a copy, and those with a secondary for a primary."""
+    nodes, name = _list_eligible_nodes(cluster.status), service.service or service.name
+    clone = next((one for one in (cluster.status.clones if cluster.status else ()) if one.name == name), None)
+    if clone is None:
+        return nodes
+    if service.is_copy:
+        return tuple(node for node in nodes if node not in clone.copies)
+    has_role = service.service or clone.owner
+    return tuple(node for node in nodes if has_role and node in clone.copies and node not in clone.primaries)
+
+
 def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> Iterator[Action]:
     name = service.name
     label = name.removeprefix("service:")
-    members = _list_eligible_nodes(cluster.status)
+    members = _list_service_targets(cluster, service)
+    is_clone = isinstance(service, CloneStatus)
     if service.frozen:
         yield Action(
             key="unfreeze",
@@ -247,7 +260,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             is_grave=True,
         )
         return
-    if service.owner is None:
+    if service.state not in RUNNING if is_clone else service.owner is None and not service.idle:
         start = ("clusvcadm", "-e", name, *(("-m", target) if target else ("-F",)))
         yield Action(
             key="start",
@@ -256,7 +269,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             title=f"Start {label}",
             arguments=start,
             plan=(*start, *PLAN),
-            targets=members,
+            targets=() if is_clone or service.is_copy else members,
             target=target,
         )
     if service.state in RUNNING:
@@ -267,7 +280,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
                 key="move",
                 name=name,
                 verb="Move",
-                title=f"Move {label} to another node",
+                title=f"Move {'the primary of ' if is_clone else ''}{label} to another node",
                 arguments=("standfast", "move", name, *to),
                 plan=("standfast", "move", name, *to, *DRY_RUN),
                 targets=elsewhere,
@@ -278,7 +291,9 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             key="restart",
             name=name,
             verb="Restart",
-            title=f"Restart {label} on its current node",
+            title=f"Restart the copies of {label} one at a time"
+            if is_clone
+            else f"Restart {label} on its current node",
             arguments=("clusvcadm", "-R", name),
             plan=("clusvcadm", "-R", name, *PLAN),
             is_grave=True,

@@ -14,9 +14,10 @@ from standfast.cli.doctor.findings import Grade
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
-from standfast.wire.control import NodeStatus, ServiceStatus
+from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus
 from standfast.wire.fencing import Proof
 from standfast.wire.ricci import Daemon
+from standfast.wire.status_rows import sort_by_service
 from standfast.wire.storage import Condition
 
 SILENT_MS = 6_000  # older data is shown as stale
@@ -94,6 +95,13 @@ def get_service_badge(service: ServiceStatus) -> Badge:
     word = service.state
     if service.partial and service.state == "started":
         tone, word = "warn", "partially started"
+    elif service.idle:
+        tone, word = "off", "idle"
+    elif isinstance(service, CloneStatus) and service.state == "started":
+        if service.primaries_wanted and not service.primaries:
+            tone, word = "bad", "no primary"
+        elif len(service.copies) < service.copies_wanted or len(service.primaries) < service.primaries_wanted:
+            tone, word = "warn", "degraded"
     if service.frozen:
         tone, word = ("warn" if tone == "good" else tone), f"{word}, frozen"
     return Badge(tone, word)
@@ -170,8 +178,13 @@ def get_boot_server_badge(server: BootServerPicture) -> Badge:
 
 
 def sort_by_urgency(services: Iterable[ServiceStatus]) -> list[ServiceStatus]:
-    """Sort services by how urgently they need attention, then by name."""
-    return sorted(services, key=lambda service: (_TONES.index(get_service_badge(service).tone), service.name))
+    """Sort services by how urgently they need attention, then by name. The rows of a clone stay together."""
+    rows = sort_by_service(services)
+    urgency: dict[str, int] = {}
+    for row in rows:
+        name, own = row.service or row.name, _TONES.index(get_service_badge(row).tone)
+        urgency[name] = min(own, urgency.get(name, own))
+    return sorted(rows, key=lambda row: urgency[row.service or row.name])
 
 
 def shorten_service_name(service: str) -> str:

@@ -117,7 +117,7 @@ def plan_bulk_service_action(cluster: ClusterPicture, key: str) -> BulkAction | 
     way = BULK_SERVICE_ACTIONS.get(key)
     eligible = tuple(
         action
-        for service in cluster.services
+        for service in cluster.configured_services
         for action in actions.list_service_actions(cluster, service)
         if action.key == key
     )

@@ -10,6 +10,7 @@ from standfast.console.pages.template_functions import summarize_cluster_sizes, 
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.request_context import RequestContext
 from standfast.wire.control import ServiceStatus
+from standfast.wire.status_rows import collect_node_attributes
 from standfast.wire.storage import DISK_KINDS, StorageKind
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
@@ -79,13 +80,15 @@ def show_service(visit: RequestContext, layout: str) -> Response:
 
 def show_node(visit: RequestContext, layout: str) -> Response:
     """One node."""
-    return _render_cluster_page(visit, "node.html", layout, "Nodes", node=get_requested_node(visit))
+    node, status = get_requested_node(visit), get_requested_cluster(visit).status
+    attributes = {} if status is None else collect_node_attributes(status, node.name)
+    return _render_cluster_page(visit, "node.html", layout, "Nodes", node=node, attributes=attributes)
 
 
 def get_requested_service(visit: RequestContext) -> ServiceStatus:
     """Return the service named in the URL; raises NotFoundError, or NodeError if no node reports services."""
     name, cluster = visit.path_params["service"], get_requested_cluster(visit)
-    for found in cluster.services:
+    for found in cluster.rows:
         if found.name == name:
             return found
     if cluster.status is None or cluster.status.services is None:

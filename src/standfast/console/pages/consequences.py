@@ -110,7 +110,8 @@ def _describe_move(move: Move) -> ServiceEffect:
 
 def _describe_failover(fate: ServiceForecast) -> ServiceEffect:
     if fate.target is None:
-        return ServiceEffect(shorten_service_name(fate.service), Badge("bad", "stays down"), "", fate.because)
+        badge = Badge("warn", "stops") if fate.is_redundant else Badge("bad", "stays down")
+        return ServiceEffect(shorten_service_name(fate.service), badge, "", fate.because)
     seconds = max(1, -(-fate.after_ms // 1000))
     after = f"after {seconds} s or more" if fate.is_bound else f"after about {seconds} s"
     return ServiceEffect(
@@ -155,7 +156,7 @@ def _describe_service_plan(each: ServicePlan) -> ServiceEffect:
 
 
 def _explain_service_plan(each: ServicePlan) -> str:
-    parts = [each.because] if each.because else []
+    parts = [text for text in (each.because, each.order) if text]
     if each.stops:
         parts.append(f"stops {', '.join(each.stops)}")
     if each.what not in ("start", "stop", "release", "tell"):

@@ -217,7 +217,7 @@ async def unregister_cluster(visit: RequestContext) -> Response:
 async def confirm_destroy_cluster(visit: RequestContext) -> Response:
     """Show the effects of destroying a cluster, and ask for confirmation."""
     cluster = get_requested_cluster(visit)
-    count = len(cluster.services)
+    count = len(cluster.configured_services)
     return render_page(
         visit,
         "confirm.html",

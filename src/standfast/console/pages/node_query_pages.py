@@ -40,7 +40,8 @@ async def show_resources(visit: RequestContext) -> Response:
     if not error:
         document = parse_draft_text(said.output)
         places = {f"{one.kind}:{one.label}": one.place for one in list_resource_groups(document)}
-        root = build_resource_tree(document, places[service.name]) if service.name in places else None
+        place = places.get(service.service or service.name)
+        root = None if place is None else build_resource_tree(document, place)
     return render_cluster_tab(visit, "resources.html", "Services", service=service, root=root, error=error)
 
 

@@ -22,7 +22,7 @@ from standfast.console.pages.bulk_actions import (
 from standfast.console.pages.consequences import ServiceEffect
 from standfast.console.pages.diagram import truncate_text
 from standfast.console.pages.fence_table import fence_rows, list_recent_fencings
-from standfast.wire.control import ServiceStatus
+from standfast.wire.control import CloneStatus, ServiceStatus
 from standfast.wire.ricci import Daemon, Right
 from standfast.wire.storage import describe_kind
 from standfast.wire.storage_overview import describe_locks, describe_properties
@@ -102,8 +102,12 @@ def format_iso_time(at_ms: int) -> str:
 
 
 def list_service_warnings(service: ServiceStatus) -> list[str]:
-    """Return the warnings that explain a service's unexpected state."""
-    texts = [] if service.state == "started" and not service.partial else [service.because]
+    """Return the warnings that explain a service's unexpected state, or the summary of a clone."""
+    texts = (
+        []
+        if service.state == "started" and not service.partial and not isinstance(service, CloneStatus)
+        else [service.because]
+    )
     return [text for text in (*texts, service.remark) if text]
 
 
@@ -116,7 +120,7 @@ def explain_missing_services(cluster: ClusterPicture) -> str:
 
 def list_service_badges(cluster: ClusterPicture) -> tuple[badges.Badge, ...]:
     """Return the badge of each service."""
-    return tuple(map(badges.get_service_badge, cluster.services))
+    return tuple(map(badges.get_service_badge, cluster.configured_services))
 
 
 def filter_allowed_actions(

@@ -13,6 +13,7 @@ from standfast.cluster.state import ClusterState, ConfigRequest
 from standfast.conf.corosync.reload import describe_reloadable_changes
 from standfast.conf.document import Document
 from standfast.conf.edit.diff import diff_configurations
+from standfast.conf.instances import get_configured_name, is_primary, list_instances
 from standfast.conf.model import Cluster
 from standfast.conf.parse import parse_or_report
 from standfast.ids import NodeId, ServiceName
@@ -37,7 +38,7 @@ def plan_config_update(
 ) -> Plan:
     """Return the plan for `document`, parsed as `cluster`. `build_forest` builds the resource trees. May be slow."""
     request = ConfigRequest(id="plan", asked_by=nodeid, document=document, cluster=cluster)
-    old, new = build_forest(state.config), build_forest(cluster)
+    old, new = (_expand_clones(build_forest(one), one) for one in (state.config, cluster))
     unloadable = {tree.service: describe_missing_resources(tree) for tree in new.trees if tree.missing}
     forecast = forecast_request(
         state, request, _index_trees(old), _build_trees_for_owner_release(state, new), unloadable
@@ -50,7 +51,11 @@ def plan_config_update(
         else ()
     )
     messaging = describe_reloadable_changes(get_effective_config(state), cluster) if on_corosync else ()
-    needs = (*plan.needs, *_list_new_findings(old, new), *list_missing_journals(state, cluster))
+    needs = (
+        *plan.needs,
+        *dict.fromkeys(_list_new_findings(old, new)),
+        *list_missing_journals(state, cluster),
+    )
     if messaging and find_nodes_with_warning(state, Check.KEY):
         needs += (
             "corosync's changes are postponed while a key file differs from the key in use; see: standfast status",
@@ -101,6 +106,15 @@ def _describe_stops(planned: ServicePlan, running: Trees, theirs: tuple[str, ...
     parts = frozenset(planned.stops)
     stopped = (node for node in stop_order(root) if is_whole or f"{node.type}:{node.name}" in parts)
     return tuple(describe_stop_timeouts(stopped, theirs))
+
+
+def _expand_clones(forest: ServiceTrees, config: Cluster) -> ServiceTrees:
+    """Return the forest with a tree for each copy in place of its clone's."""
+    trees = {tree.service: tree for tree in forest.trees}
+    names = (one.name for one in list_instances(config) if not is_primary(one.name))
+    return replace(
+        forest, trees=tuple(replace(trees[get_configured_name(name)], service=name) for name in names)
+    )
 
 
 def _index_trees(forest: ServiceTrees) -> Trees:

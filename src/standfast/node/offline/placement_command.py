@@ -9,8 +9,10 @@ from msgspec import json
 from standfast.cluster.forecast.placement_forecast import Placement, forecast_placement
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.command_line.dispatch import run_program
+from standfast.conf.attribute_syntax import describe_invalid_attribute
 from standfast.conf.document import exclude_actions, list_rm_elements
 from standfast.conf.findings import Level
+from standfast.conf.instances import get_configured_name, is_primary, list_instances, make_copy_name
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
@@ -18,6 +20,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.placement import Score
 from standfast.this_machine.facts import describe_resource_agents
 from standfast.this_machine.start_obstacles import Obstacle, find_start_obstacles
+from standfast.wire.attributes import NodeAttribute
 
 PROGRAM = "standfast place"
 NOT_XML, WRONG_OPTION, INVALID, NO_FILE = 1, 2, 3, 255
@@ -35,6 +38,10 @@ class _WrongOptionError(Exception):
     Option(
         "--running <service=node>...",
         "The services that are already running, comma-separated (default: none)",
+    ),
+    Option(
+        "--attribute <node:name=value>...",
+        "Assume this node attribute (default: health checks pass, promotion scores are equal)",
     ),
     JSON,
     description="Gives the reason for each node. No running cluster is needed.",
@@ -56,15 +63,19 @@ def main(args: Invocation) -> int:
     try:
         running = _parse_running_services(args, cluster)
         online = _parse_online_nodes(args, cluster)
+        attributes = [_parse_attribute(text, cluster) for text in args.attribute]
     except _WrongOptionError as error:
         args.print_error(error)
         return WRONG_OPTION
     agents = describe_resource_agents(exclude_actions(list_rm_elements(document.root)), document.text)
-    obstacles = find_start_obstacles(cluster.rm, agents)
+    instances, found = list_instances(cluster), find_start_obstacles(cluster.rm, agents)
+    obstacles = {
+        one.name: found[name] for one in instances if (name := get_configured_name(one.name)) in found
+    }
     unstartable = {service for service, obstacle in obstacles.items() if not obstacle.is_local}
-    places = forecast_placement(cluster, online, running, unstartable=unstartable)
+    places = forecast_placement(cluster, online, running, unstartable=unstartable, attributes=attributes)
     names = {node.nodeid: node.name for node in cluster.nodes}
-    by_hand = {service.name for service in cluster.rm.services if not service.autostart}
+    by_hand = {service.name for service in instances if not service.autostart}
     by_hand -= running.keys()
     if args.json:
         args.out.write(render_json(places.placements, names, by_hand, obstacles, quorate=places.quorate))
@@ -111,10 +122,17 @@ def render_text(
         return "cluster.conf has no services\n"
     width = max((len(name) for name in names.values()), default=0)
     paragraphs = []
-    for placement in found:
-        where = "nowhere" if placement.target is None else f"on {names[placement.target]}"
+    groups: dict[tuple[ServiceName, str], list[Placement]] = {}  # the copies of a clone share a paragraph
+    for one in found:
+        groups.setdefault(
+            (get_configured_name(one.service), one.service if is_primary(one.service) else ""), []
+        ).append(one)
+    for (service, primary), group in sorted(groups.items()):
+        placement = min(group, key=lambda one: one.target is None)
+        targets = ", ".join(names[one.target] for one in group if one.target is not None)
+        where = f"on {targets}" if targets else "nowhere"
         waits = ""
-        if placement.waits_for is not None and placement.target is not None:
+        if placement.waits_for not in (None, service) and placement.target is not None:
             waits = f", once its dependency {placement.waits_for} is started"
         if placement.service in by_hand:
             where = f'does not start automatically (autostart="0"); if started manually: {where}'
@@ -123,9 +141,10 @@ def render_text(
             waits += f"; it cannot start{scope}: {obstacle.text}"
         rows = (
             f"  {names[n]:{width}}  {_LABELS[verdict.score]:7}  {verdict.because}\n"
-            for n, verdict in placement.verdicts.items()
+            for one in group
+            for n, verdict in one.verdicts.items()
         )
-        title = "".join(c if c.isprintable() else "?" for c in f"{placement.service}: {where}{waits}")
+        title = "".join(c if c.isprintable() else "?" for c in f"{primary or service}: {where}{waits}")
         paragraphs.append(f"{title}\n{''.join(rows)}")
     return "\n".join(paragraphs)
 
@@ -139,7 +158,9 @@ def _parse_online_nodes(args: Invocation, cluster: Cluster) -> tuple[NodeId, ...
 
 def _parse_running_services(args: Invocation, cluster: Cluster) -> dict[ServiceName, NodeId]:
     running: dict[ServiceName, NodeId] = {}
-    services = [service.name for service in cluster.rm.services]
+    services = [service.name for service in (*cluster.rm.services, *list_instances(cluster))]
+    clones = {service.name for service in cluster.rm.services if service.clone}
+    names = {node.nodeid: node.name for node in cluster.nodes}
     known = frozenset(services)
     full = [name for name in services if "," in name]
     with_comma = [*full, *(name.removeprefix("service:") for name in full)]
@@ -152,10 +173,24 @@ def _parse_running_services(args: Invocation, cluster: Cluster) -> dict[ServiceN
         if not equals:
             raise _WrongOptionError(f'--running "{pair}" has no node; write SERVICE=NODE')
         service = _resolve_service(name.strip(), known, cluster)
+        nodeid = _resolve_node(node.strip(), cluster)
+        if (clone := get_configured_name(service)) in clones:
+            running[make_copy_name(clone, names[nodeid])] = nodeid  # a primary implies its copy
+            if not is_primary(service):
+                continue
         if service in running:
             raise _WrongOptionError(f"--running names {service} twice; a service runs on one node")
-        running[service] = _resolve_node(node.strip(), cluster)
+        running[service] = nodeid
     return running
+
+
+def _parse_attribute(text: str, cluster: Cluster) -> NodeAttribute:
+    key, equals, value = text.partition("=")
+    node, colon, name = key.partition(":")
+    if problem := describe_invalid_attribute(name, value) if colon and equals else "write NODE:NAME=VALUE":
+        raise _WrongOptionError(f'--attribute "{text}": {problem}')
+    nodeid = _resolve_node(node, cluster)
+    return NodeAttribute(next(one.name for one in cluster.nodes if one.nodeid == nodeid), name, value)
 
 
 def _split_service_node_pairs(group: str, known: Collection[str]) -> Iterator[str]:

@@ -98,8 +98,8 @@ def format_votes(status: Status) -> str:
 
 def format_service_summary(status: Status, name: str) -> str:
     """Summarize in one line the services that run on node `name`, are in transition or are stopped."""
-    services = status.services or ()
-    if not services:
+    services = [service for service in status.services or () if not service.idle]
+    if not status.services:
         return "none is configured"
     here = [service for service in services if service.owner == name and service.state == "started"]
     in_progress = [service.name for service in services if service.state in _TRANSITION_STATES]

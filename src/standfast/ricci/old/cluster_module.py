@@ -24,6 +24,7 @@ from standfast.ricci.old.machine import Machine, query_cluster_status, run_check
 from standfast.ricci.old.service_commands import ServiceAction, build_action_commands, find_service
 from standfast.ricci.old.status_document import status_document
 from standfast.ricci.old.xml_reader import parse
+from standfast.wire.status_rows import list_all_rows
 
 QUORUM_S = 45  # a node that starts alone waits so long for quorum, as cman did
 NO_NODES = "I14"  # a finding that a new cluster begins with: ccs --createcluster writes it so
@@ -181,7 +182,7 @@ class ClusterModule:
                 "the cluster is not running on this node; start it" if status is None else status.unavailable
             )
             raise call.FunctionError(f"{name}: {why}")
-        service = find_service(name, status.services)
+        service = find_service(name, list_all_rows(status))
         if service is None or (wish is ServiceAction.MIGRATE and not service.name.startswith("vm:")):
             kind = "virtual machine" if wish is ServiceAction.MIGRATE else "cluster"
             raise call.FunctionError(f"{name}: no such {kind} service")

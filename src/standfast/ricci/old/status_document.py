@@ -9,6 +9,7 @@ from standfast.conf.values import read_flag
 from standfast.ricci.old.document import Tag, format_boolean
 from standfast.ricci.old.service_commands import find_service
 from standfast.wire.control import NodeStatus, ServiceStatus, Status
+from standfast.wire.status_rows import list_all_rows
 
 CLUSTER_VERSION = "6"  # of the suite whose functions are here: RHEL 6
 RUNNING = frozenset({"starting", "started", "migrating", "checking"})
@@ -65,9 +66,12 @@ def _format_uptime(node: NodeStatus | None, status: Status | None, own_s: int) -
 
 def _build_service_tags(conf: Tag, status: Status | None) -> Iterator[Tag]:
     section = conf.first("rm")
-    for tag in sorted(section.all("service", "vm") if section else (), key=lambda tag: tag.get("name")):
+    parents = (section, *section.all("clone")) if section else ()
+    known = () if status is None else list_all_rows(status)
+    for tag in sorted(
+        (tag for parent in parents for tag in parent.all("service", "vm")), key=lambda tag: tag.get("name")
+    ):
         name = tag.get("name") or tag.get("ref")
-        known = () if status is None else status.services or ()
         service = find_service(f"{tag.name}:{name}", known)
         is_running = service is not None and service.state in RUNNING
         yield Tag(

@@ -52,6 +52,12 @@ def test_what_the_first_release_cannot_run_is_named(tmp_path: Path, services: st
     assert (status, said in text) == (3, True), text
 
 
+@pytest.mark.parametrize("release", ["0.1.0", "0.1.20261227.63734"])
+def test_clones_prevent_a_downgrade_while_the_daemon_is_stopped(tmp_path: Path, release: str) -> None:
+    status, text = asked(tmp_path, f"<clone>{PLAIN.format(1)}</clone>", release)
+    assert (status, "uses clones" in text) == (3, True), text
+
+
 def test_later_release_is_not_judged_by_the_first(tmp_path: Path) -> None:
     assert asked(
         tmp_path, '<service name="s"><drbd name="d" resource="r"/></service>', "0.1.20270101.1.9"

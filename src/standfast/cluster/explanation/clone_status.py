@@ -1,0 +1,94 @@
+"""Adds roles to the status rows of a clone's instances, and summarizes each clone."""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from standfast.conf.instances import is_copy
+from standfast.conf.policy_model import Clone, Role
+from standfast.ids import ServiceName
+from standfast.services.placement import PlacementContext, Score, evaluate_nodes, get_counts
+from standfast.wire.control import CloneStatus, ServiceStatus
+
+_STATES = ("started", "failed", "starting", "recovering", "recoverable", "stopping", "stopped")
+"""A clone is in the first of these states that one of its copies is in; otherwise it is disabled."""
+
+
+def add_clone_status(
+    services: tuple[ServiceStatus, ...], context: PlacementContext
+) -> tuple[tuple[ServiceStatus, ...], tuple[CloneStatus, ...]]:
+    """Return the rows with their clone and role, and a summary for each clone."""
+    targets = get_counts(context).targets
+    if not targets.copies:
+        return services, ()
+    rows = {row.name: row for row in services}
+    clones = []
+    for name, copy_names in sorted(targets.copies.items()):
+        clone = context.services[copy_names[0]].clone
+        assert clone is not None
+        primary_names = targets.list_instances(name, Role.PRIMARY)
+        running = _list_started_nodes([rows[one] for one in copy_names])
+        promoted = _list_started_nodes([rows[one] for one in primary_names])
+        for row in (rows[one] for one in (*copy_names, *primary_names)):
+            role, is_idle = "primary", row.state == "stopped" and not row.under_way
+            if is_copy(row.name):
+                if row.owner not in promoted:
+                    role = "secondary" if clone.primaries and row.state == "started" else "copy"
+                is_idle = is_idle and (len(running) >= clone.copies or _is_node_excluded(row.name, context))
+            else:
+                is_idle = is_idle and 0 < len(running) <= len(promoted)
+            rows[row.name] = replace(row, service=name, role=role, idle=is_idle)
+        clones.append(
+            _summarize_clone(name, clone, [rows[n] for n in copy_names], [rows[n] for n in primary_names])
+        )
+    return tuple(rows.values()), tuple(clones)
+
+
+def _list_started_nodes(rows: Sequence[ServiceStatus]) -> tuple[str, ...]:
+    return tuple(row.owner for row in rows if row.owner and row.state == "started")
+
+
+def _count_wanted(rows: Sequence[ServiceStatus]) -> int:
+    return sum(not row.idle and row.state != "disabled" for row in rows)
+
+
+def _is_node_excluded(copy: ServiceName, context: PlacementContext) -> bool:
+    record = get_counts(context).records[copy]
+    assert record.pinned_to is not None
+    return (
+        evaluate_nodes(context.services[copy], record, context, (record.pinned_to,))[0].score is Score.ILLEGAL
+    )
+
+
+def _summarize_clone(
+    name: ServiceName, clone: Clone, copies: Sequence[ServiceStatus], primaries: Sequence[ServiceStatus]
+) -> CloneStatus:
+    running, promoted = _list_started_nodes(copies), _list_started_nodes(primaries)
+    states = {copy.state for copy in copies}
+    state = next((one for one in _STATES if one in states), "disabled")
+    enabled = sum(copy.state != "disabled" for copy in copies)
+    wanted = min(enabled, clone.copies if clone.copies < len(copies) else max(1, _count_wanted(copies)))
+    typical = min(copies, key=lambda copy: (copy.state != state, copy.idle))
+    text = f"no copy is running ({typical.name}: {typical.because})"
+    if running:
+        text = f"{len(running)} of {wanted} copies running ({', '.join(running)})"
+        if primaries:
+            text += f"; primary on {', '.join(promoted)}" if promoted else "; no primary"
+    is_frozen = all(copy.frozen for copy in copies)
+    return CloneStatus(
+        name=name,
+        state=state,
+        owner=promoted[0] if len(promoted) == len(primaries) == 1 else None,
+        last_owner=None,
+        restarts=sum(copy.restarts for copy in copies),
+        transition_s=max(row.transition_s for row in (*copies, *primaries)),
+        frozen=is_frozen,
+        because=typical.because if state == "disabled" else text,
+        under_way=any(row.under_way for row in (*copies, *primaries)),
+        state_lifetime=typical.state_lifetime,
+        freeze_lifetime=typical.freeze_lifetime if is_frozen else "",
+        copies=running,
+        copies_wanted=wanted,
+        primaries=promoted,
+        primaries_wanted=_count_wanted(primaries),
+    )

@@ -1,0 +1,30 @@
+"""The node attributes that a forecast assumes for health checks and agents that have not run yet."""
+
+from collections.abc import Iterable, Iterator
+
+from standfast.cluster.attributes.facts import write_attribute
+from standfast.cluster.attributes.values import list_attributes, list_lasting_attributes
+from standfast.cluster.state import ClusterState
+from standfast.conf.model import Cluster
+from standfast.services.promotion_score import index_score_attributes
+from standfast.wire.attributes import NodeAttribute
+
+
+def list_assumed_attributes(config: Cluster, known: Iterable[NodeAttribute]) -> Iterator[NodeAttribute]:
+    """Yield a passing result for each health check, and equal scores for each clone that has none in `known`."""
+    names = {one.name for one in (*known, *list_lasting_attributes(config, ()))}
+    values = {c.attribute: len(c.target.split()) if c.kind == "ping" else 1 for c in config.rm.checks}
+    values |= {
+        scores[0]: 1 for scores in index_score_attributes(config.rm).values() if names.isdisjoint(scores)
+    }
+    for name, value in values.items():
+        yield from (NodeAttribute(node.name, name, str(value)) for node in config.nodes)
+
+
+def assume_new_attributes(state: ClusterState, new: Cluster) -> ClusterState:
+    """Return the state with assumed values for the health checks and primaries that a configuration adds."""
+    existing = {one.name for one in list_assumed_attributes(state.config, ())}
+    for attribute in list_assumed_attributes(new, list_attributes(state)):
+        if attribute.name not in existing:
+            state = write_attribute(state, attribute)
+    return state
