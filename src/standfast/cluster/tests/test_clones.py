@@ -286,6 +286,19 @@ def test_change_waits_for_dependent_copies() -> None:
     assert actions == [f"{node} {verb}" for node in (1, 2, 3) for verb in ("stops", "changes", "starts")]
 
 
+def test_change_does_not_wait_for_dependent_that_awaits_its_handover() -> None:
+    rules = '<after service="web" local="1"/>'
+    scene = Scene(make_clone() + make_clone(name="app", script="x", rules=rules))
+    scene.update(make_clone(script="b") + make_clone(name="app", script="y", rules=rules))
+    assert {(record.state, record.running_definition) for record in scene.state.services} == {("started", 2)}
+
+
+def test_unfreeze_overtakes_waiting_request() -> None:
+    scene = Scene(make_clone())
+    scene.run("agents by hand", "ask -R service:web by=1", "ask -Z @3 by=1", "ask -U service:web by=1")
+    assert not any(record.frozen for record in scene.state.services)
+
+
 def test_bad_definitions_take_down_only_one_copy() -> None:
     scene = Scene(make_clone())
     scene.run("start_fails @1 1")

@@ -7,6 +7,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Role
 from standfast.ids import NodeId, ServiceName
+from standfast.services.handover import Handovers
 from standfast.services.placement import NodeVerdict, Score, evaluate_nodes, get_counts
 from standfast.services.proposal import ServiceProposal, ServiceRequest, Start
 from standfast.services.record import Goal, ServiceRecord, ServiceState
@@ -113,12 +114,13 @@ class CopySet:
     def is_settled(self, decide: Decide) -> bool:
         """Return True if the copies, and those of other clones that need them, have recovered from the last step.
 
-        A copy that has never run is not awaited, because its start may in turn be waiting for the next step.
+        A copy that waits for a handover is not awaited, because the next step may be what releases the resource.
         """
         index = self.context.overview
         watchers = () if index is None else index.dependents.get(self.service.name, ())
+        handovers = Handovers(self.context.placement.records)
         return not any(
-            record.last_owner is not None and self.is_in_transition(record, decide)
+            self.is_in_transition(record, decide) and not handovers.must_wait(record)
             for record in filter(None, map(self._counts.get_record, watchers))
         )
 

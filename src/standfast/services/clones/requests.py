@@ -63,7 +63,7 @@ def decide_clone_requests(context: SchedulerContext, decide: Decide) -> Iterator
         ):
             yield answer_request(first, Code.FAIL, ReasonCode.SUPERSEDED())
             continue
-        for request in (first, *filter(_selects_one_copy, later)):
+        for request in (first, *(one for one in later if _may_overtake(one, first))):
             if request.id not in waiting and (
                 step := _advance(request, CopySet(request.service, context), decide)
             ):
@@ -90,7 +90,10 @@ def enable_without_start(
     )
 
 
-def _selects_one_copy(request: ServiceRequest) -> bool:
+def _may_overtake(request: ServiceRequest, first: ServiceRequest) -> bool:
+    """Return True for a request that can end the first one's wait: an unfreeze, or one for a single copy."""
+    if request.operation is Operation.UNFREEZE and first.operation is not Operation.FREEZE:
+        return True
     return request.target is not None and request.operation is not Operation.RELOCATE
 
 

@@ -5,6 +5,7 @@ from standfast.services.operator_advice import format_clusvcadm_command
 from standfast.services.proposal import ChangeCopy, Stop
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.transitions import is_restarting_for_change
+from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
 
 
@@ -15,23 +16,30 @@ def is_change_pending(copy: ServiceRecord) -> bool:
 
 
 def propose_change(record: ServiceRecord, copies: CopySet, decide: Decide) -> ChangeCopy | Stop | None:
-    """Let the copy apply the current definition if it is next and the other copies are healthy."""
-    if (
-        _find_changing_copy(copies)
-        or _find_failed_copy(copies)
-        or any(map(is_restarting_for_change, copies.records))
-    ):
+    """Let the copy apply the current definition in its turn, or at once if a handover has already interrupted it."""
+    if record.intent is not None or record not in copies.started:
         return None
-    if record is not next(filter(is_change_pending, copies.started), None):
-        return None
-    names = {copies.name, *(copy.name for copy in copies.records)}
-    if any(request.service in names for request in copies.context.requests) or not copies.is_settled(decide):
+    if not record.interrupted and not _is_next(record, copies, decide):
         return None
     because = ReasonCode.COPY_CHANGE_DUE()
     if copies.clone.notify and record.change_interrupts:  # only a full restart is announced to the agents
         intent = Intent(goal=Goal.RESTART, origin=record.owner, target=record.owner)
         return Stop(service=record.name, generation=record.generation, intent=intent, because=because)
     return ChangeCopy(service=record.name, generation=record.generation, because=because)
+
+
+def _is_next(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
+    if (
+        _find_changing_copy(copies)
+        or _find_failed_copy(copies)
+        or any(map(is_restarting_for_change, copies.records))
+    ):
+        return False
+    if any(copy.failed_change and copies.is_in_transition(copy, decide) for copy in copies.records):
+        return False  # the copy that failed with the previous definition tries this one first
+    operation = next((r.operation for r in copies.context.requests if r.service == copies.name), None)
+    is_first = record is next(filter(is_change_pending, copies.started), None)
+    return is_first and operation is not Operation.RESTART and copies.is_settled(decide)
 
 
 def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
