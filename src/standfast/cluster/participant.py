@@ -44,6 +44,7 @@ from standfast.cluster.replication.replica import (
     is_last_member,
 )
 from standfast.cluster.replication.view_opening import OPEN_WAIT_MS
+from standfast.cluster.roles.role_work import record_withdrawals
 from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.state import GRACE_MS, ClusterState
 from standfast.cluster.store import store_writing
@@ -409,6 +410,8 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
     wanted = reconcile(state, session.me, own_work, allowed, services)
     if wanted.waiting_stops or (deadlines and allowed.begun):
         node = _update_stop_deadlines(node, wanted, local_ms, effects)
+    if state is not None and state.notifications:
+        own_work = record_withdrawals(own_work, wanted.entries)
     for task in wanted.tasks:
         own_work = node_work.mark_task_started(own_work, task)
         if isinstance(task, TakeInventory):

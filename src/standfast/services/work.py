@@ -103,6 +103,7 @@ class ServiceWork(Struct, frozen=True, kw_only=True):
     retried_for: int = 0  # the definition for which a failed stop was last retried
     notified: str = ""  # the key of the last notification that began
     notifying: bool = False
+    withdrawn: str = ""  # the key of the last phase of a notification barrier that this node withdrew from
 
 
 def reconcile_service(

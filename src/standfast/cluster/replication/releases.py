@@ -139,6 +139,7 @@ KINDS_SINCE: dict[str, int] = {
     "Relation": 3,
     "Role": 3,
     "ActionReady": 3,
+    "ActionWithdrawn": 3,
     "BarrierStage": 3,
     "CloneAction": 3,
     "ClonePlan": 3,

@@ -6,11 +6,17 @@ from standfast.ids import ServiceName
 
 
 class ActionReady(Struct, frozen=True, tag=True, kw_only=True):
-    """Report: whether only the notification barrier holds back the action that this generation calls for."""
+    """Report: only the notification barrier holds back the action that this generation calls for."""
 
     service: ServiceName
     generation: int
-    is_ready: bool
+
+
+class ActionWithdrawn(Struct, frozen=True, tag=True, kw_only=True):
+    """Report: the sender will not run its action in the phase that began with the notification `key`."""
+
+    service: ServiceName
+    key: str
 
 
 class CopyNotified(Struct, frozen=True, tag=True, kw_only=True):
@@ -20,4 +26,4 @@ class CopyNotified(Struct, frozen=True, tag=True, kw_only=True):
     key: str
 
 
-BarrierFact = ActionReady | CopyNotified
+BarrierFact = ActionReady | ActionWithdrawn | CopyNotified

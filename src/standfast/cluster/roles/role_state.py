@@ -6,7 +6,7 @@ from typing import Concatenate, ParamSpec
 
 from msgspec.structs import replace
 
-from standfast.cluster.roles.facts import ActionReady, BarrierFact, CopyNotified
+from standfast.cluster.roles.facts import ActionReady, ActionWithdrawn, BarrierFact, CopyNotified
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name, make_primary_name
 from standfast.conf.model import Cluster
@@ -74,13 +74,15 @@ def apply_barrier_fact(state: ClusterState, fact: BarrierFact, sender: NodeId) -
         barrier = replace(barrier, waiting=tuple(node for node in barrier.waiting if node != name))
         if barrier.waiting:
             return replace(state, notifications=state.notifications | {barrier.name: barrier})
-    elif isinstance(fact, ActionReady):
-        step = (fact.service, fact.generation)
-        others = tuple(other for other in barrier.ready if other != step)
-        if fact.is_ready:
-            barrier = replace(barrier, ready=(*others, step))
-        else:
-            barrier = replace(barrier, ready=others, steps=tuple(s for s in barrier.steps if s != step))
+    elif isinstance(fact, ActionReady) and (fact.service, fact.generation) not in barrier.ready:
+        barrier = replace(barrier, ready=(*barrier.ready, (fact.service, fact.generation)))
+    elif isinstance(fact, ActionWithdrawn) and fact.key == barrier.key:
+        dropped = [step for step in barrier.steps if step[0] == fact.service]
+        barrier = replace(
+            barrier,
+            ready=tuple(step for step in barrier.ready if step not in dropped),
+            steps=tuple(step for step in barrier.steps if step not in dropped),
+        )
     return _store_advanced_barrier(state, barrier)
 
 

@@ -4,8 +4,9 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from standfast.cluster.node_work import NodeWork
-from standfast.cluster.roles.facts import ActionReady, BarrierFact, CopyNotified
+from standfast.cluster.entry import Entry, Observation
+from standfast.cluster.node_work import NodeWork, put_service_work
+from standfast.cluster.roles.facts import ActionReady, ActionWithdrawn, BarrierFact, CopyNotified
 from standfast.cluster.roles.role_state import find_barrier, find_copy
 from standfast.cluster.state import ClusterState, Member
 from standfast.conf.instances import is_primary, make_copy_name
@@ -35,17 +36,28 @@ def apply_role_rules(
         )
     step = (record.name, record.generation)
     is_released = barrier.stage is BarrierStage.ACTION and step in barrier.steps
+    work = own_work.get_service(record.name)
+    is_held = wanted is None and work.phase not in (Phase.STARTING, Phase.STOPPING)
+    if is_released and (is_held or work.withdrawn == barrier.key):
+        # The action waits for something else, which may in turn need this barrier.
+        return ActionWithdrawn(service=record.name, key=barrier.key)
     if isinstance(wanted, StartService | StopService):
         if is_released:
             return replace(wanted, plan=barrier.plan)
         if step in barrier.ready or step in barrier.steps:
             return None
-        return ActionReady(service=record.name, generation=record.generation, is_ready=True)
-    is_running = own_work.get_service(record.name).phase in (Phase.STARTING, Phase.STOPPING)
-    if wanted is None and is_released and not is_running:
-        # The action waits for something else, which may in turn need this barrier.
-        return ActionReady(service=record.name, generation=record.generation, is_ready=False)
+        return ActionReady(service=record.name, generation=record.generation)
     return wanted
+
+
+def record_withdrawals(own_work: NodeWork, entries: tuple[Entry, ...]) -> NodeWork:
+    """Remember the withdrawals that are being sent, so that their actions do not begin before they are delivered."""
+    for entry in entries:
+        if isinstance(entry, Observation) and isinstance(fact := entry.fact, ActionWithdrawn):
+            own_work = put_service_work(
+                own_work, replace(own_work.get_service(fact.service), withdrawn=fact.key)
+            )
+    return own_work
 
 
 def _check_promotion(

@@ -402,3 +402,15 @@ def test_clone_recovers_from_random_events(seed):
     barrier = db.state.notifications["service:db"]
     assert (barrier.stage, barrier.plan, barrier.active) == ("idle", None, ALL)
     assert barrier.promoted == tuple(f"node{node}" for node in db.locate())
+
+
+def test_withdrawn_promotion_waits_for_a_new_phase():
+    db = Database()
+    db.world.agents.slow_notify.add(2)
+    db.set_score(2, 5)
+    db.run("disk 2 by hand", "dies 3", "slowly")
+    machine = db.world.machines[2]
+    db.world.agents.slow_notify.clear()
+    # Node 2 is released before the new epoch is durable, and learns of that before it reads its own withdrawal.
+    db.world.feed(machine, NotifyEnded("copy:db@node2", db.state.notifications["service:db"].key))
+    assert db.run("stored 2 epoch ok", "settle").endswith("pre-promote 12, promote 2, post-promote 12")
