@@ -35,6 +35,11 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("locks", "List the holders and waiters of cluster-wide locks", "standfast.cli.locks"),
     ),
     "Nodes": (
+        ("cluster", "Set up, start, stop, back up and restore the whole cluster", "standfast.cli.cluster.groups"),
+        ("node", "Add, remove and replace nodes, or put them in standby", "standfast.cli.cluster.groups"),
+        ("node standby", "Move a node's services off and assign no new ones", "standfast.cli.services.drain"),
+        ("node unstandby", "Let a node run services again", "standfast.cli.services.drain"),
+        ("node step", "Run one setup step on this machine (for automation)", "standfast.ricci.node_steps"),
         ("up", "Start corosync and the daemon, and join the cluster", "standfast.node.startstop.up"),
         ("down", "Move this node's services off, and stop the daemon and corosync", "standfast.node.startstop.down"),
         ("leave", "Stop this node's services, leave the cluster and stop the daemon", "standfast.cli.membership.leave"),

@@ -26,7 +26,7 @@ def install_cluster_files(place: NodePaths, call: FoundCluster, nodename: str) -
     loaded = load(conf.name, call.cluster_conf.encode())
     if (cluster := loaded.cluster) is None:
         raise ConfError("\n".join(loaded.lines), code="conf-invalid")
-    key, path = _decode_key(call.key), _get_key_path(place, cluster)
+    key, path = decode_key(call.key), find_key_path(place, cluster)
     before = read_file(path) if path.exists() else None
     if before not in (None, key) and cluster.messaging.keyfile:
         text = (
@@ -57,7 +57,7 @@ def read_files(place: NodePaths, rights: frozenset[Right]) -> ClusterFiles:
     data = read_file(place.cluster_conf)
     cluster = load(place.cluster_conf.name, data).cluster
     key = b""
-    if Right.MEMBERSHIP in rights and (path := _get_key_path(place, cluster)).exists():
+    if Right.MEMBERSHIP in rights and (path := find_key_path(place, cluster)).exists():
         key = read_file(path, KEY_BYTES_MOST)
         if not _looks_like_key(key):
             text = f"{path} looks like text, not like a cluster key; copy it to the other node manually"
@@ -77,7 +77,7 @@ def remove_cluster_files(place: NodePaths) -> None:
     lock = take_lock(place.lock)
     try:
         cluster = load(place.cluster_conf.name, read_file(place.cluster_conf)).cluster
-        key = _get_key_path(place, cluster)
+        key = find_key_path(place, cluster)
         if key.exists() and _looks_like_key(read_file(key, KEY_BYTES_MOST)):
             key.unlink()
         place.cluster_conf.rename(place.cluster_conf.with_name(f"{place.cluster_conf.name}.old"))
@@ -86,7 +86,7 @@ def remove_cluster_files(place: NodePaths) -> None:
         os.close(lock)
 
 
-def _get_key_path(place: NodePaths, cluster: Cluster | None) -> Path:
+def find_key_path(place: NodePaths, cluster: Cluster | None) -> Path:
     """Return the key's path, or the default path if cluster.conf names none or is unreadable."""
     named = None if cluster is None else cluster.messaging.keyfile
     return Path(named or f"{place.prefix}{KEYFILE_DEFAULT}")
@@ -101,7 +101,7 @@ def _looks_like_key(data: bytes) -> bool:
     return False
 
 
-def _decode_key(text: str) -> bytes:
+def decode_key(text: str) -> bytes:
     try:
         key = b64decode(text, validate=True)
     except (Base64Error, ValueError):

@@ -24,6 +24,7 @@ from standfast.wire.command_rights import (
     get_required_permission,
     takes_file_argument,
 )
+from standfast.wire.node_steps import STEP_COMMAND
 from standfast.wire.ricci import CommandExited, Output, Right, RunCommand
 
 RUNNING_MAX = 32  # concurrent commands, including those whose console has disconnected
@@ -200,6 +201,8 @@ def build_requester_environment(asker: Requester) -> dict[str, str]:
 
 def _authorize_command(call: RunCommand) -> Right:
     """Check that the user has the permission the command requires, and return it. Raises RefusedCommandError."""
+    if call.arguments == STEP_COMMAND and call.rights == frozenset(Right):
+        return Right.MEMBERSHIP  # for paired nodes; consoles do not offer it to their users
     right = get_required_permission(call.arguments)
     shown = " ".join(call.arguments[:2])[:60]
     if right is None:

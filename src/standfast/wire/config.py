@@ -42,6 +42,10 @@ class GetChanges(Struct, frozen=True, tag="changes"):
     document: str
 
 
+class StopCluster(Struct, frozen=True, tag="stop-cluster"):
+    """Stop all services and nodes as Reconfigure does, but keep the active configuration."""
+
+
 class Reconfigure(Struct, frozen=True, tag="reconfigure"):
     """Write a new cluster.conf to every member's disk, then stop all services and nodes, the local node last.
 
@@ -94,5 +98,5 @@ class UpdateRejected(Struct, frozen=True, tag="update-rejected", kw_only=True):
     findings: tuple[str, ...] = ()
 
 
-ConfigCall = UpdateConfig | CheckConfig | GetPlan | GetChanges | Reconfigure
+ConfigCall = UpdateConfig | CheckConfig | GetPlan | GetChanges | Reconfigure | StopCluster
 ConfigAnswer = Updated | ConfigChecked | Changes | UpdateRejected | Plan

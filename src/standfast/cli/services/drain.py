@@ -10,10 +10,15 @@ from typing import TextIO
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.cli.client import DaemonRequestSender, describe_unexpected_response, make_daemon_client
+from standfast.cli.client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    extract_status,
+    make_daemon_client,
+)
 from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.objections import fetch_shutdown_blockers, render_warnings
-from standfast.command_line.declaration import Argument, Command, Invocation, Option
+from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.wire.control import Answer, DrainNode, GetStatus, Move, Moves, ServiceStatus, Status
 
@@ -36,22 +41,62 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Print the plan, drain or undrain the node, and wait for the services."""
     ask = ask or make_daemon_client(args.environ)
     word = args.subcommand
-    call = DrainNode(nodename=args.node, drained=word == "drain", plan=True)
+    call = DrainNode(nodename=args.node, drained=word == "drain")
+    plan = _fetch_plan(ask, call)
+    if not isinstance(plan, Moves):
+        return _report_failure(args, plan)
+    args.out.write(json.encode(plan).decode() + "\n" if args.json else render_plan(word, args.node, plan))
+    args.out.flush()
+    args.err.write(render_warnings(plan.objections, call.nodename))
+    return 0 if args.plan else _drain_and_wait(args, ask, call)
+
+
+_STANDBY_PARAMETERS = (
+    Argument("<node>"),
+    Option("--dry-run", "Show which services would move, and change nothing"),
+    YES,
+    Option("--json", "Print the result as JSON"),
+    Option("--wait", "Wait for the services to move (the default)"),
+)
+
+
+@Command("standfast node standby", *_STANDBY_PARAMETERS, exit_status=_EXIT_STATUS)
+@Command("standfast node unstandby", *_STANDBY_PARAMETERS, exit_status=_EXIT_STATUS)
+def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
+    """Drain or undrain a node, asking first if that interrupts a service."""
+    ask = ask or make_daemon_client(args.environ)
+    call = DrainNode(nodename=args.node, drained=args.subcommand == "standby")
+    plan = _fetch_plan(ask, call)
+    if not isinstance(plan, Moves):
+        return _report_failure(args, plan)
+    nodes = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX)).nodes
+    names = [node.name.lower() for node in nodes if node.drained == call.drained]
+    changed = not any(args.node.lower() in (name, name.partition(".")[0]) for name in names)
+    text = render_plan("drain" if call.drained else "undrain", args.node, plan)
+    (args.err if args.json else args.out).write(text if changed or plan.moves else "unchanged\n")
+    args.err.write(render_warnings(plan.objections, call.nodename))
+    status = 0
+    if not args.dry_run:
+        must_ask = changed and not args.yes and any(move.source for move in plan.moves)
+        if must_ask and (args.json or not args.confirm("Move these services now?")):
+            args.print_error("nothing was changed; confirm the interruption, or use --yes")
+            return 1
+        status = _drain_and_wait(args, ask, call)
+    if args.json:
+        args.print_line(json.encode({"changed": changed, "diff": "", "moves": plan.moves}).decode())
+    return status
+
+
+def _fetch_plan(ask: DaemonRequestSender, call: DrainNode) -> Answer:
+    plan = ask(replace(call, plan=True), timeout_s=ANSWER_S_MAX)
+    if call.drained and isinstance(plan, Moves):
+        return replace(plan, objections=fetch_shutdown_blockers(ask, call.nodename))
+    return plan
+
+
+def _drain_and_wait(args: Invocation, ask: DaemonRequestSender, call: DrainNode) -> int:
     try:
-        plan = ask(call, timeout_s=ANSWER_S_MAX)
-        if not isinstance(plan, Moves):
-            return _report_failure(args, plan)
-        if call.drained:
-            plan = replace(plan, objections=fetch_shutdown_blockers(ask, call.nodename))
-        args.out.write(json.encode(plan).decode() + "\n" if args.json else render_plan(word, args.node, plan))
-        args.out.flush()
-        args.err.write(render_warnings(plan.objections, call.nodename))
-        if args.plan:
-            return 0
-        done = ask(
-            DrainNode(nodename=call.nodename, drained=call.drained),
-            progress=lambda text: print(replace_unprintable(text), file=args.err),
-        )
+        done = ask(call, progress=lambda text: print(replace_unprintable(text), file=args.err))
         if not isinstance(done, Moves):
             return _report_failure(args, done)
         return _wait_for_moves(done.moves, call.nodename, ask, args.err if args.json else args.out)

@@ -30,6 +30,7 @@ CONTENT_SINCE = 3  # configurations are compared by content
 EXCLUSION_SINCE = (
     3  # handovers by resource identity, inventories with pending probes, recovery of failed stops
 )
+FULL_STOP_SINCE = 3  # a full stop that keeps the active configuration
 LOCKS_SINCE = 3  # application locks
 MANAGER_SINCE = 3  # a member can stop its service manager
 NEGOTIATION_SINCE = 3  # the protocol rises when an old node leaves, and is lowered before one joins

@@ -56,7 +56,7 @@ from standfast.node.files.event_history import NodeHistory
 from standfast.services.proposal import ServiceRequest
 from standfast.services.work import Phase, may_run_locally
 from standfast.wire import control
-from standfast.wire.config import CheckConfig, GetChanges, GetPlan, Reconfigure, UpdateConfig
+from standfast.wire.config import CheckConfig, GetChanges, GetPlan, Reconfigure, StopCluster, UpdateConfig
 from standfast.wire.daemon import DaemonReport, GetDaemon, RestartDaemon, SetDebug
 from standfast.wire.fencing import CheckFencing, ConfirmFenced, FenceNode, GetFencing
 from standfast.wire.forecast import GetForecast
@@ -188,7 +188,7 @@ class CallHandler:
                 reply(build_permission_failure(needed))
             case control.OperateService() | control.PlanOperation():
                 self._operate_service(call, reply)
-            case UpdateConfig() | CheckConfig() | GetPlan() | GetChanges() | Reconfigure():
+            case UpdateConfig() | CheckConfig() | GetPlan() | GetChanges() | Reconfigure() | StopCluster():
                 self._config.handle_call(call, reply, self._build_and_submit, self._leave_waiters.append)
             case control.AcknowledgeFencing(nodename=nodename):
                 self._acknowledge_fencing(nodename, reply)

@@ -10,7 +10,7 @@ from standfast.cluster.entry import Request
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.feature_level import describe_unsupported_config
 from standfast.cluster.replication.packed_entries import get_message_size_limit, pack_entry
-from standfast.cluster.replication.releases import HEALTH_SINCE, PACKED_SINCE
+from standfast.cluster.replication.releases import FULL_STOP_SINCE, HEALTH_SINCE, PACKED_SINCE
 from standfast.cluster.replication.replica import find_common_protocol
 from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
 from standfast.conf.corosync.reload import (
@@ -91,6 +91,9 @@ class ConfigHandler:
                 work = self._reply_with_changes(document, reply)
             case config.Reconfigure(document=document):
                 work = self._reconfigure(document, reply, submit, when_left)
+            case config.StopCluster():
+                self._stop_cluster(reply, submit, when_left)
+                return
             case _:
                 assert_never(call)
         self._tasks.create_task(work)
@@ -251,6 +254,27 @@ class ConfigHandler:
             when_left(reply)
             reply(Progress(f"version {proposed} is stored on every member; stopping all services and nodes"))
             self._await_boot_server_copy(lambda text: reply(Progress(f"Warning: {text}")) if text else None)
+
+        submit(lambda number: replace(request, id=number), settle)
+
+    def _stop_cluster(
+        self, reply: ReplyCallback, submit: SubmitRequest, when_left: Callable[[ReplyCallback], None]
+    ) -> None:
+        state = self._get_participant().session.state
+        if state is None or state.protocol < FULL_STOP_SINCE:
+            text = "a node is still joining or runs an older release; run on each node: standfast down"
+            reply(Failure(code="request-failed", text=text))
+            return
+        if state.halt is not None and state.halt.begun:
+            when_left(reply)
+            return
+        request = HaltRequest(id="", asked_by=self._me, document=state.document, cluster=state.config)
+
+        def settle(outcome: Outcome) -> None:
+            if outcome.code is Code.SUCCESS:
+                when_left(reply)
+            else:
+                reply(Failure(code="request-failed", text=str(outcome.text)))
 
         submit(lambda number: replace(request, id=number), settle)
 

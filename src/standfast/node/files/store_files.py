@@ -14,6 +14,7 @@ from standfast.cluster.participant_effects import WriteStore
 from standfast.cluster.state import Drained
 from standfast.cluster.store.durable_store import (
     ABSENT,
+    ATTRIBUTE,
     BASELINE,
     DISABLED,
     DRAIN,
@@ -22,6 +23,7 @@ from standfast.cluster.store.durable_store import (
     LOCK,
     ROLLOUT,
     SERVICE,
+    TOKENS,
     YES,
     RecordVersion,
     Store,
@@ -101,6 +103,20 @@ def write_persistent_store(paths: NodePaths, task: WriteStore) -> str:
     except OSError as failure:
         return f"{paths.store}: {failure.strerror or failure}"
     return ""
+
+
+def export_permanent_decisions(paths: NodePaths) -> bytes:
+    """Return a store file for a backup, or b"" if there is nothing to keep.
+
+    It omits what may be false by the time of a restore, such as which nodes are off. Any surviving record supersedes it.
+    """
+    disk = _read_store_file(paths.store, _PersistentStoreFile)
+    records = tuple(
+        StoredRecord(record.kind, record.name, RecordVersion(0, 1), record.permanent)
+        for record in (disk.records if disk else ())
+        if record.permanent and record.kind in (SERVICE, FREEZE, DRAIN, ATTRIBUTE, TOKENS)
+    )
+    return json.encode(_PersistentStoreFile(records)) if records else b""
 
 
 def remove_volatile_store(paths: NodePaths) -> None:

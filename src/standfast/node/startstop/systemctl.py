@@ -30,6 +30,10 @@ class Systemd:
         """Whether any of the units is active, activating or deactivating."""
         return any(word not in _IDLE for word in self._run("is-active", *units).stdout.split())
 
+    def is_enabled(self, unit: str) -> bool:
+        """Whether the unit starts at boot."""
+        return self._run("is-enabled", unit).returncode == 0
+
     def has_job(self, unit: str) -> bool:
         """Whether a start or stop of the unit is queued or in progress."""
         return unit in self._run("list-jobs", "--no-legend", "--full", unit).stdout

@@ -1,0 +1,72 @@
+"""standfast node step: runs one step of a multi-node command on this machine."""
+
+import os
+from typing import assert_never
+
+from msgspec import json
+
+from standfast.command_line.declaration import Command, Invocation
+from standfast.decoding import UnreadableError, from_json
+from standfast.errors import RefusedError, StandfastError
+from standfast.node.files.node_paths import NodePaths, build_node_paths
+from standfast.node.startstop.daemon_call import call_daemon, describe_call_failure
+from standfast.ricci import node_checks, node_files
+from standfast.this_machine.node_settings import find_name_override
+from standfast.wire import node_steps
+from standfast.wire.config import StopCluster
+from standfast.wire.control import Acknowledged
+from standfast.wire.node_steps import MESSAGE_BYTES_MAX, NodeStep, StepResult
+from standfast.wire.paths import PREFIX_VARIABLE
+
+
+@Command(
+    "standfast node step",
+    description='Reads a step such as {"type": "inspect"} from standard input and prints its result as JSON. '
+    '"standfast cluster" runs it on each node. The steps are listed in cluster-setup.md.',
+)
+def main(args: Invocation) -> int:
+    """Run the step on standard input and print its result."""
+    paths = build_node_paths(args.environ.get(PREFIX_VARIABLE, ""))
+    try:
+        text = "" if args.stdin is None else args.stdin.read(MESSAGE_BYTES_MAX + 1)
+        step = from_json(text, json.Decoder(NodeStep), bytes_max=MESSAGE_BYTES_MAX)
+        os.umask(0o022)
+        result = _run_step(step, paths, find_name_override(args.environ))
+    except (UnreadableError, UnicodeError) as error:
+        text = f"invalid step ({error}); check the JSON, and that all nodes have the same release"
+        result = StepResult(code="call-unreadable", error=text)
+    except StandfastError as error:
+        result = StepResult(code=error.code, error=str(error))
+    except OSError as error:
+        where = f"{error.filename}: " if error.filename else ""
+        result = StepResult(
+            code="step-failed", error=f"{where}{error.strerror or error}; fix this and try again"
+        )
+    args.print_line(json.encode(result).decode())
+    if result.error:
+        args.print_error(result.error)
+    return 1 if result.error else 0
+
+
+def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResult:
+    match step:
+        case node_steps.Inspect():
+            return StepResult(facts=node_checks.inspect_node(paths, step, name_override))
+        case node_steps.ProbeLinks():
+            node_checks.probe_links(step)
+            return StepResult()
+        case node_steps.ExportFiles():
+            return StepResult(files=node_files.export_files(paths))
+        case node_steps.InstallFiles():
+            return StepResult(changed=node_files.install_files(paths, step))
+        case node_steps.RevertFiles():
+            return StepResult(changed=node_files.revert_files(paths, step))
+        case node_steps.RemoveFiles():
+            return StepResult(changed=node_files.remove_files(paths))
+        case node_steps.StopAllMembers():
+            answer = call_daemon(paths.control_socket, StopCluster())
+            if not isinstance(answer, Acknowledged):
+                raise RefusedError(describe_call_failure(answer), code="request-failed")
+            return StepResult(changed=True)
+        case _:
+            assert_never(step)

@@ -1,0 +1,128 @@
+"""The steps that multi-node commands run on each node.
+
+`standfast node step` reads one step as JSON from standard input and prints one `StepResult`. Bytes are base64.
+Every step can be repeated.
+"""
+
+from hashlib import sha256
+
+from msgspec import Struct
+
+from standfast.wire.control import Status
+
+STEP_COMMAND = ("standfast", "node", "step")
+FILES_BYTES_MAX = 8 * 1024 * 1024
+MESSAGE_BYTES_MAX = 2 * FILES_BYTES_MAX
+CONNECTION_FAILED = 255  # the exit status of ssh, and of the relay to a management agent
+PEERS_DIRECTORY = "peers"  # in the state directory: one NODE.json for each paired management agent
+
+SITE_DIRECTORIES = ("etc/cluster", "etc/corosync/qdevice")
+_EXCLUDED = ("cluster.conf", "authkey", "boot.toml", "overlay/", "dnsmasq.d/")  # prefixes, below etc/cluster
+
+
+class SiteFile(Struct, frozen=True):
+    """A file that accompanies cluster.conf, such as a password script. `path` is relative to the root directory."""
+
+    path: str
+    data: bytes
+    mode: int = 0o600
+    owner: str = "root"
+    group: str = "root"
+
+
+class NodeFiles(Struct, frozen=True, kw_only=True):
+    """The files that make a machine a cluster node. `decisions` holds the permanent records of the durable store."""
+
+    conf: str = ""
+    key: bytes = b""
+    site_files: tuple[SiteFile, ...] = ()
+    decisions: bytes = b""
+
+
+class Inspect(Struct, frozen=True, tag="inspect", forbid_unknown_fields=True):
+    """Return `facts`. With `conf`, also check that this machine can run as `node` of that configuration."""
+
+    node: str = ""
+    conf: str = ""
+
+
+class ProbeLinks(Struct, frozen=True, tag="probe-links", forbid_unknown_fields=True):
+    """Exchange datagrams on corosync's ports with `peers`, which run this step at the same time."""
+
+    node: str
+    conf: str
+    peers: tuple[str, ...]
+    timeout_s: float = 20.0
+
+
+class ExportFiles(Struct, frozen=True, tag="export", forbid_unknown_fields=True):
+    """Return `files`."""
+
+
+class InstallFiles(Struct, frozen=True, tag="install", forbid_unknown_fields=True):
+    """Write the files and enable the daemon at boot. Replacing cluster.conf requires `overwrite` and a stopped daemon."""
+
+    files: NodeFiles
+    overwrite: bool = False
+
+
+class RevertFiles(Struct, frozen=True, tag="revert", forbid_unknown_fields=True):
+    """Undo a complete or partial installation of the key with `key_digest` and the site files at `paths`."""
+
+    previous: NodeFiles
+    key_digest: str
+    paths: tuple[str, ...]
+
+
+class RemoveFiles(Struct, frozen=True, tag="remove", forbid_unknown_fields=True):
+    """Remove a stopped node's cluster.conf and key, archive its state, and disable the daemon at boot."""
+
+
+class StopAllMembers(Struct, frozen=True, tag="stop-all", forbid_unknown_fields=True):
+    """Stop all services in dependency order, and then all members."""
+
+
+NodeStep = Inspect | ProbeLinks | ExportFiles | InstallFiles | RevertFiles | RemoveFiles | StopAllMembers
+
+
+class NodeFacts(Struct, frozen=True, kw_only=True):
+    """The state of a machine. `cluster` is "" unless it has a valid cluster.conf."""
+
+    release: str
+    time_s: float
+    has_conf: bool = False
+    cluster: str = ""
+    config_version: int = 0
+    nodes: tuple[str, ...] = ()
+    key_digest: str = ""
+    is_enabled: bool | None = None  # at boot; None without systemd
+    is_running: bool = False  # the daemon
+    has_corosync: bool = False  # corosync is running with a configuration that Standfast wrote
+    status: Status | None = None
+    addresses: dict[str, tuple[str, ...]] = {}  # of each node's links, as this machine resolves them
+    problems: tuple[str, ...] = ()
+
+
+class StepResult(Struct, frozen=True, kw_only=True):
+    """The result of a step. If it failed, `code` and `error` are set."""
+
+    changed: bool = False
+    code: str = ""
+    error: str = ""
+    facts: NodeFacts | None = None
+    files: NodeFiles | None = None
+
+
+def compute_key_digest(key: bytes) -> str:
+    """Return a digest by which keys can be compared without revealing them, or "" for no key."""
+    return sha256(key).hexdigest() if key else ""
+
+
+def is_site_path(path: str) -> bool:
+    """Return True if a relative path names a file that is copied to new nodes and into backups."""
+    return (
+        path.isprintable()
+        and path.startswith(tuple(f"{directory}/" for directory in SITE_DIRECTORIES))
+        and not path.removeprefix("etc/cluster/").startswith(_EXCLUDED)
+        and all(part and not part.startswith(".") for part in path.split("/"))
+    )
