@@ -61,10 +61,10 @@ class Constraints:
         followers, rivals = self.list_followers(name), self._find_rivals(name)
         group = {name, *followers}
         record = self._counts.get_record(name)
-        has_run = (
-            record is not None and record.last_owner is not None
-        )  # first starts must not crowd the fastest node
-        ready = set(nodes).intersection(*map(self._find_started_nodes, unit.leaders if has_run else ()))
+        has_run = record is not None and record.last_owner is not None
+        # First starts must not crowd the fastest copy, but a promotion can include a full transfer of the data.
+        awaited = (rule for rule in unit.leaders if has_run or rule.role is Role.PRIMARY)
+        ready = set(nodes).intersection(*map(self._find_started_nodes, awaited))
         ranks = self.rank_preferences(name, unit.preferences + unit.tie_breakers, nodes)
         for nodeid in nodes:
             refusal, displaces = self._find_room(name, nodeid, rivals.get(nodeid, ()), group)

@@ -69,6 +69,19 @@ def test_first_starts_do_not_crowd_the_node_whose_copy_started_first():
     assert cluster.placed == {"a": 1, "b": 2, "c": 3}
 
 
+def test_virtual_ip_starts_on_the_first_primary_while_the_others_are_being_promoted():
+    cluster = ConstrainedCluster(
+        '<clone primaries="all" notify="0"><service name="db"/></clone>',
+        define("vip", '<colocate service="db" role="primary"/><after service="db" role="primary"/>'),
+    )
+    cluster.tell("agents by hand")
+    for node in (3, 1, 2):
+        cluster.write(node, "master-db", "100")
+    (first,) = cluster.world.machines[3].at_work
+    cluster.tell(f"ended 3 {first} ok")
+    assert cluster.world.machines[3].at_work == {"service:vip": True}
+
+
 @pytest.mark.parametrize("rule", [WITHOUT_DB, CPU])
 def test_request_for_a_whole_clone_displaces_a_service(rule):
     clone = f'<clone copies="all"><service name="db" autostart="0">{CPU}</service></clone>'
