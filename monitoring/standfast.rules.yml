@@ -96,7 +96,10 @@ groups:
         # Catches recovery="disable". The alert expires, because an operator may have disabled the service on purpose.
         expr: >-
           max by (cluster, service) (standfast_service_state{state="disabled"})
-          and on (cluster, service) max_over_time(standfast_service_started[1h]) == 1
+          and on (cluster, service) (
+            max_over_time(standfast_service_started[1h]) == 1
+            or max_over_time(standfast_service_state{service=~"copy:.*",state="started"}[1h])
+          )
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -18,6 +18,7 @@ ALERTS = re.findall(r"- alert: Standfast(\w+)", RULES.read_text())
 
 WEB, NODE = 'service="service:web"', 'node="vapp1"'
 LINK = 'node="vapp1",peer="vapp2",link='
+COPY = 'service="copy:web@vapp1"'
 WELL = {
     "up{}": "1",
     "standfast_daemon_up{}": "1",
@@ -33,6 +34,9 @@ WELL = {
     f'standfast_node_fencings{{{NODE},window="24h"}}': "1",
     f'standfast_fence_device_ok{{{NODE},device="pdu"}}': "1",
     f"standfast_service_started{{{WEB}}}": "1",
+    f"standfast_clone_copies{{{WEB}}}": "2",
+    f"standfast_clone_copies_wanted{{{WEB}}}": "2",
+    f'standfast_service_state{{{COPY},state="started"}}': "1",
     f"standfast_service_partial{{{WEB}}}": "0",
     f"standfast_service_frozen{{{WEB}}}": "0",
     f'standfast_service_interruptions{{{WEB},window="1h"}}': "2",
@@ -82,6 +86,9 @@ FAULTS = {
     "a service is stopped": (state("stopped"), 2, 2, ["ServiceDown"]),
     "a service is disabled": (state("disabled"), 2, 2, ["ServiceDisabled"]),
     "a service is disabled for long": (state("disabled"), 2, 70, []),
+    "a copy is missing": ({f"standfast_clone_copies{{{WEB}}}": "1"}, 2, 5, ["CloneDegraded"]),
+    "no copy runs": ({**state("stopped"), f"standfast_clone_copies{{{WEB}}}": "0"}, 2, 2, ["ServiceDown"]),
+    "a copy is disabled": ({f'standfast_service_state{{{COPY},state="disabled"}}': "1"}, 2, 2, ["ServiceDisabled"]),
     "a guest migrates": (state("migrating"), 2, 9, []),
     "a part has failed": ({f"standfast_service_partial{{{WEB}}}": "1"}, 2, 5, ["ServicePartial"]),
     "a service flaps": ({f'standfast_service_interruptions{{{WEB},window="1h"}}': "3"}, 2, 0, ["ServiceFlaps"]),

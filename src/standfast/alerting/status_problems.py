@@ -130,9 +130,8 @@ def _find_service_problems(status: Status) -> Iterator[Problem]:
             if (clone := clones.get(service.service)) and (
                 service.is_copy or clone.primaries or not clone.copies
             ):
-                severity = max(
-                    severity, Severity.DANGER
-                )  # either the clone still works, or it reports the outage
+                # Either the clone still works, or its own row reports the outage.
+                severity = max(severity, Severity.DANGER)
             because = f": {service.because}" if service.because else ""
             yield Problem(severity=severity, text=f"{service.name} {text}{because}", place=place, cure=remedy)
         if service.frozen:

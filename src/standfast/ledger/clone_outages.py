@@ -77,9 +77,8 @@ def _iter_changes(interruptions: Iterable[Interruption], lines: Iterable[LedgerL
 
 def _iter_outages(subject: str, changes: Iterable[_Change]) -> Iterator[Interruption]:
     runs: dict[str, bool] = {}
-    ongoing: dict[
-        str, tuple[Interruption, int]
-    ] = {}  # each with the number of running instances that ends it
+    # Each outage is stored with the number of running instances that ends it.
+    ongoing: dict[str, tuple[Interruption, int]] = {}
     for at_ms, instance, line, node, begun in changes:
         runs[instance] = bool(node)
         count = sum(runs.values())
