@@ -49,7 +49,16 @@ class Parameter:
 
 
 class Option(Parameter):
-    """An option such as "--json" or "-m, --node <node>". If it is given without a value, its value is True."""
+    """An option such as "--json" or "-m, --node <node>". If it is given without a value, its value is True.
+
+    An option such as "--node <node> [<setting>...]" also takes the KEY=VALUE and KEY@FILE words that follow it. Its value
+    is a list of (value, words) pairs.
+    """
+
+    @property
+    def takes_settings(self) -> bool:
+        """Whether the settings that follow the option belong to it."""
+        return self.syntax.endswith("> [<setting>...]")
 
 
 class Argument(Parameter):

@@ -76,6 +76,7 @@ class _CommandLineParser:
         self._words = list(reversed(argv))  # unread; the next one is last
         self._positional: list[str] = []
         self._options: list[tuple[Option, str, str | None]] = []
+        self._settings: dict[str, list[list[str]]] = {}  # for each use of an option that takes settings
         args.argv = argv
 
     @property
@@ -113,6 +114,7 @@ class _CommandLineParser:
             elif has_options and self._is_option(word):
                 try:
                     self._options += list(self._read_options(word))
+                    self._read_settings(self._options[-1][0])
                     args.values["help"] |= any(option is HELP for option, _, _ in self._options)
                 except UsageError as error:
                     if args.command.name == MAIN_PROGRAM and not args.help:
@@ -147,6 +149,13 @@ class _CommandLineParser:
             if attached:
                 return
 
+    def _read_settings(self, option: Option) -> None:
+        if option.takes_settings:
+            words = []
+            while self._words and not self._is_option(self._words[-1]) and set("=@") & set(self._words[-1]):
+                words.append(self._words.pop())
+            self._settings.setdefault(option.key, []).append(words)
+
     def _find_option(self, flag: str) -> tuple[str, Option]:
         known = {name: one for one in reversed(self._args.command.list_options()) for name in one.flags}
         if flag in known:
@@ -177,6 +186,8 @@ class _CommandLineParser:
             if option.is_required and not found:
                 raise UsageError(f"option {option.flags[-1]} is required")
             values = [True if text is None else _convert_value(option, flag, text) for flag, text in found]
+            if option.takes_settings:
+                values = list(zip(values, self._settings.get(option.key, ()), strict=True))
             args.values.setdefault(option.key, _resolve_parameter_value(option, values))
         args.given = {flag: text or "" for _, flag, text in self._options}
         if len(conflicting := [flag for flag in args.command.exclusive if flag in args.given]) > 1:

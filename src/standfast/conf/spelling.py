@@ -6,7 +6,7 @@ from itertools import islice
 KNOWN_MAX = 100  # no suggestions among more names, to keep validation fast
 LIKENESS_MIN = 0.65  # of 1; below it, a guess misleads more often than it helps
 _OCF = "ocf."
-_CALLED = {  # what people call a server, and the agent of ours that runs it
+SERVER_AGENTS = {  # what people call a server, and the agent of ours that runs it
     **dict.fromkeys(("postgresql", "postgres", "pgsql", "psql"), "postgres-8"),
     **dict.fromkeys(("valkey", "redis-server", "valkey-server"), "redis"),
     **dict.fromkeys(("apache2", "httpd"), "apache"),
@@ -40,7 +40,7 @@ def suggest_resource_type(kind: str, known: Collection[str]) -> str:
 
     An OCF agent's name includes its provider, which a user who writes `dovecot` may not know.
     """
-    called = _CALLED.get(kind.lower(), "")
+    called = SERVER_AGENTS.get(kind.lower(), "")
     if called in known:
         hint = (
             ' It supports every version, and "standfast adopt postgresql" generates it'

@@ -17,7 +17,7 @@ FEATURE_SET = "3.19.0"  # agents choose the syntax of Pacemaker's commands by it
 ROOT = "/usr/lib/ocf"  # where distributions install OCF agents and their libraries
 
 _ELEMENT = re.compile(r"<(ocf\.[A-Za-z0-9_-]+\.[A-Za-z0-9_.-]+)")
-_NAME = Parameter(name="name", primary=True, shortdesc="A name for the resource")
+NAME_PARAMETER = Parameter(name="name", primary=True, shortdesc="A name for the resource")
 
 
 def find_referenced_agents(document: str) -> tuple[tuple[str, str], ...]:
@@ -37,9 +37,11 @@ def adapt_ocf_metadata(agent: AgentMetadata, provider: str, name: str, *, refusa
     others = (
         structs.replace(parameter, primary=False, default=None)
         for parameter in agent.parameters
-        if parameter.name != _NAME.name
+        if parameter.name != NAME_PARAMETER.name
     )
-    own = next((parameter for parameter in agent.parameters if parameter.name == _NAME.name), _NAME)
+    own = next(
+        (parameter for parameter in agent.parameters if parameter.name == NAME_PARAMETER.name), NAME_PARAMETER
+    )
     primary = structs.replace(own, primary=True, inherit=None, default=None)
     return structs.replace(
         agent,

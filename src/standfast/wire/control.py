@@ -242,6 +242,9 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     unconfirmed_on: tuple[str, ...] = ()  # nodes other than the owner that have not confirmed a stop
     has_old_resources: bool = False  # it may still run resources of an earlier configuration
     has_remedy: bool | None = None  # if disabled: `because` names a command; None from an earlier release
+    # "change": its new definition is not applied yet; "retry": it failed and is in a back-off;
+    # "operator": an operator stopped it; "repair": its recovery policy disabled it.
+    waits_for: str = ""
     service: str = ""  # the clone that this instance belongs to
     role: str = ""  # in a clone: primary (the role, and the copy that has it), secondary, or copy
     idle: bool = False  # stopped by design: a spare, or an instance that no available node is meant to run

@@ -1,19 +1,23 @@
 """Lists agents and their parameters for `ccs`, as text or JSON."""
 
-import os
 import subprocess
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec import json
 
+from standfast.cli.config.installed_agents import (
+    list_fence_agent_names,
+    list_resource_agent_kinds,
+    resolve_agent_name,
+)
 from standfast.conf.fencing.fence_agent_quirks import PREFIX
 from standfast.conf.spelling import did_you_mean, find_closest_name
 from standfast.errors import AgentMetadataError, ConfError
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.resources.ocf_agents import PREFIX as OCF_PREFIX
 from standfast.resources.ocf_agents import ROOT as OCF_ROOT
 from standfast.this_machine import facts
 from standfast.this_machine.agent_descriptions import describe_external_agent
@@ -21,7 +25,7 @@ from standfast.this_machine.agent_descriptions import describe_external_agent
 
 def list_fence_agents(agent: str | None, environ: Mapping[str, str]) -> Iterator[str]:
     """Yield the names of the installed fence agents, or the arguments of one of them."""
-    installed = facts.collect_machine_facts(environ).fence_agents or frozenset()
+    installed = list_fence_agent_names(environ)
     if agent is None:
         yield from sorted(installed)
         return
@@ -39,19 +43,13 @@ def list_resource_agents(kind: str | None) -> Iterator[str]:
 def render_agents_json(name: str | None, environ: Mapping[str, str], *, is_fencing: bool) -> str:
     """Return the names of all installed agents, or the metadata of one agent, as JSON."""
     if is_fencing:
-        installed = facts.collect_machine_facts(environ).fence_agents or frozenset()
+        installed = list_fence_agent_names(environ)
         found = sorted(installed) if name is None else _load_fence_metadata(name, installed, environ)
     elif name is None:
-        found = [*BUILTIN_AGENTS, *sorted(_list_ocf_agents(Path(OCF_ROOT)))]
+        found = [name for name, kind in list_resource_agent_kinds().items() if kind != "custom"]
     else:
         found = _load_resource_metadata(name)
     return json.encode(found).decode()
-
-
-def _list_ocf_agents(root: Path) -> Iterator[str]:
-    for file in root.glob("resource.d/*/*"):
-        if file.is_file() and os.access(file, os.X_OK) and not file.name.startswith("."):
-            yield f"{OCF_PREFIX}{file.parent.name}.{file.name}"
 
 
 def _load_fence_metadata(agent: str, installed: Collection[str], environ: Mapping[str, str]) -> AgentMetadata:
@@ -72,6 +70,9 @@ def _load_fence_metadata(agent: str, installed: Collection[str], environ: Mappin
 
 
 def _load_resource_metadata(kind: str) -> AgentMetadata:
+    if kind.lower() not in BUILTIN_AGENTS:
+        with suppress(ConfError):
+            kind = resolve_agent_name(kind, list_resource_agent_kinds())
     theirs = describe_external_agent(kind, Path(AGENT_DIRECTORY), Path(OCF_ROOT))
     agent = theirs or BUILTIN_AGENTS.get(kind.lower())
     if agent is None:

@@ -1,19 +1,17 @@
-"""standfast plan and standfast apply: preview the effects of a new cluster.conf, and activate it as previewed."""
+"""Requests, prints and activates the plan for a new cluster.conf."""
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 from typing import TextIO
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender, make_daemon_client
+from standfast.cli.client import DaemonRequestSender
 from standfast.cli.config.conf_file import read_file
 from standfast.cli.services.clustat_text import replace_unprintable
-from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
+from standfast.command_line.declaration import Argument, Invocation
 from standfast.conf.instances import is_primary
 from standfast.conf.machine import FactCollector
 from standfast.conf.model import Cluster
-from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
 from standfast.wire.config_plan import Plan, ServicePlan
 from standfast.wire.control import Answer, Failure
@@ -28,49 +26,8 @@ class StopError(Exception):
 NEW_FILE = Argument("<file>", "The new cluster.conf")
 
 
-@Command(
-    "standfast plan",
-    NEW_FILE,
-    JSON,
-    description="Shows which services would be interrupted, and for how long. Nothing is changed.",
-    exit_status="0 if the file can be activated, otherwise 1.",
-    getopt=True,
-)
-@Command(
-    "standfast apply",
-    NEW_FILE,
-    Option("--plan <id>", 'Apply a plan that "standfast plan" printed, without asking for confirmation'),
-    YES,
-    Option("--json", "Print the plan and the result as JSON, one per line; requires --yes or --plan"),
-    description="Shows the plan and asks for confirmation. If the cluster has changed since then, the plan is refused.",
-    getopt=True,
-)
-def main(args: Invocation, ask: DaemonRequestSender | None = None, see: FactCollector | None = None) -> int:
-    """Validate the file, then preview or activate it."""
-    from standfast.this_machine.facts import collect_machine_facts
-
-    ask = ask or make_daemon_client(args.environ)
-    try:
-        document, _ = read_valid_conf(
-            args.file, see or partial(collect_machine_facts, args.environ), args.err
-        )
-        if args.subcommand == "apply":
-            return activate_config(args, args.file, document, ask)
-        found = _print_plan(args, args.file, document, ask)
-    except StopError as stop:
-        args.err.writelines(f"{line}\n" for line in stop.args)
-        return 1
-    except KeyboardInterrupt:
-        args.print_error(
-            "interrupted; an update that has started will continue, check it with: cman_tool version"
-        )
-        return INTERRUPTED
-    if not args.json and not found.refusals:
-        args.print_line(f"\nTo apply exactly this plan: standfast apply --plan {found.id} {args.file}")
-    return 1 if found.refusals else 0
-
-
-def _print_plan(args: Invocation, title: str, document: str, ask: DaemonRequestSender) -> Plan:
+def print_plan(args: Invocation, title: str, document: str, ask: DaemonRequestSender) -> Plan:
+    """Request the plan for a document, print it and return it. Raises StopError."""
     found = _fetch_config_plan(title, document, ask)
     args.print_line(json.encode(found).decode() if args.json else "\n".join(render_plan(title, found)))
     return found
@@ -78,11 +35,12 @@ def _print_plan(args: Invocation, title: str, document: str, ask: DaemonRequestS
 
 def activate_config(args: Invocation, title: str, document: str, ask: DaemonRequestSender) -> int:
     """Activate a document, using the given plan ID or after confirming a new plan. Raises StopError."""
-    program, planned, is_dry_run = args.command.name, args.given.get("--plan", ""), "-n" in args.given
+    program, planned = args.command.name, args.given.get("--plan", "")
+    is_dry_run = "-n" in args.given or "--dry-run" in args.given
     if args.json and not (planned or args.yes or is_dry_run):
         raise StopError(f"{program}: --json needs --yes or --plan, because it cannot prompt for confirmation")
     if not planned:
-        found = _print_plan(args, title, document, ask)
+        found = print_plan(args, title, document, ask)
         if found.refusals or is_dry_run:
             return 1 if found.refusals else 0
         if not args.confirm("\nApply this plan?"):

@@ -37,7 +37,8 @@ _PARAMETERS = (
 
 Command(
     PROGRAM,
-    description="These decisions are permanent. Those made with clusvcadm last only until the whole cluster is stopped.",
+    description="Enabling, disabling and freezing are permanent. Decisions made with clusvcadm last only "
+    "until the whole cluster is stopped.",
     exit_status="0 on success, also if the service was already in that state; otherwise 1.",
     getopt=True,
 )

@@ -71,6 +71,25 @@ def explain_service_state(record: ServiceRecord, state: ClusterState, context: S
     return f"{record.because}; {awaits}" if awaits and awaits != str(record.because) else str(record.because)
 
 
+def find_awaited_event(record: ServiceRecord) -> str:
+    """Return what a service without an operation in progress waits for, as in `ServiceStatus.waits_for`."""
+    if record.intent is not None or record.frozen:
+        return ""
+    match record.state:
+        case ServiceState.STARTED if record.removed or record.running_definition not in (
+            0,
+            record.definition,
+        ):
+            return "change"
+        case ServiceState.STOPPED if record.parked:
+            return "operator"
+        case ServiceState.STOPPED if record.retry_at_ms is not None:
+            return "retry"
+        case ServiceState.DISABLED if "command" in record.because.arguments:  # only failures name a command
+            return "repair"
+    return ""
+
+
 def has_suggested_command(record: ServiceRecord, context: SchedulerContext) -> bool:
     """Return True if `explain_service_state` names a command to run for a disabled service."""
     if record.state is not ServiceState.DISABLED:

@@ -8,7 +8,11 @@ from standfast.cluster.explanation.cman_status import (
     build_quorum_status,
     compute_cluster_id,
 )
-from standfast.cluster.explanation.service_reason import explain_service_state, has_suggested_command
+from standfast.cluster.explanation.service_reason import (
+    explain_service_state,
+    find_awaited_event,
+    has_suggested_command,
+)
 from standfast.cluster.explanation.status_warnings import (
     get_node_releases,
     list_failed_device_warnings,
@@ -216,6 +220,7 @@ def _build_service_status(
         because=explain_service_state(record, state, context),
         has_remedy=has_suggested_command(record, context),
         under_way=record.intent is not None,
+        waits_for=find_awaited_event(record),
         state_lifetime=find_state_lifetime(state, record, default),
         freeze_lifetime=find_freeze_or_drain_lifetime(state, FREEZE, record.name) if record.frozen else "",
         unconfirmed_on=tuple(state.name_of(nodeid) for nodeid in record.may_run_on if nodeid != owner),

@@ -94,6 +94,16 @@ def move_child(
     return _remove_span(document, parent, start, end), _insert_block(document, into, after, indent, block)
 
 
+def unwrap_element(document: Document, element: Element) -> Splice:
+    """Replace an element with its content, including comments."""
+    text, place = document.text, _get_span(element)
+    content = text[place.head_end : place.tail]
+    start, end = place.tail - len(content.lstrip(BLANKS)), place.head_end + len(content.rstrip(BLANKS))
+    return Splice(
+        place.start, place.end, _reindent_span(text, start, end, element, _get_indent(text, place.start))
+    )
+
+
 def clear_element(element: Element, document: Document) -> Splice:
     """Remove everything inside an element, which becomes <element/>."""
     place = _get_span(element)

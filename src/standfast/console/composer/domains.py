@@ -10,15 +10,11 @@ from msgspec import Struct
 from standfast.conf.document import Document, Element
 from standfast.conf.edit.amend import find_elements
 from standfast.conf.edit.ccs_edits import PRIORITY_MAX
-from standfast.conf.parse import parse
-from standfast.conf.values import read_integer
-from standfast.console.composer.edits import FILE, add_element, remove_element, set_attributes
-from standfast.console.composer.element_paths import (
-    LocatedElement,
+from standfast.conf.edit.domain_edits import set_domain_members
+from standfast.conf.edit.element_paths import (
     get_display_name,
-    iter_located_children,
-    locate_element,
 )
+from standfast.conf.values import read_integer
 from standfast.console.composer.fields import FLAG, Field, populate_fields
 
 KIND = "failoverdomain"
@@ -111,28 +107,4 @@ def validate_members(chosen: tuple[DomainMemberChoice, ...], *, ordered: bool) -
 
 def set_members(document: Document, place: str, chosen: tuple[DomainMemberChoice, ...]) -> str:
     """Return the text in which the domain at this place has these members."""
-    text = document.text
-    for one in chosen:
-        document = parse(FILE, text.encode())
-        found = _find_member(document, place, one.name)
-        if one.is_in and found is None:
-            text = add_element(
-                document, place, (), "failoverdomainnode", {"name": one.name, "priority": one.priority}
-            )
-        elif one.is_in and found is not None:
-            text = set_attributes(document, found.place, {"priority": one.priority})
-        elif found is not None:
-            text = remove_element(document, found.place)
-    return text
-
-
-def _find_member(document: Document, place: str, name: str) -> LocatedElement | None:
-    domain = locate_element(document, place).element
-    return next(
-        (
-            one
-            for one in iter_located_children(domain, place)
-            if get_display_name(one.element).lower() == name.lower()
-        ),
-        None,
-    )
+    return set_domain_members(document, place, {one.name: one.priority for one in chosen if one.is_in}).text

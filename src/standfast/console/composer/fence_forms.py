@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from standfast.conf.document import Document, Element
 from standfast.conf.edit.amend import find_elements
+from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.fencing.fence_agent_quirks import REQUIRED_OPTIONS
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, PLUG_KEYS, normalize_option_name
 from standfast.conf.redact import is_secret
-from standfast.console.composer.element_paths import get_display_name
 from standfast.console.composer.fields import Field, populate_fields
 from standfast.console.composer.resource_forms import NUMBERS, list_parameter_choices
 from standfast.resources.agent import AgentMetadata

@@ -8,15 +8,15 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from standfast.conf.document import Document
-from standfast.conf.redact import redact_arguments
-from standfast.console.composer.edits import MoveDirection, list_move_directions
-from standfast.console.composer.element_paths import (
+from standfast.conf.edit.element_edits import MoveDirection, list_move_directions
+from standfast.conf.edit.element_paths import (
     LocatedElement,
     get_display_name,
     iter_descendants,
     iter_located_children,
 )
-from standfast.console.composer.references import map_fence_device_users
+from standfast.conf.edit.references import map_fence_device_users
+from standfast.conf.redact import redact_arguments
 
 
 class FenceDeviceRow(Struct, frozen=True, kw_only=True):

@@ -11,6 +11,9 @@ from msgspec.structs import replace
 
 from standfast.conf.document import Document, Element
 from standfast.conf.edit.amend import find_elements
+from standfast.conf.edit.element_edits import FILE, add_element, set_attributes
+from standfast.conf.edit.element_paths import get_display_name, iter_located_children, locate_element
+from standfast.conf.edit.references import describe_element
 from standfast.conf.fencing.fence_agent_quirks import is_fabric_fencing, needs_unfencing
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, normalize_option_name
 from standfast.conf.machine import NO_MACHINE_FACTS
@@ -27,8 +30,6 @@ from standfast.console.composer.domains import (
     set_members,
     validate_members,
 )
-from standfast.console.composer.edits import FILE, add_element, set_attributes
-from standfast.console.composer.element_paths import get_display_name, iter_located_children, locate_element
 from standfast.console.composer.fence_forms import (
     build_fence_device_form,
     build_fence_instance_form,
@@ -36,7 +37,6 @@ from standfast.console.composer.fence_forms import (
 )
 from standfast.console.composer.fields import Field, apply_submitted_values, validate_fields
 from standfast.console.composer.other_parts import build_element_form, explain_element
-from standfast.console.composer.references import describe_element
 from standfast.console.composer.resource_forms import build_reference_form, build_resource_form
 from standfast.console.composer.settings import Section, build_settings_form, find_section, set_settings
 from standfast.resources.agent import AgentMetadata

@@ -11,11 +11,11 @@ from msgspec import Struct
 
 from standfast.conf.document import Comment, Document, Element, walk
 from standfast.conf.edit import splice
+from standfast.conf.edit.element_edits import FILE
+from standfast.conf.edit.element_paths import LocatedElement, iter_located_children, locate_element
+from standfast.conf.edit.references import describe_element
 from standfast.conf.parse import parse
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
-from standfast.console.composer.edits import FILE
-from standfast.console.composer.element_paths import LocatedElement, iter_located_children, locate_element
-from standfast.console.composer.references import describe_element
 
 VERSION = "config_version"  # of the file as a whole; each side has raised it, or not
 

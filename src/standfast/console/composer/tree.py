@@ -6,15 +6,15 @@ Pure.
 from msgspec import Struct
 
 from standfast.conf.document import Document
-from standfast.conf.redact import redact_arguments
-from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
-from standfast.console.composer.edits import MoveDirection, list_move_directions
-from standfast.console.composer.element_paths import (
+from standfast.conf.edit.element_edits import MoveDirection, list_move_directions
+from standfast.conf.edit.element_paths import (
     LocatedElement,
     get_display_name,
     iter_located_children,
     locate_element,
 )
+from standfast.conf.redact import redact_arguments
+from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer.resource_forms import ACTION
 from standfast.console.composer.validation import build_resource_trees
 from standfast.resources.builtin import BUILTIN_AGENTS
@@ -44,7 +44,7 @@ class ResourceRow(Struct, frozen=True, kw_only=True):
 
 
 def build_resource_tree(document: Document, place: str) -> ResourceRow:
-    """Return the element at a place with everything below it; raises ConflictError."""
+    """Return the element at a place with everything below it; raises EditConflictError."""
     return _build_row(locate_element(document, place), place)
 
 

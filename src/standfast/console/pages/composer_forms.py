@@ -6,13 +6,13 @@ from collections.abc import Mapping, Sequence
 from starlette.responses import Response
 
 from standfast.conf.document import Document, Element
+from standfast.conf.edit.element_edits import inline_shared_resource, may_be_shared, share_resource
+from standfast.conf.edit.element_paths import get_display_name, locate_element
+from standfast.conf.edit.references import describe_element
 from standfast.conf.service_elements import CLONE, GROUPS
 from standfast.console.composer import forms
 from standfast.console.composer.domains import KIND as DOMAIN
 from standfast.console.composer.domains import MEMBER, PRIORITY
-from standfast.console.composer.edits import inline_shared_resource, may_be_shared, share_resource
-from standfast.console.composer.element_paths import get_display_name, locate_element
-from standfast.console.composer.references import describe_element
 from standfast.console.composer.tree import list_resource_groups
 from standfast.console.composer.validation import find_new_errors
 from standfast.console.config.drafts import parse_draft_text

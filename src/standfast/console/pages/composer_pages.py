@@ -8,19 +8,19 @@ from urllib.parse import urlencode
 from starlette.responses import Response
 
 from standfast.conf.document import Document
-from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
-from standfast.console.composer import tree
-from standfast.console.composer.domains import list_member_choices
-from standfast.console.composer.edits import MoveDirection, move_element, move_element_to, remove_element
-from standfast.console.composer.element_paths import (
+from standfast.conf.edit.element_edits import MoveDirection, move_element, move_element_to, remove_element
+from standfast.conf.edit.element_paths import (
     get_display_name,
     get_service_path,
     iter_descendants,
     locate_element,
 )
+from standfast.conf.edit.references import describe_element
+from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
+from standfast.console.composer import tree
+from standfast.console.composer.domains import list_member_choices
 from standfast.console.composer.fencing_overview import list_fence_devices, list_node_fence_configs
 from standfast.console.composer.other_parts import list_other_elements
-from standfast.console.composer.references import describe_element
 from standfast.console.composer.resource_forms import list_builtin_resource_types, list_shared_resource_names
 from standfast.console.composer.settings import SECTIONS, build_settings_form
 from standfast.console.composer.validation import find_new_errors

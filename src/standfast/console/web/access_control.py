@@ -10,8 +10,15 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
+from standfast.conf.edit.element_paths import EditConflictError
 from standfast.console.console import Console
-from standfast.console.http_errors import ForbiddenError, NotFoundError, RequestError, SignedOutError
+from standfast.console.http_errors import (
+    ConflictError,
+    ForbiddenError,
+    NotFoundError,
+    RequestError,
+    SignedOutError,
+)
 from standfast.console.permissions import AccessRequirement
 from standfast.console.store.audit import AuditLine
 from standfast.console.store.database import StoreError
@@ -110,6 +117,8 @@ async def _check_csrf(visit: RequestContext) -> None:
 
 
 def _build_error_response(visit: RequestContext, failure: StandfastError) -> Response:
+    if isinstance(failure, EditConflictError):
+        failure = ConflictError(str(failure), code=failure.code)
     status, details = (failure.status, failure.details) if isinstance(failure, RequestError) else (500, {})
     path = visit.request.url.path
     if path.startswith(API):

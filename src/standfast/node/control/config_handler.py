@@ -145,13 +145,15 @@ class ConfigHandler:
             reply(config.UpdateRejected(reason="invalid", findings=(text,)))
             return
         proposed, journals = cluster.config_version, list_missing_journals(session.state, cluster)
-        if self._reloader is not None:
-            for line in describe_reloadable_changes(self._get_active_config(), cluster):
-                reply(Progress(line))
+        reloaded = (
+            () if self._reloader is None else describe_reloadable_changes(self._get_active_config(), cluster)
+        )
 
         def settle(outcome: Outcome) -> None:
             answer = self._build_update_answer(outcome, proposed)
             if isinstance(answer, config.Updated) and not is_startup_config:
+                for line in reloaded:
+                    reply(Progress(line))
                 self._await_boot_server_copy(
                     lambda warning: reply(
                         replace(answer, warning="\n".join(filter(None, (warning, *journals))))

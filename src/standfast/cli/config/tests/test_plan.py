@@ -80,7 +80,8 @@ class Daemon:
         self.fails: BaseException | None = None
 
     def __call__(self, call: Call, *, timeout_s: float | None = None, progress: object = None) -> Answer:
-        assert isinstance(call, GetPlan | UpdateConfig)
+        if not isinstance(call, GetPlan | UpdateConfig):
+            return Failure(code="not-known", text="this daemon only plans and updates")
         if self.fails is not None:
             raise self.fails
         if isinstance(call, UpdateConfig):
@@ -206,7 +207,7 @@ def test_wrong_use_is_told_with_the_usage(argv: list[str]) -> None:
     assert dispatch_command("standfast plan", argv, out, err, ask=Daemon(), see=unseen) == 1
     assert "usage: standfast plan [--json] <file>" in err.getvalue()
     assert dispatch_command("standfast apply", ["--help"], out, err, ask=Daemon(), see=unseen) == 0
-    assert out.getvalue().startswith("usage: standfast apply [--plan <id>] [--yes] [--json] <file>")
+    assert out.getvalue().startswith("usage: standfast apply [<options>] <file>")
 
 
 def test_apply_for_a_program_needs_a_decision(tmp_path: Path) -> None:

@@ -3,8 +3,7 @@
 import pytest
 
 from standfast.conf.document import Document
-from standfast.conf.parse import parse
-from standfast.console.composer.edits import (
+from standfast.conf.edit.element_edits import (
     MoveDirection,
     add_element,
     list_move_directions,
@@ -13,7 +12,13 @@ from standfast.console.composer.edits import (
     remove_element,
     set_attributes,
 )
-from standfast.console.composer.element_paths import iter_descendants, iter_located_children, locate_element
+from standfast.conf.edit.element_paths import (
+    EditConflictError,
+    iter_descendants,
+    iter_located_children,
+    locate_element,
+)
+from standfast.conf.parse import parse
 from standfast.console.composer.tree import (
     build_resource_tree,
     list_resource_groups,
@@ -21,7 +26,6 @@ from standfast.console.composer.tree import (
     shared_resources,
 )
 from standfast.console.composer.validation import find_new_errors, find_new_warnings
-from standfast.console.http_errors import ConflictError
 
 ODD = "a b'\"&<;$(x)/~é"
 CONF = """\
@@ -67,7 +71,7 @@ def test_every_element_is_found_at_its_place_whatever_its_name() -> None:
 
 
 def test_part_that_is_gone_is_refused() -> None:
-    with pytest.raises(ConflictError) as caught:
+    with pytest.raises(EditConflictError) as caught:
         locate_element(read(), f"{WEB}/ip:10.9.9.9")
     assert caught.value.code == "part-gone"
 
@@ -115,7 +119,7 @@ def test_domain_is_renamed_for_its_services_whatever_their_spelling() -> None:
     ],
 )
 def test_what_is_used_is_not_removed_and_its_users_are_named(place: str, user: str) -> None:
-    with pytest.raises(ConflictError) as caught:
+    with pytest.raises(EditConflictError) as caught:
         remove_element(read(), place)
     assert f"is still used by {user};" in str(caught.value)
 
@@ -175,10 +179,10 @@ def test_resource_is_put_where_it_is_dropped() -> None:
 
 
 def test_resource_is_not_put_into_itself_or_behind_what_stands_elsewhere() -> None:
-    with pytest.raises(ConflictError) as caught:
+    with pytest.raises(EditConflictError) as caught:
         move_element_to(read(), f"{WEB}/{FS}", f"{WEB}/{FS}/{IP}", "")
     assert caught.value.code == "part-place"
-    with pytest.raises(ConflictError):
+    with pytest.raises(EditConflictError):
         move_element_to(read(), SCRIPT, f"{WEB}/{FS}", f"{WEB}/{FS}")
 
 

@@ -8,10 +8,10 @@ from msgspec import json
 from standfast.conf.corosync.reload import ReloadRequirement as Reach
 from standfast.conf.corosync.reload import list_corosync_changes
 from standfast.conf.document import Document
+from standfast.conf.edit.element_paths import iter_descendants, locate_element
 from standfast.conf.parse import parse
 from standfast.conf.validate import validate
 from standfast.console import pages
-from standfast.console.composer.element_paths import iter_descendants, locate_element
 from standfast.console.composer.forms import (
     SETTINGS,
     AgentMetadataQuery,

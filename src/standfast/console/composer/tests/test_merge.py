@@ -5,15 +5,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.conf.document import Document
-from standfast.conf.parse import parse
-from standfast.console.composer.edits import (
+from standfast.conf.edit.element_edits import (
     MoveDirection,
     add_element,
     move_element,
     remove_element,
     set_attributes,
 )
-from standfast.console.composer.element_paths import iter_descendants
+from standfast.conf.edit.element_paths import iter_descendants
+from standfast.conf.parse import parse
 from standfast.console.composer.merge import merge
 
 BASE = """\

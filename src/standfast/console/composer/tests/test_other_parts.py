@@ -3,9 +3,9 @@
 import pytest
 
 from standfast.conf.document import Document
+from standfast.conf.edit.element_edits import remove_element, set_attributes
+from standfast.conf.edit.element_paths import EditConflictError, locate_element
 from standfast.conf.parse import parse
-from standfast.console.composer.edits import remove_element, set_attributes
-from standfast.console.composer.element_paths import locate_element
 from standfast.console.composer.forms import (
     Form,
     FormSubmission,
@@ -16,7 +16,6 @@ from standfast.console.composer.forms import (
     resolve_form_target,
 )
 from standfast.console.composer.other_parts import ElementRow, list_other_elements
-from standfast.console.http_errors import ConflictError
 
 CONF = """\
 <cluster name="shop" config_version="4">
@@ -85,5 +84,5 @@ def test_new_part_comes_where_it_was_asked_for() -> None:
 def test_node_is_renamed_in_its_domains_and_not_removed_while_it_is_in_one() -> None:
     text = set_attributes(read(), VAPP1, {"name": "vapp9"})
     assert locate_element(read(text), "rm:/failoverdomains:/failoverdomain:big/failoverdomainnode:vapp9")
-    with pytest.raises(ConflictError, match="still used by failover domain big"):
+    with pytest.raises(EditConflictError, match="still used by failover domain big"):
         remove_element(read(), VAPP1)

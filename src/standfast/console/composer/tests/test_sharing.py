@@ -3,11 +3,10 @@
 import pytest
 
 from standfast.conf.document import Document
+from standfast.conf.edit.element_edits import inline_shared_resource, share_resource
+from standfast.conf.edit.element_paths import EditConflictError, locate_element
 from standfast.conf.parse import parse
-from standfast.console.composer.edits import inline_shared_resource, share_resource
-from standfast.console.composer.element_paths import locate_element
 from standfast.console.composer.validation import find_new_errors
-from standfast.console.http_errors import ConflictError
 
 CONF = """\
 <cluster name="shop" config_version="4">
@@ -71,5 +70,5 @@ def test_section_is_made_for_the_first_shared_resource() -> None:
 
 def test_only_resources_of_services_can_be_shared() -> None:
     for place in ("rm:/service:web", "rm:/resources:/script:x", f"{DATA}/action:status"):
-        with pytest.raises(ConflictError):
+        with pytest.raises(EditConflictError):
             share_resource(read(), place)

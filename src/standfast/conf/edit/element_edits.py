@@ -1,4 +1,4 @@
-"""The edits that the forms make to cluster.conf. Each returns the new text and preserves everything else.
+"""The basic edits of cluster.conf, for the console and the commands. Each returns the new text.
 
 Pure. config_version is incremented only once, when the whole draft is planned.
 """
@@ -6,10 +6,21 @@ Pure. config_version is incremented only once, when the whole draft is planned.
 from collections.abc import Mapping
 from enum import StrEnum
 
+from msgspec.structs import replace
+
 from standfast.conf.document import Document, Element
 from standfast.conf.edit.amend import append_at_path as added_child
 from standfast.conf.edit.amend import find_elements
 from standfast.conf.edit.ccs_tool_edits import Draft
+from standfast.conf.edit.element_paths import (
+    EditConflictError,
+    LocatedElement,
+    get_display_name,
+    iter_descendants,
+    iter_located_children,
+    locate_element,
+)
+from standfast.conf.edit.references import describe_element, find_references
 from standfast.conf.edit.splice import (
     append_child,
     apply_splices,
@@ -21,15 +32,6 @@ from standfast.conf.parse import parse
 from standfast.conf.redact import is_secret, redact_value
 from standfast.conf.resource_manager import SECTIONS
 from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS, list_service_elements
-from standfast.console.composer.element_paths import (
-    LocatedElement,
-    get_display_name,
-    iter_descendants,
-    iter_located_children,
-    locate_element,
-)
-from standfast.console.composer.references import describe_element, find_references
-from standfast.console.http_errors import ConflictError
 
 FILE = "cluster.conf"
 TOPS = frozenset({*GROUPS, "rm", "resources", "clusternode", "fence", "method", "unfence"})
@@ -82,8 +84,11 @@ def set_attributes(
     changes |= {name: None for name in forgotten if not values.get(name)}
     splices = list(change_attributes(document, element, changes))
     was = get_display_name(element)
-    now = next((value for name, value in changes.items() if element.get(name) == was and value), "")
-    if was and now:
+    kept = {**dict(element.attributes), **changes}
+    now = get_display_name(
+        replace(element, attributes=tuple((key, text) for key, text in kept.items() if text))
+    )
+    if was and now and now != was:
         for use in find_references(document, found):
             named = use.value[: len(use.value) - len(was)] + now  # depend="service:web"
             splices += change_attributes(document, use.element, {use.attribute: named})
@@ -91,12 +96,12 @@ def set_attributes(
 
 
 def remove_element(document: Document, place: str) -> str:
-    """Remove an element and its children; raises ConflictError if it is still referenced."""
+    """Remove an element and its children; raises EditConflictError if it is still referenced."""
     found = locate_element(document, place)
     uses = find_references(document, found)
     if uses:
         users = "; ".join(dict.fromkeys(use.by for use in uses))
-        raise ConflictError(
+        raise EditConflictError(
             f"{describe_element(found.element)} is still used by {users}; remove those references first",
             code="part-used",
         )
@@ -151,13 +156,13 @@ def move_element_to(document: Document, place: str, into: str, after: str) -> st
     """Move an element to another place: behind the one at `after` within `into`; "": before all others."""
     found, parent = locate_element(document, place), locate_element(document, into)
     if into == place or into.startswith(f"{place}/"):
-        raise ConflictError(
+        raise EditConflictError(
             f"{describe_element(found.element)} cannot be moved into itself",
             code="part-place",
         )
     behind = locate_element(document, after).element if after else None
     if behind is not None and not any(behind is one for one in parent.element.elements()):
-        raise ConflictError("the destination no longer exists; reload the page", code="part-gone")
+        raise EditConflictError("the destination no longer exists; reload the page", code="part-gone")
     return _apply_move(document, found, parent.element, behind)
 
 
@@ -192,11 +197,11 @@ def may_be_shared(found: LocatedElement) -> bool:
 
 
 def share_resource(document: Document, place: str) -> str:
-    """Make a resource shared and replace it with a reference, keeping its children in place. Raises ConflictError."""
+    """Make a resource shared and replace it with a reference, keeping its children in place. Raises EditConflictError."""
     element = _locate_service_resource(document, place)
     name = get_display_name(element)
     if not name:
-        raise ConflictError(f"this {element.name} needs a name before it can be shared", code="part-name")
+        raise EditConflictError(f"this {element.name} needs a name before it can be shared", code="part-name")
     own = tuple(pair for pair in element.attributes if not pair[0].startswith(_OF_ITS_PLACE))
     shared = Element(name=element.name, attributes=own, children=element.elements(_ACTION))
     text = _remove_action_elements(document, place)
@@ -222,7 +227,9 @@ def inline_shared_resource(document: Document, place: str) -> str:
         if get_display_name(one) == name
     ]
     if not known:
-        raise ConflictError(f"{describe_element(element)} is no longer a shared resource", code="part-gone")
+        raise EditConflictError(
+            f"{describe_element(element)} is no longer a shared resource", code="part-gone"
+        )
     shared, section = known[0]
     services = list_service_elements(document.root)
     uses = [
@@ -248,7 +255,7 @@ def inline_shared_resource(document: Document, place: str) -> str:
 def _locate_service_resource(document: Document, place: str) -> Element:
     found = locate_element(document, place)
     if not may_be_shared(found):
-        raise ConflictError(
+        raise EditConflictError(
             f"{describe_element(found.element)} is not a resource in a service", code="part-place"
         )
     return found.element

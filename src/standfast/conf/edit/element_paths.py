@@ -1,4 +1,4 @@
-"""Element paths ("places"), which identify an element of cluster.conf in URLs and forms.
+"""Element paths ("places"), which identify an element of cluster.conf across edits, and in URLs and forms.
 
 Paths use names rather than positions, so a page opened before another edit still refers to the same element. Pure.
 """
@@ -10,9 +10,13 @@ from msgspec import Struct
 
 from standfast.conf.document import Document, Element
 from standfast.conf.service_elements import CLONE, RULE_ELEMENTS
-from standfast.console.http_errors import ConflictError
+from standfast.errors import ConfError
 
 _NAMES = ("name", "ref", "address", "addr", "linknumber", "subsys")
+
+
+class EditConflictError(ConfError):
+    """An edit does not fit the current document, for example because its element is gone or still in use."""
 
 
 class LocatedElement(Struct, frozen=True):
@@ -62,7 +66,7 @@ def iter_descendants(element: Element, place: str = "") -> Iterator[LocatedEleme
 
 
 def locate_element(document: Document, place: str) -> LocatedElement:
-    """Return the element at a place; raises ConflictError where it is not there any more."""
+    """Return the element at a place; raises EditConflictError where it is not there any more."""
     found = LocatedElement("", document.root, document.root)
     for step in place.split("/") if place else ():
         here = f"{found.place}/{step}" if found.place else step
@@ -70,6 +74,6 @@ def locate_element(document: Document, place: str) -> LocatedElement:
             (one for one in iter_located_children(found.element, found.place) if one.place == here), None
         )
         if inner is None:
-            raise ConflictError("the element no longer exists; reload the page", code="part-gone")
+            raise EditConflictError("the element no longer exists; reload the page", code="part-gone")
         found = inner
     return found

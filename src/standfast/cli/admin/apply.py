@@ -1,0 +1,132 @@
+"""standfast plan and standfast apply: preview the effects of a new cluster.conf, and activate it as previewed."""
+
+from functools import partial
+
+from msgspec import json
+
+from standfast.cli.admin.change import (
+    DRY_RUN,
+    ChangeResult,
+    change_config,
+    get_config_version,
+    has_same_content,
+    renumber_config,
+    report_change,
+)
+from standfast.cli.client import DaemonRequestSender, make_daemon_client
+from standfast.cli.config.conf_file import read_file
+from standfast.cli.config.plan import (
+    ANSWER_S_MAX,
+    NEW_FILE,
+    StopError,
+    activate_config,
+    print_plan,
+    read_valid_conf,
+)
+from standfast.cli.config.running_config import read_running_conf
+from standfast.cli.services.wait import WAIT_OPTIONS, print_wait_outcome, wait_until_settled
+from standfast.command_line.declaration import JSON, YES, Command, Invocation, Option, UsageError
+from standfast.conf.document import Document
+from standfast.conf.edit.ccs_tool_edits import make_edit_error
+from standfast.conf.load import load_document
+from standfast.conf.machine import FactCollector
+from standfast.conf.parse import BYTES_MAX, parse
+from standfast.errors import StandfastError
+from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.this_machine.facts import collect_machine_facts
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+
+_AUTO_VERSION = Option(
+    "--auto-version", "Ignore the file's config_version, and assign the next one if anything differs"
+)
+
+
+@Command(
+    "standfast plan",
+    NEW_FILE,
+    JSON,
+    description="Shows which services would be interrupted, and for how long. Nothing is changed.",
+    exit_status="0 if the file can be activated or is already active, otherwise 1.",
+    getopt=True,
+)
+@Command(
+    "standfast apply",
+    NEW_FILE,
+    Option("--plan <id>", 'Apply a plan that "standfast plan" printed, without asking for confirmation'),
+    YES,
+    Option("--json", "Print the plan and the result as JSON, one per line; requires --yes or --plan"),
+    _AUTO_VERSION,
+    DRY_RUN,
+    *WAIT_OPTIONS,
+    description="Shows the plan and asks for confirmation. If the cluster has changed since then, the plan is refused.\n\n"
+    "With --auto-version, it asks only if a service is interrupted, and --json prints a single object.",
+    getopt=True,
+)
+def main(args: Invocation, ask: DaemonRequestSender | None = None, see: FactCollector | None = None) -> int:
+    """Validate the file, then preview or activate it."""
+    ask, see = ask or make_daemon_client(args.environ), see or partial(collect_machine_facts, args.environ)
+    if args.values.get("plan") and (args.auto_version or args.dry_run):
+        raise UsageError("--plan cannot be combined with --auto-version or --dry-run")
+    if args.values.get("auto_version"):
+        return _apply_template(args, see)
+    try:
+        text, cluster = read_valid_conf(args.file, see, args.err)
+        if _is_active(args, parse(args.file, text.encode()), ask):
+            version, is_dry_run = cluster.config_version, args.values.get("dry_run", True)
+            return report_change(
+                args, ChangeResult(changed=False, old=version, new=version, dry_run=is_dry_run), None
+            )
+        if args.subcommand == "apply":
+            return activate_config(args, args.file, text, ask) or _wait_if_requested(args)
+        found = print_plan(args, args.file, text, ask)
+    except StopError as stop:
+        args.err.writelines(f"{line}\n" for line in stop.args)
+        return 1
+    except KeyboardInterrupt:
+        args.print_error(
+            "interrupted; an update that has started will continue, check it with: cman_tool version"
+        )
+        return INTERRUPTED
+    if not args.json and not found.refusals:
+        args.print_line(f"\nTo apply exactly this plan: standfast apply --plan {found.id} {args.file}")
+    return 1 if found.refusals else 0
+
+
+def _is_active(args: Invocation, document: Document, ask: DaemonRequestSender) -> bool:
+    paths = paths_under(args.environ.get(PREFIX_VARIABLE, ""))
+    try:
+        active = parse(paths.cluster_conf, read_running_conf(partial(ask, timeout_s=ANSWER_S_MAX), paths))
+    except (StandfastError, OSError):
+        return False  # the request for a plan reports any problem
+    return get_config_version(active) == get_config_version(document) and has_same_content(active, document)
+
+
+def _wait_if_requested(args: Invocation) -> int:
+    if not args.wait or args.dry_run:
+        return 0
+    outcome = wait_until_settled(args)
+    if args.json:
+        args.print_line(json.encode(outcome).decode())
+    print_wait_outcome(args, outcome)
+    return outcome.exit_status
+
+
+def _apply_template(args: Invocation, see: FactCollector) -> int:
+    try:
+        template = renumber_config(parse(args.file, read_file(args.file, BYTES_MAX)), 1)
+    except OSError as error:
+        raise make_edit_error(f"cannot read {args.file}: {error.strerror}") from error
+    loaded = load_document(args.file, template, machine=see(template))
+    if loaded.cluster is None:
+        raise make_edit_error("\n".join((*loaded.lines, "nothing was changed")))
+    versions_seen: set[int] = set()
+
+    def replace_config(active: Document) -> str:
+        versions_seen.add(get_config_version(active))
+        if len(versions_seen) > 1 and not has_same_content(active, template):
+            raise make_edit_error(
+                "the file would undo a concurrent change, so nothing was changed; see: standfast config history"
+            )
+        return template.text
+
+    return change_config(args, replace_config, services=None)

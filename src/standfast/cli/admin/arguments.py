@@ -1,0 +1,122 @@
+"""The arguments, options and output that the editing commands have in common."""
+
+import getpass
+import re
+import shlex
+from collections.abc import Callable, Iterable, Sequence
+
+from msgspec import json
+
+from standfast.cli.admin.change import CHANGE_OPTIONS, FILE_OPTION, FORCE, change_config
+from standfast.cli.config.conf_file import read_file
+from standfast.cli.services.clustat_text import replace_unprintable
+from standfast.command_line.declaration import JSON, Argument, Invocation, UsageError
+from standfast.conf.document import Document
+from standfast.conf.edit.ccs_tool_edits import check_xml_characters, make_edit_error
+from standfast.conf.edit.named_edits import MissingElementError, Settings
+from standfast.conf.service_attributes import parse_dependency
+
+VALUE_BYTES_MAX = 4096  # of a value that is read from a file
+SETTING_HELP = (
+    "KEY=VALUE; KEY= to unset; KEY@FILE to read the value from a file, or KEY@- from standard input"
+)
+SETTINGS = Argument("[<setting>...]", SETTING_HELP)
+REQUIRED_SETTINGS = Argument("<setting>...", SETTING_HELP)
+SERVICE = Argument("<service>", "A service, or vm:NAME for a virtual machine")
+EDIT_OPTIONS = (*CHANGE_OPTIONS, FORCE)
+LIST_OPTIONS = (JSON, FILE_OPTION)
+
+_MISTAKE_CODES = frozenset(
+    (
+        *("I54", "I58", "I59", "I60", "I71"),  # unknown names
+        *("I52", "I53", "I55", "I81", "I90", "I112", "I136"),  # invalid values
+        *("I56", "I102", "I134"),  # incomplete resources
+        *("I41", "I78", "I104", "I105"),  # fencing that would not work
+    )
+)
+_SETTING = re.compile(r"([^=@]+)([=@])(.*)", re.DOTALL)
+_ATTRIBUTE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
+
+
+def run_edit(args: Invocation, edit: Callable[[Document], Document]) -> int:
+    """Apply an edit, refusing likely mistakes unless --force is given, and return the exit status."""
+    service = parse_dependency(args.values.get("service", ""))
+    return change_config(
+        args,
+        lambda document: edit(document).text,
+        services=[service] if service else [],
+        refused_codes=_MISTAKE_CODES,
+    )
+
+
+def run_removal(args: Invocation, remove: Callable[[Document], Document]) -> int:
+    """Like `run_edit`, but only warn if there is nothing to remove."""
+
+    def remove_if_present(document: Document) -> Document:
+        try:
+            return remove(document)
+        except MissingElementError as error:
+            args.print_error(f"warning: {replace_unprintable(str(error))}")
+            return document
+
+    return run_edit(args, remove_if_present)
+
+
+def parse_settings(args: Invocation, words: Iterable[str], *, has_node_keys: bool = False) -> dict[str, str]:
+    """Parse KEY=VALUE and KEY@FILE arguments. Keys must be valid attribute names, unless they may be node names."""
+    settings: dict[str, str] = {}
+    for word in words:
+        if not (match := _SETTING.fullmatch(word)):
+            raise UsageError(f'"{replace_unprintable(word)}" is not a setting; use KEY=VALUE')
+        key, separator, value = match.groups()
+        if not has_node_keys and not _ATTRIBUTE_NAME.fullmatch(key):
+            raise UsageError(f'invalid setting name "{replace_unprintable(key)}"')
+        if key in settings:
+            raise UsageError(f'"{key}" is given twice')
+        settings[key] = value if separator == "=" else _read_value(args, key, value)
+        check_xml_characters(settings[key], f'value of "{key}"')
+    return settings
+
+
+def split_names_and_settings(
+    args: Invocation, words: Sequence[str]
+) -> tuple[tuple[str, ...], dict[str, str]]:
+    """Separate plain names from KEY=VALUE arguments."""
+    return tuple(one for one in words if "=" not in one), parse_settings(
+        args, (one for one in words if "=" in one)
+    )
+
+
+def format_settings(settings: Settings) -> str:
+    """Return settings as they are typed in a shell."""
+    return " ".join(f"{key}={shlex.quote(value)}" for key, value in settings.items())
+
+
+def print_listing(args: Invocation, data: object, rows: Iterable[Sequence[str]]) -> int:
+    """Print `data` with --json, and otherwise `rows` in aligned columns. Return the exit status 0."""
+    if args.json:
+        args.print_line(json.encode(data).decode())
+        return 0
+    table = [[replace_unprintable(cell) for cell in row] for row in rows]
+    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
+    args.out.writelines("  ".join(map(str.ljust, row, widths)).rstrip() + "\n" for row in table)
+    return 0
+
+
+def _read_value(args: Invocation, key: str, source: str) -> str:
+    where = f"cannot read {key} from {'standard input' if source == '-' else source}"
+    try:
+        if source != "-":
+            text = read_file(source, VALUE_BYTES_MAX).decode()
+        elif args.stdin is not None and args.stdin.isatty():
+            text = getpass.getpass(f"{key}: ")
+        else:
+            text = args.stdin.readline(VALUE_BYTES_MAX + 1) if args.stdin else ""
+    except OSError as error:
+        raise make_edit_error(f"{where}: {error.strerror}") from error
+    except (UnicodeError, EOFError):
+        text = ""
+    value = text.removeprefix("\ufeff").rstrip("\r\n")
+    if len(value.splitlines()) != 1 or len(text.encode(errors="replace")) > VALUE_BYTES_MAX:
+        raise make_edit_error(f"{where}: expected one line of UTF-8 text of at most {VALUE_BYTES_MAX} bytes")
+    return value

@@ -1,0 +1,86 @@
+"""standfast config set, config get and link: cluster-wide settings and redundant links."""
+
+from standfast.cli.admin.arguments import (
+    EDIT_OPTIONS,
+    LIST_OPTIONS,
+    REQUIRED_SETTINGS,
+    format_settings,
+    parse_settings,
+    print_listing,
+    run_edit,
+    run_removal,
+)
+from standfast.cli.admin.change import read_config
+from standfast.command_line.declaration import Argument, Command, Invocation
+from standfast.conf.edit import cluster_edits
+from standfast.conf.redact import redact_document
+
+_LINK = Argument("<number>", "The number of the link", convert=int)
+_LINK_SETTINGS = Argument(
+    "<setting>...", "NODE=ADDRESS, port=NUMBER, or a setting such as knet_link_priority=10"
+)
+
+Command("standfast link")
+
+
+@Command(
+    "standfast config set",
+    REQUIRED_SETTINGS,
+    *EDIT_OPTIONS,
+    description=f"Sets attributes of these sections of cluster.conf(5): {', '.join(cluster_edits.SECTIONS)}.\n\n"
+    "  standfast config set token=5000 fence_daemon.post_join_delay=60",
+)
+def _set_settings(args: Invocation, *_: object) -> int:
+    settings = parse_settings(args, args.setting)
+    return run_edit(args, lambda conf: cluster_edits.set_cluster_settings(conf, settings))
+
+
+@Command(
+    "standfast config get",
+    Argument("[<key>...]", "The settings to show (default: all that are set)"),
+    *LIST_OPTIONS,
+)
+def _print_settings(args: Invocation, *_: object) -> int:
+    root = redact_document(read_config(args)).root
+    keys = [cluster_edits.resolve_setting(key) for key in args.key] or [
+        (section, name)
+        for section in cluster_edits.SECTIONS
+        for name, _ in root.get_section(section).attributes
+    ]
+    values = {f"{section}.{name}": root.get_section(section).get(name) for section, name in keys}
+    return print_listing(args, values, ((key, value or "(default)") for key, value in values.items()))
+
+
+@Command(
+    "standfast link add",
+    _LINK_SETTINGS,
+    *EDIT_OPTIONS,
+    description="Every node needs an address. The default UDP port is the cluster's port plus the link number.\n\n"
+    "  standfast link add node1=10.2.0.1 node2=10.2.0.2",
+)
+def _add_link(args: Invocation) -> int:
+    settings = parse_settings(args, args.setting, has_node_keys=True)
+    return run_edit(args, lambda conf: cluster_edits.add_link(conf, settings))
+
+
+@Command("standfast link set", _LINK, _LINK_SETTINGS, *EDIT_OPTIONS)
+def _set_link(args: Invocation) -> int:
+    settings = parse_settings(args, args.setting, has_node_keys=True)
+    return run_edit(args, lambda conf: cluster_edits.set_link(conf, args.number, settings))
+
+
+@Command("standfast link remove", _LINK, *EDIT_OPTIONS)
+def _remove_link(args: Invocation) -> int:
+    return run_removal(args, lambda conf: cluster_edits.remove_link(conf, args.number))
+
+
+@Command("standfast link list", *LIST_OPTIONS)
+def _list_links(args: Invocation) -> int:
+    conf, data, rows = read_config(args), [], []
+    for number, addresses in enumerate(cluster_edits.list_links(conf)):
+        found = cluster_edits.find_link_settings(conf, number)
+        attributes = found.element.attributes if found else ()
+        settings = {key: value for key, value in attributes if key in cluster_edits.LINK_SETTINGS}
+        data.append({"number": number, "addresses": addresses, "settings": settings})
+        rows.append((str(number), format_settings(addresses), format_settings(settings)))
+    return print_listing(args, data, rows)

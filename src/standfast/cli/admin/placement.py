@@ -1,0 +1,99 @@
+"""standfast constraint and standfast domain: control where services run and in which order they start."""
+
+from standfast.cli.admin.arguments import (
+    EDIT_OPTIONS,
+    LIST_OPTIONS,
+    SERVICE,
+    format_settings,
+    print_listing,
+    run_edit,
+    run_removal,
+    split_names_and_settings,
+)
+from standfast.cli.admin.change import read_config
+from standfast.command_line.declaration import Argument, Command, Invocation
+from standfast.conf.edit import constraint_edits, domain_edits
+from standfast.conf.edit.element_paths import get_display_name
+from standfast.conf.edit.service_edits import require_service
+
+_CONSTRAINT = (
+    SERVICE,
+    Argument(f"<{'|'.join(constraint_edits.KINDS)}>", key="kind"),
+    Argument("[<target>...]", "Nodes or another service, and KEY=VALUE settings"),
+    *EDIT_OPTIONS,
+)
+_EXAMPLES = """\
+A list of nodes replaces the previous one. required=0 turns a constraint on another service into a preference.
+
+  standfast constraint add web prefer node1 node2
+  standfast constraint add web require attribute=site equals=a
+  standfast constraint add web colocate db role=primary
+  standfast constraint add web after db
+  standfast constraint add reports separate db required=0"""
+_DOMAIN = (
+    Argument("<domain>"),
+    Argument(
+        "<node>...", "All members, as NODE or NODE:PRIORITY; and ordered=1, restricted=1 or nofailback=1"
+    ),
+    *EDIT_OPTIONS,
+)
+
+Command("standfast constraint")
+Command("standfast domain", description="Assign a domain with: standfast service set SERVICE domain=NAME")
+
+
+@Command("standfast constraint add", *_CONSTRAINT, description=_EXAMPLES)
+@Command("standfast constraint set", *_CONSTRAINT)
+@Command("standfast constraint remove", *_CONSTRAINT)
+def _edit_constraint(args: Invocation) -> int:
+    spec = constraint_edits.ConstraintSpec(
+        args.service, args.kind, *split_names_and_settings(args, args.target)
+    )
+    if args.subcommand == "remove":
+        return run_removal(args, lambda conf: constraint_edits.remove_constraint(conf, spec))
+    edit = constraint_edits.add_constraint if args.subcommand == "add" else constraint_edits.set_constraint
+    return run_edit(args, lambda conf: edit(conf, spec))
+
+
+@Command(
+    "standfast constraint list",
+    Argument("[<service>]", "List only this service's constraints"),
+    *LIST_OPTIONS,
+)
+def _list_constraints(args: Invocation) -> int:
+    conf = read_config(args)
+    found = list(constraint_edits.iter_constraints(conf))
+    if args.service is not None:
+        require_service(conf, args.service)
+        found = [one for one in found if one.service == args.service.removeprefix("service:")]
+    return print_listing(
+        args,
+        found,
+        ((one.service, one.kind, " ".join((*one.targets, format_settings(one.settings)))) for one in found),
+    )
+
+
+@Command("standfast domain add", *_DOMAIN)
+@Command("standfast domain set", *_DOMAIN)
+def _edit_domain(args: Invocation) -> int:
+    nodes, settings = split_names_and_settings(args, args.node)
+    edit = domain_edits.add_domain if args.subcommand == "add" else domain_edits.set_domain
+    return run_edit(args, lambda conf: edit(conf, args.domain, nodes, settings))
+
+
+@Command("standfast domain remove", Argument("<domain>"), *EDIT_OPTIONS)
+def _remove_domain(args: Invocation) -> int:
+    return run_removal(args, lambda conf: domain_edits.remove_domain(conf, args.domain))
+
+
+@Command("standfast domain list", *LIST_OPTIONS)
+def _list_domains(args: Invocation) -> int:
+    data, rows = [], []
+    for domain in domain_edits.list_domains(read_config(args)):
+        settings = dict(domain.element.attributes)
+        name = settings.pop("name", "")
+        nodes = {get_display_name(one): one.get("priority") for one in domain.element.elements()}
+        data.append({"name": name, "nodes": nodes, "settings": settings})
+        members = " ".join(f"{node}:{priority}" if priority else node for node, priority in nodes.items())
+        rows.append((name, members, format_settings(settings)))
+    return print_listing(args, data, rows)

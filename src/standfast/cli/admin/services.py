@@ -1,0 +1,149 @@
+"""The subcommands of standfast service that create, change, show and delete service definitions."""
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from standfast.cli.admin.arguments import (
+    EDIT_OPTIONS,
+    LIST_OPTIONS,
+    REQUIRED_SETTINGS,
+    SERVICE,
+    SETTINGS,
+    format_settings,
+    parse_settings,
+    print_listing,
+    run_edit,
+    run_removal,
+)
+from standfast.cli.admin.change import read_config
+from standfast.cli.admin.resources import parse_resource
+from standfast.cli.client import extract_status, make_daemon_client
+from standfast.cli.config.plan import ANSWER_S_MAX
+from standfast.command_line.declaration import Command, Invocation, Option, UsageError
+from standfast.conf.document import Document
+from standfast.conf.edit import service_edits
+from standfast.conf.edit.element_paths import LocatedElement, iter_located_children, locate_element
+from standfast.conf.edit.resource_edits import find_definition, format_resource_id, list_resources
+from standfast.conf.instances import get_configured_name
+from standfast.conf.redact import redact_document
+from standfast.conf.service_elements import CLONE
+from standfast.wire.control import GetStatus, ServiceStatus
+
+PROGRAM = "standfast service"
+_SETTINGS_HELP = (
+    '"standfast agent describe service" lists the settings. Setting copies or primaries makes it a clone.'
+)
+
+
+class Definition(Struct, frozen=True):
+    """An element of a service's definition, with references to shared resources resolved."""
+
+    type: str
+    settings: dict[str, str]
+    children: list["Definition"]
+
+
+class ServiceSummary(Struct, frozen=True):
+    """One row of `service list`. The state is unknown for a file, and without quorum."""
+
+    name: str
+    state: str
+    nodes: list[str]
+    resources: list[str]
+
+
+@Command(
+    f"{PROGRAM} create",
+    SERVICE,
+    SETTINGS,
+    Option("--resource <agent> [<setting>...]", "Add a resource; repeat the option for each one"),
+    *EDIT_OPTIONS,
+    description=f"{_SETTINGS_HELP}\n\n  standfast service create web --resource ip address=10.1.4.150 \\\n"
+    "      --resource systemd name=nginx",
+)
+def _create_service(args: Invocation) -> int:
+    settings = parse_settings(args, args.setting)
+    resources = [parse_resource(args, agent, words) for agent, words in args.resource]
+    names = [(one.kind, one.settings["name"]) for one in resources if "name" in one.settings]
+    if len(set(names)) < len(names):
+        raise UsageError("resources of the same type need different names; add name=NAME to each")
+    return run_edit(args, lambda conf: service_edits.create_service(conf, args.service, settings, resources))
+
+
+@Command(f"{PROGRAM} set", SERVICE, REQUIRED_SETTINGS, *EDIT_OPTIONS, description=_SETTINGS_HELP)
+def _set_service(args: Invocation) -> int:
+    settings = parse_settings(args, args.setting)
+    return run_edit(args, lambda conf: service_edits.set_service(conf, args.service, settings))
+
+
+@Command(
+    f"{PROGRAM} clone",
+    SERVICE,
+    SETTINGS,
+    *EDIT_OPTIONS,
+    description="The settings are copies (default: all), primaries, notify and ordered.",
+)
+def _clone_service(args: Invocation) -> int:
+    settings = parse_settings(args, args.setting)
+    return run_edit(args, lambda conf: service_edits.clone_service(conf, args.service, settings))
+
+
+@Command(f"{PROGRAM} unclone", SERVICE, *EDIT_OPTIONS)
+def _unclone_service(args: Invocation) -> int:
+    return run_edit(args, lambda conf: service_edits.unclone_service(conf, args.service))
+
+
+@Command(
+    f"{PROGRAM} delete",
+    SERVICE,
+    Option("--cascade", "Also remove other services' constraints that name it"),
+    *EDIT_OPTIONS,
+)
+def _delete_service(args: Invocation) -> int:
+    return run_removal(
+        args, lambda conf: service_edits.delete_service(conf, args.service, cascade=args.cascade)
+    )
+
+
+@Command(f"{PROGRAM} list", *LIST_OPTIONS)
+def _list_services(args: Invocation) -> int:
+    services = service_edits.list_services(read_config(args))
+    instances: dict[str, list[ServiceStatus]] = {}
+    if args.conf_file is None:
+        status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
+        for one in status.services or ():
+            instances.setdefault(get_configured_name(one.name).removeprefix("service:"), []).append(one)
+    summaries = [
+        ServiceSummary(
+            name,
+            ",".join(sorted({one.state for one in instances.get(name, ())})) or "unknown",
+            sorted({one.owner for one in instances.get(name, ()) if one.owner}),
+            [format_resource_id(one.element) for one in list_resources(service)],
+        )
+        for name, service in services.items()
+    ]
+    rows = ((one.name, one.state, ",".join(one.nodes) or "-", " ".join(one.resources)) for one in summaries)
+    return print_listing(args, summaries, [("SERVICE", "STATE", "NODES", "RESOURCES"), *rows])
+
+
+@Command(f"{PROGRAM} show", SERVICE, *LIST_OPTIONS)
+def _show_service(args: Invocation) -> int:
+    conf = redact_document(read_config(args))
+    service = service_edits.require_service(conf, args.service)
+    top = locate_element(conf, service.parent_path) if service.parent.name == CLONE else service
+    definition = _build_definition(conf, top)
+    return print_listing(args, definition, ((line,) for line in _render_definition(definition)))
+
+
+def _build_definition(conf: Document, found: LocatedElement) -> Definition:
+    shared = find_definition(conf, found).element
+    actions = () if shared is found.element else shared.elements("action")
+    children = [Definition(one.name, dict(one.attributes), []) for one in actions]
+    children += (_build_definition(conf, one) for one in iter_located_children(found.element, found.place))
+    return Definition(found.element.name, dict(found.element.attributes) | dict(shared.attributes), children)
+
+
+def _render_definition(definition: Definition) -> Iterator[str]:
+    yield f"{definition.type} {format_settings(definition.settings)}"
+    yield from (f"  {line}" for child in definition.children for line in _render_definition(child))

@@ -1,0 +1,172 @@
+"""standfast wait, and the --wait option of other commands: wait until the cluster has settled and report the outcome."""
+
+from collections.abc import Collection, Iterator
+from time import monotonic, sleep
+
+from msgspec import Struct, json
+
+from standfast.cli.client import DaemonRequestSender, extract_status, make_daemon_client
+from standfast.cli.services.clustat_text import replace_unprintable
+from standfast.cli.services.drain import ANSWER_S_MAX, PAUSE_S, SETTLED
+from standfast.cli.services.service_state import qualify_service_name
+from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
+from standfast.conf.instances import get_configured_name
+from standfast.conf.spelling import did_you_mean
+from standfast.errors import StandfastError, UnreachableError
+from standfast.wire.control import GetStatus, ServiceStatus, Status
+
+DEFAULT_TIMEOUT_S = 300
+QUIET_S = (
+    2.0  # covers the gap between two steps of the scheduler, and programs that exit right after their start
+)
+TIMED_OUT = 3
+
+
+class WaitOutcome(Struct, frozen=True, kw_only=True):
+    """The state at the end of a wait. `pending` is still in progress; `problems` need an operator."""
+
+    settled: bool
+    healthy: bool
+    pending: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
+    running: dict[str, str] = {}  # the node of each started service
+
+    @property
+    def exit_status(self) -> int:
+        """0 if healthy, 1 if there are problems, otherwise TIMED_OUT."""
+        return 0 if self.healthy else 1 if self.problems else TIMED_OUT
+
+
+def _parse_timeout(text: str) -> int:
+    digits = text.removesuffix("s")
+    if not digits.isdecimal() or len(digits) > 7:
+        raise ValueError("expected a whole number of seconds")
+    return int(digits)
+
+
+TIMEOUT = Option(
+    "--timeout <seconds>",
+    f"Stop waiting after this time (default: {DEFAULT_TIMEOUT_S})",
+    convert=_parse_timeout,
+    default=DEFAULT_TIMEOUT_S,
+)
+WAIT_OPTIONS = (Option("--wait", "Wait for the affected services, and fail if one does not run"), TIMEOUT)
+
+
+@Command(
+    "standfast wait",
+    Argument("[<service>...]", "Wait only for these services, and ignore offline nodes"),
+    TIMEOUT,
+    JSON,
+    description="Waits until the cluster has quorum, all nodes are online or in standby, no fencing is pending, and no "
+    "service is starting, stopping or being changed. The cluster is healthy if every enabled service then runs. "
+    "With --timeout 0, the state is checked once.",
+    exit_status="0 if settled and healthy, 1 if a service is not running, 2 for a usage error, 3 on timeout.",
+)
+def _run_wait(args: Invocation) -> int:
+    names = [qualify_service_name(name) for name in args.service]
+    outcome = wait_until_settled(args, names or None, needs_all_nodes=not names, must_exist=names)
+    if args.json:
+        args.print_line(json.encode(outcome).decode())
+    print_wait_outcome(args, outcome)
+    return outcome.exit_status
+
+
+def wait_until_settled(
+    args: Invocation,
+    services: Collection[str] | None = None,
+    *,
+    needs_all_nodes: bool = False,
+    must_exist: Collection[str] = (),
+    ask: DaemonRequestSender | None = None,
+) -> WaitOutcome:
+    """Wait up to --timeout for `services` (such as "service:web"; None means all). Progress goes to standard error."""
+    ask = ask or make_daemon_client(args.environ)
+    deadline = monotonic() + args.values.get("timeout", DEFAULT_TIMEOUT_S)
+    previous: object = None
+    quiet_since = monotonic()
+    shown: set[str] = set()
+    while True:
+        try:
+            status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+        except UnreachableError as error:
+            if isinstance(error.__cause__, PermissionError):
+                raise
+            outcome, states = WaitOutcome(settled=False, healthy=False, pending=(str(error),)), None
+        else:
+            _require_services(status, must_exist)
+            outcome = assess_status(status, services, needs_all_nodes=needs_all_nodes)
+            states = [(one.state, one.owner, one.transition_s) for one in _select_services(status, services)]
+        if states != previous or not outcome.settled:
+            previous, quiet_since = states, monotonic()
+        if monotonic() >= deadline or (outcome.settled and monotonic() - quiet_since >= QUIET_S):
+            return outcome
+        for line in outcome.pending:
+            if line not in shown and not args.values.get("json"):
+                print(f"Waiting: {replace_unprintable(line)}", file=args.err, flush=True)
+        shown.update(outcome.pending)
+        sleep(PAUSE_S)
+
+
+def print_wait_outcome(args: Invocation, outcome: WaitOutcome) -> None:
+    """Print where the services run (except with --json), and any failures on standard error."""
+    if not args.values.get("json"):
+        for name, node in outcome.running.items():
+            args.print_line(replace_unprintable(f"{name} is running on {node}"))
+    for line in (*outcome.problems, *(f"timed out: {one}" for one in outcome.pending)):
+        args.print_error(replace_unprintable(line))
+
+
+def assess_status(status: Status, services: Collection[str] | None, *, needs_all_nodes: bool) -> WaitOutcome:
+    """Return what is in progress and what is wrong in one status."""
+    pending, problems = list(_list_cluster_transitions(status, needs_all_nodes=needs_all_nodes)), []
+    selected = _select_services(status, services)
+    active = [one for one in status.services or () if _is_in_transition(one)]
+    for one in selected:
+        if _is_in_transition(one):
+            pending.append(f"{one.name} is {'being changed' if one.state in SETTLED else one.state}")
+        elif one.state == "stopped" and (one.idle or one.frozen or one.waits_for == "operator"):
+            continue
+        elif one.state == "stopped" and active and not one.waits_for:
+            pending.append(f"{one.name} has not started yet")  # it may depend on one of the active services
+        elif one.state in {"stopped", "failed"} or one.partial or one.waits_for in {"retry", "repair"}:
+            problems.append(f"{one.name} is {one.state}: {one.because}")
+    return WaitOutcome(
+        settled=not pending,
+        healthy=not pending and not problems,
+        pending=tuple(pending),
+        problems=tuple(problems),
+        running={one.name: one.owner for one in selected if one.state == "started" and one.owner},
+    )
+
+
+def _is_in_transition(service: ServiceStatus) -> bool:
+    return service.state not in SETTLED or service.under_way or service.waits_for == "change"
+
+
+def _list_cluster_transitions(status: Status, *, needs_all_nodes: bool) -> Iterator[str]:
+    if status.services is None:
+        yield "this node is joining the cluster" if status.quorate else "the cluster has no quorum"
+        return
+    for node in status.nodes:
+        if node.victim:
+            yield f"{node.name} must be fenced"
+        elif needs_all_nodes and not (node.manager or node.drained or node.estranged):
+            yield f"{node.name} is {'not ready' if node.online else 'offline'}"
+
+
+def _select_services(status: Status, names: Collection[str] | None) -> list[ServiceStatus]:
+    return [
+        one
+        for one in status.services or ()
+        if names is None or one.name in names or get_configured_name(one.name) in names
+    ]
+
+
+def _require_services(status: Status, names: Collection[str]) -> None:
+    for name in names:
+        if status.services is not None and not _select_services(status, [name]):
+            known = {get_configured_name(one.name).removeprefix("service:") for one in status.services}
+            short = name.removeprefix("service:")
+            hint = did_you_mean(short, known) or "; list them with: standfast service list"
+            raise StandfastError(f'there is no service "{short}"{hint}', code="service-unknown")

@@ -1,0 +1,158 @@
+"""Adds, changes and removes the resources of a service, including the intervals and timeouts of their actions."""
+
+from msgspec import Struct
+
+from standfast.conf.document import Document, Element
+from standfast.conf.edit import named_edits as named
+from standfast.conf.edit.ccs_tool_edits import make_edit_error
+from standfast.conf.edit.element_edits import move_element_to
+from standfast.conf.edit.element_paths import (
+    LocatedElement,
+    get_display_name,
+    iter_descendants,
+    locate_element,
+)
+from standfast.conf.edit.named_edits import MissingElementError, Settings
+from standfast.conf.service_elements import RULE_ELEMENTS
+from standfast.conf.spelling import did_you_mean
+from standfast.conf.values import parse_duration_s
+
+_ACTIONS = (
+    "monitor",
+    "status",
+    "start",
+    "stop",
+    "recover",
+    "reconfig",
+    "migrate",
+    "promote",
+    "demote",
+    "notify",
+)
+_ACTION_KEYS = (*(f"{name}.timeout" for name in _ACTIONS), "monitor.interval", "status.interval")
+
+
+class ResourceSpec(Struct, frozen=True):
+    """A resource to create. `settings` may include action settings such as `monitor.interval`."""
+
+    kind: str
+    settings: Settings
+
+
+def list_resources(service: LocatedElement) -> list[LocatedElement]:
+    """Return the resources of a service in file order, including nested ones."""
+    below = iter_descendants(service.element, service.place)
+    return [one for one in below if one.element.name not in {*RULE_ELEMENTS, "action"}]
+
+
+def format_resource_id(element: Element) -> str:
+    """Return TYPE:NAME."""
+    return f"{element.name}:{get_display_name(element) or element.get('__id') or ''}"
+
+
+def require_resource(service: LocatedElement, selector: str) -> LocatedElement:
+    """Return the only resource that TYPE:NAME, NAME or TYPE selects. An address may omit its prefix length."""
+    resources = list_resources(service)
+    wanted = selector.replace(":", ".", 2) if selector.startswith("ocf:") else selector
+    matches = [one for one in resources if wanted in _list_selectors(one.element)]
+    if len(matches) > 1:
+        names = ", ".join(format_resource_id(one.element) for one in matches)
+        raise make_edit_error(f'"{selector}" matches several resources; choose one of {names}')
+    if not matches:
+        raise MissingElementError(
+            "resource", selector, (format_resource_id(one.element) for one in resources)
+        )
+    return matches[0]
+
+
+def add_resource(
+    document: Document, service: LocatedElement, spec: ResourceSpec, parent: str | None = None
+) -> Document:
+    """Add a resource to a service, or nest it in the resource `parent`."""
+    own = {key: value for key, value in spec.settings.items() if "." not in key}
+    identity = format_resource_id(Element(name=spec.kind, attributes=tuple(own.items())))
+    into = service if parent is None else require_resource(service, parent)
+    for one in list_resources(into):
+        if format_resource_id(one.element) == identity:
+            edited = set_resource(document, one, spec.settings)
+            return named.require_no_difference(document, edited, one.element, "resource set")
+    document, place = named.append_element(document, into.place, (spec.kind,), own)
+    return set_resource(document, locate_element(document, place), spec.settings)
+
+
+def set_resource(document: Document, resource: LocatedElement, settings: Settings) -> Document:
+    """Change parameters and action settings. The parameters of a reference are set on the shared resource."""
+    definition = find_definition(document, resource)
+    for key, value in settings.items():
+        if "." in key:
+            owner = resource if resource.element.elements("action") else definition
+            document = _set_action(document, owner.place, key, value)
+    plain = {key: value for key, value in settings.items() if "." not in key}
+    if definition is not resource:
+        local = {key: plain.pop(key) for key in list(plain) if key.startswith("__") or key == "ref"}
+        document = named.update_element(document, resource.place, local)
+    return named.update_element(document, definition.place, plain)
+
+
+def remove_resource(document: Document, service: LocatedElement, selector: str, *, cascade: bool) -> Document:
+    """Remove a resource. One that contains other resources is removed only with `cascade`."""
+    found = require_resource(service, selector)
+    if not cascade and (
+        nested := ", ".join(format_resource_id(one.element) for one in list_resources(found))
+    ):
+        raise make_edit_error(
+            f"{format_resource_id(found.element)} contains {nested}; to remove them too, add --cascade"
+        )
+    return named.delete_element(document, found.place)
+
+
+def find_definition(document: Document, resource: LocatedElement) -> LocatedElement:
+    """Return the shared resource that a reference names, or else the resource itself."""
+    if not (ref := resource.element.get("ref")):
+        return resource
+    shared = named.list_located(document, "", "rm", "resources", resource.element.name)
+    return named.find_named(shared, ref) or resource
+
+
+def _list_selectors(element: Element) -> set[str]:
+    kind, _, name = format_resource_id(element).partition(":")
+    kinds, names = {kind, kind.rpartition(".")[2]}, {name, name.partition("/")[0] if kind == "ip" else name}
+    return {*kinds, *names, *(f"{one}:{other}" for one in kinds for other in names)}
+
+
+def _parse_action_key(key: str) -> tuple[str, dict[str, str], str]:
+    """Split ACTION[.ROLE][.DEPTH].FIELD into the action, the attributes that select its element, and the field."""
+    action, *qualifiers, field = key.split(".")
+    selection = {"depth" if word.isdecimal() else "role": word for word in qualifiers}
+    if f"{action}.{field}" not in _ACTION_KEYS or selection.get("role") not in {None, "primary", "secondary"}:
+        hint = did_you_mean(key, _ACTION_KEYS) or "; use a name such as monitor.interval or start.timeout"
+        raise make_edit_error(f'unknown action setting "{key}"{hint}')
+    return "status" if action == "monitor" else action, selection, field
+
+
+def _set_action(document: Document, place: str, key: str, value: str) -> Document:
+    action, selection, field = _parse_action_key(key)
+    if value and parse_duration_s(value) is None:
+        raise make_edit_error(f'invalid value "{value}" for {key}; use a duration such as 30s or 5m')
+    is_ocf = locate_element(document, place).element.name.startswith("ocf.")
+    names = {action, "monitor"} if action == "status" and is_ocf else {action}
+    depths = {selection["depth"]} if "depth" in selection else {None, "*", "0"}
+    matches = [
+        one
+        for one in named.list_located(document, place, "action")
+        if one.element.get("name") in names
+        and one.element.get("depth") in depths
+        and one.element.get("role") == selection.get("role")
+    ]
+    for one in reversed(matches):
+        if value or one.element.get("timeout" if field == "interval" else "interval"):
+            document = named.update_element(document, one.place, {field: value})
+        else:
+            document = named.delete_element(document, one.place)
+    if matches or not value:
+        return document
+    document, added = named.append_element(
+        document, place, ("action",), {"name": action, **selection, field: value}
+    )
+    # Later overrides win, so a general one must precede those for a single depth.
+    return document if selection else named.parse_edited(move_element_to(document, added, place, ""))

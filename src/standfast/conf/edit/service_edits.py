@@ -1,0 +1,106 @@
+"""Creates, changes, clones and deletes services."""
+
+from collections.abc import Sequence
+
+from standfast.conf.document import Document, Element
+from standfast.conf.edit import named_edits as named
+from standfast.conf.edit.ccs_tool_edits import check_name, make_edit_error
+from standfast.conf.edit.domain_edits import remove_unused_private_domain
+from standfast.conf.edit.element_edits import move_element_to
+from standfast.conf.edit.element_paths import (
+    LocatedElement,
+    get_display_name,
+    iter_descendants,
+    locate_element,
+)
+from standfast.conf.edit.named_edits import MissingElementError, Settings
+from standfast.conf.edit.references import find_references
+from standfast.conf.edit.resource_edits import ResourceSpec, add_resource, set_resource
+from standfast.conf.edit.splice import (
+    append_child,
+    apply_splices,
+    unwrap_element,
+)
+from standfast.conf.grammar import SHAPES
+from standfast.conf.service_elements import CLONE, GROUPS
+
+
+def list_services(document: Document) -> dict[str, LocatedElement]:
+    """Return the top-level services by the name that commands use: `web` or `vm:guest`."""
+    return {
+        f"{one.element.name}:{get_display_name(one.element)}".removeprefix("service:"): one
+        for one in iter_descendants(document.root)
+        if one.element.name in GROUPS and one.parent.name in {"rm", CLONE}
+    }
+
+
+def require_service(document: Document, name: str) -> LocatedElement:
+    """Return a service, or raise MissingElementError with a suggestion."""
+    services = list_services(document)
+    if found := services.get(name.removeprefix("service:")):
+        return found
+    raise MissingElementError("service", name, services)
+
+
+def create_service(
+    document: Document, name: str, settings: Settings, resources: Sequence[ResourceSpec]
+) -> Document:
+    """Add a service, or for `vm:NAME` a virtual machine. A setting of <clone> makes it a clone."""
+    kind, short = ("vm", name[3:]) if name.startswith("vm:") else ("service", name.removeprefix("service:"))
+    check_name(short, "service")
+    if "name" in settings or ":" in short or "=" in short:
+        raise make_edit_error('give the name of the service as the first argument, without ":" or "="')
+    existing = list_services(document).get(name.removeprefix("service:"))
+    edited = document if existing else named.append_element(document, "", ("rm", kind), {"name": short})[0]
+    edited = set_service(edited, name, settings)
+    for spec in resources:
+        edited = add_resource(edited, require_service(edited, name), spec)
+    if existing:
+        return named.require_no_difference(document, edited, existing.element, "service set, or resource add")
+    return edited
+
+
+def set_service(document: Document, name: str, settings: Settings) -> Document:
+    """Change the attributes of a service and of its <clone>. Renaming it updates all references."""
+    of_clone = {key: value for key, value in settings.items() if key in SHAPES["rm/clone"].attributes}
+    if any(of_clone.values()) or require_service(document, name).parent.name == CLONE:
+        document = clone_service(document, name, of_clone)
+    own = {key: value for key, value in settings.items() if key not in of_clone}
+    return set_resource(document, require_service(document, name), own)
+
+
+def clone_service(document: Document, name: str, settings: Settings) -> Document:
+    """Wrap a service in <clone> unless it already is, and set the attributes of the clone."""
+    service = require_service(document, name)
+    if service.parent.name != CLONE:
+        splice = append_child(document, service.parent, Element(name=CLONE))
+        document = named.parse_edited(apply_splices(document.text, (splice,)))
+        clone = f"{service.parent_path}/{CLONE}:"
+        document = named.parse_edited(move_element_to(document, clone, service.parent_path, service.place))
+        document = named.parse_edited(move_element_to(document, service.place, clone, ""))
+    return named.update_element(document, require_service(document, name).parent_path, settings)
+
+
+def unclone_service(document: Document, name: str) -> Document:
+    """Turn a clone into a service that runs on one node."""
+    service = require_service(document, name)
+    if service.parent.name != CLONE:
+        return document
+    return named.parse_edited(apply_splices(document.text, (unwrap_element(document, service.parent),)))
+
+
+def delete_service(document: Document, name: str, *, cascade: bool) -> Document:
+    """Remove a service and its private failover domain; with `cascade`, also the constraints that name it."""
+    service = require_service(document, name)
+    while uses := find_references(document, locate_element(document, service.place)):
+        if not cascade:
+            users = "; ".join(dict.fromkeys(use.by for use in uses))
+            raise make_edit_error(
+                f"{name} is still used by {users}; to remove those constraints too, add --cascade"
+            )
+        user = next(one for one in iter_descendants(document.root) if one.element is uses[0].element)
+        if uses[0].attribute == "depend":
+            document = named.update_element(document, user.place, {"depend": "", "depend_mode": ""})
+        else:
+            document = named.delete_element(document, user.place)
+    return remove_unused_private_domain(named.delete_element(document, service.place), service.element)
