@@ -12,6 +12,7 @@ from standfast.wire.boot_receipt import RAM_ONLY
 from standfast.wire.control import CloneStatus, NodeState, NodeStatus, ServiceStatus, Status
 from standfast.wire.fencing import FenceReport, Proof
 from standfast.wire.health import ADVISORY, Check, get_warning_subject
+from standfast.wire.maintenance import MAINTENANCE_NOTE
 from standfast.wire.status_rows import list_notable_rows
 from standfast.wire.storage import DATA_KINDS, find_warning_item
 from standfast.wire.storage_overview import describe_locks
@@ -97,7 +98,12 @@ def _find_quorum_problems(status: Status) -> Iterator[Problem]:
         if lacks_device
         else "start more nodes"
     )
-    if not status.quorate:
+    if status.maintenance is not None:
+        if not status.quorate:
+            yield Problem(
+                severity=Severity.DANGER, text=f"no quorum during maintenance; {remedy}", place=Place("nodes")
+            )
+    elif not status.quorate:
         count = f" ({votes.total_votes} of {votes.quorum} required votes)" if votes else ""
         yield Problem(
             severity=Severity.DOWN,
@@ -115,6 +121,10 @@ def _find_quorum_problems(status: Status) -> Iterator[Problem]:
 
 
 def _find_service_problems(status: Status) -> Iterator[Problem]:
+    if status.maintenance is not None:
+        yield Problem(
+            severity=Severity.DANGER, text=MAINTENANCE_NOTE, place=Place("services"), about="maintenance mode"
+        )
     if status.locked:
         yield Problem(
             severity=Severity.DANGER,
@@ -193,7 +203,11 @@ def _find_node_problems(status: Status) -> Iterator[Problem]:
 
 def _find_fencing_problems(status: Status, fencing: FenceReport | None) -> Iterator[Problem]:
     for text in status.fencing:
-        yield Problem(severity=Severity.DOWN, text=text, place=Place("fencing"))
+        yield Problem(
+            severity=Severity.DANGER if status.maintenance else Severity.DOWN,
+            text=text,
+            place=Place("fencing"),
+        )
     for text in status.alarms:
         yield Problem(severity=Severity.DANGER, text=text, place=Place("fencing"))
     if fencing is None or len(fencing.nodes) < 2:

@@ -12,6 +12,8 @@ from standfast.cluster.attributes.facts import AttributesWritten, apply_attribut
 from standfast.cluster.configuration import activation, staging
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact, apply_lock_fact
+from standfast.cluster.maintenance.requests import advance_maintenance, refuse_during_maintenance
+from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.replication.releases import (
     CLONES_SINCE,
@@ -19,6 +21,7 @@ from standfast.cluster.replication.releases import (
     HEALTH_SINCE,
     ROLLOUT_SINCE,
     STORE_SINCE,
+    get_min_protocol_for_type,
     reset_newer_protocol_fields,
 )
 from standfast.cluster.roles.facts import BarrierFact
@@ -104,12 +107,14 @@ def apply_inventory(state: ClusterState, inventory: entries.Inventory, sender: N
 
 def enqueue_operator_request(state: ClusterState, request: entries.Request) -> ClusterState:
     """Queue an operator's request, ignoring duplicates. A queued request is either executed or fails with a reason."""
+    if get_min_protocol_for_type(request.request) > state.protocol:
+        return state  # an older member cannot read this entry
     state = _increment_index(state)
     asked = request.request
     known = {r.id for r in state.requests} | {o.request for o in state.outcomes}
     if asked.id in known:
         return state
-    return replace(state, requests=(*state.requests, asked))
+    return refuse_during_maintenance(replace(state, requests=(*state.requests, asked)), asked)
 
 
 @updates_roles
@@ -122,6 +127,8 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     fact = observation.fact
     if isinstance(fact, BarrierFact):
         return apply_barrier_fact(state, fact, sender)
+    if isinstance(fact, Survey):
+        return membership.replace_member(state, replace(member, survey=fact)) if state.maintenance else state
     if isinstance(fact, LockFact):
         return apply_lock_fact(state, fact, sender)
     if isinstance(fact, AttributesWritten):
@@ -250,6 +257,8 @@ def _apply_proposal(
         case cluster_proposal.BeginCheck():
             fence = replace(state.fence, checks_asked=state.fence.checks_asked + 1)
             return finish_request(replace(state, fence=fence), proposal.request, Code.SUCCESS)
+        case cluster_proposal.AdvanceMaintenance():
+            return advance_maintenance(state, proposal.request)
         case cluster_proposal.SetLock():
             state = replace(state, locked=proposal.locked)
             # Unlike rgmanager, unlocking re-evaluates the services that could not start during the lock.

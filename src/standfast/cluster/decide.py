@@ -14,9 +14,11 @@ from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.forecast.fence_forecast import forecast_fencing
 from standfast.cluster.forecast.redundancy import would_keep_quorum
 from standfast.cluster.leaving import describe_frozen_service, describe_leave_obstacle
+from standfast.cluster.maintenance.requests import find_due_request
 from standfast.cluster.membership import may_still_run_services
 from standfast.cluster.proposal import (
     AcceptFencing,
+    AdvanceMaintenance,
     BeginCheck,
     BeginEpoch,
     BeginLeave,
@@ -91,6 +93,15 @@ def decide(
         )
     if (protocol := choose_protocol(state, view)) != state.protocol:
         return (Tick(because=ReasonCode.OLDEST_PROTOCOL(version=protocol), protocol=protocol),)
+    if state.requests and (due := find_due_request(state)):
+        return (AdvanceMaintenance(request=due.id, because=ReasonCode.MAINTENANCE_REQUESTED()),)
+    if state.maintenance is not None:
+        return (
+            *_declare_overdue_nodes_victims(state, view, now_ms),
+            *_refuse_or_evict_nodes(state, view),
+            *_decide_cluster_requests(state, view, now_ms),
+            *propose_distribution_end(state, now_ms),
+        )
     some_leave = any(map(_is_leaving, state.members))
     context = (services or update_context_cache(state, now_ms)).situation
     proposals: list[Proposal] = [
@@ -176,9 +187,12 @@ def find_next_deadline_ms(state: ClusterState) -> int | None:
     deadlines = [
         None if state.staging is None else state.staging.deadline_ms,
         None if state.distribution is None else state.distribution.deadline_ms,
-        fencing.next_deadline_ms(state.fence) if state.fence.victims else None,
-        coordinator_decisions.next_deadline_ms(state.services),
     ]
+    if state.maintenance is None:
+        deadlines += [
+            fencing.next_deadline_ms(state.fence) if state.fence.victims else None,
+            coordinator_decisions.next_deadline_ms(state.services),
+        ]
     if any(map(_get_away_until_ms, state.members)):
         deadlines += (m.away_until_ms for m in state.members if m.status is MemberStatus.AWAY)
     known = [deadline for deadline in deadlines if deadline is not None]

@@ -10,6 +10,7 @@ from standfast.cluster.attributes.facts import AttributesWritten
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact
 from standfast.cluster.locks.table import LockMessage
+from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.query_entries import StatelessEntry
@@ -194,7 +195,9 @@ NodeFact = (
     | DlmUseReported
     | RolloutReported
 )
-Fact = ServiceFact | FenceResult | FenceChecked | NodeFact | LockFact | BarrierFact | AttributesWritten
+Fact = (
+    ServiceFact | FenceResult | FenceChecked | NodeFact | LockFact | BarrierFact | AttributesWritten | Survey
+)
 
 
 class Observation(Struct, frozen=True, tag=True, kw_only=True):

@@ -58,7 +58,7 @@ def proceed_or_cancel_cluster_stop(state: ClusterState, *, proceed: bool) -> Clu
     """Make all members leave if the next configuration is on every disk (`proceed`); otherwise cancel the full stop."""
     if state.halt is None or not proceed:
         return replace(state, halt=None)
-    members = tuple(replace(m, leaving=True) for m in state.members)
+    members = tuple(replace(m, leaving=state.maintenance is None) for m in state.members)
     return replace(state, members=members, halt=replace(state.halt, begun=True))
 
 

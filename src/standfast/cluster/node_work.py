@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from standfast.cluster import participant_effects as effects
 from standfast.cluster.health_entries import Remark
+from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.participant_effects import Task
 from standfast.cluster.participant_events import (
     DlmPhase,
@@ -86,6 +87,10 @@ class NodeWork(Struct, frozen=True, kw_only=True):
     dlm: DlmPhase | None = None  # None: this daemon has not dealt with the lock manager
     armed_plans: tuple[str, ...] = ()  # digests of the self-fencing plans that the watcher enforces
     uses_locks: bool = False
+    is_suspended: bool = False  # for maintenance
+    surveying: bool = False
+    survey: Survey | None = None
+    has_unmanaged_services: bool = False  # the survey found one that no daemon has started
     checked: CheckReport | None = None  # the result of the last fence device check
 
     def get_service(self, name: ServiceName) -> ServiceWork:
@@ -244,6 +249,25 @@ def record_inventory(own_work: NodeWork, inventory: InventoryCompleted) -> NodeW
     return replace(own_work, inventory_taken=True)
 
 
+def record_survey(own_work: NodeWork, survey: Survey) -> NodeWork:
+    """Record the result of probing all services, unless maintenance has ended meanwhile."""
+    if not own_work.is_suspended:
+        return replace(own_work, surveying=False)
+    found = map(own_work.get_service, (*survey.running, *survey.partial))
+    is_unmanaged = any(work.phase is Phase.STOPPED for work in found)
+    return replace(own_work, surveying=False, survey=survey, has_unmanaged_services=is_unmanaged)
+
+
+def _resume_services(own_work: NodeWork, adopted: Collection[ServiceName]) -> NodeWork:
+    """Mark the adopted services as running, and forget the stopped ones so that each gets an initial stop."""
+    works = {work.name: work for work in own_work.services if work.phase is not Phase.STOPPED}
+    for name in adopted:
+        old = works.get(name) or ServiceWork(name=name)
+        works[name] = replace(old, phase=Phase.RUNNING, failure=None)
+    services = tuple(works[name] for name in sorted(works))
+    return replace(own_work, services=services, is_suspended=False, survey=None, has_unmanaged_services=False)
+
+
 def record_config_staged(own_work: NodeWork, request: str, *, ok: bool, text: str) -> NodeWork:
     """Record whether a proposed configuration was staged successfully."""
     if ok:
@@ -355,6 +379,12 @@ def mark_task_started(own_work: NodeWork, task: Task) -> NodeWork:
             return put_fence_attempt(own_work, attempt)
         case CancelAttempt():
             return remove_fence_attempt(own_work, (task.nodeid, task.generation, task.number))
+        case effects.SuspendServices():
+            return replace(own_work, is_suspended=True)
+        case effects.SurveyServices():
+            return replace(own_work, surveying=True)
+        case effects.ResumeServices():
+            return _resume_services(own_work, (*task.services, *task.primaries))
         case effects.TakeInventory():
             return replace(own_work, inventory_asked=True)
         case effects.OfferConfig():

@@ -17,6 +17,8 @@ from standfast.cluster.configuration import startup_offer
 from standfast.cluster.configuration.startup_offer import OFFER_RETRY_MS
 from standfast.cluster.entry import Barrier, Entry, encode_entry_key
 from standfast.cluster.explanation import state_change_text
+from standfast.cluster.maintenance.local_mode import may_keep_services, reconcile_mode
+from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import (
     Effect,
@@ -72,6 +74,7 @@ WorkEvent = (
     | events.LinksAndMountsChecked
     | events.InventoryCompleted
     | events.WorkDelayed
+    | Survey
     | events.DefinitionLoaded
     | events.StagingFinished
     | events.ConfigOffered
@@ -208,6 +211,7 @@ def compute_permission(node: Participant) -> Permission:
         is_last=session.state is not None and session.state.halt is not None and is_last_member(session),
         view_protocol=find_common_protocol(session),
         config=session.config,
+        keeps_services=bool(must_stop) and may_keep_services(session),
     )
 
 
@@ -399,6 +403,9 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
     """Reconcile local work with the replicated state, and add the resulting tasks, reports and answers to `effects`."""
     session, state, services = node.session, node.session.state, None
     own_work = startup_offer.drop_obsolete_config_offer(state, session.me.nodeid, node.own_work)
+    if (switch := reconcile_mode(session, own_work)) is not None:
+        own_work = node_work.mark_task_started(own_work, switch)
+        effects.append(switch)
     allowed = compute_permission(node)
     if state is not None and allowed.begun:
         services = compare_services(state.services, own_work.services, session.me.nodeid, node.services)
@@ -488,6 +495,8 @@ def apply_work_event(own_work: NodeWork, event: WorkEvent, local_ms: int) -> Nod
                 runs=event.runs,
                 unchanged=event.unchanged,
             )
+        case Survey():
+            return node_work.record_survey(own_work, event)
         case events.WorkDelayed():
             return node_work.record_slow_agent(own_work, event.service, event.text)
         case events.DefinitionLoaded():

@@ -11,6 +11,7 @@ from standfast.cluster.state import Outcome
 from standfast.cluster.store.durable_store import Store
 from standfast.conf.model import Cluster
 from standfast.fencing.domain import CancelAttempt, StartAttempt
+from standfast.ids import ServiceName
 from standfast.membership.votes import VoteTable
 from standfast.services.tasks import InitializeService, NotifyCopy, ServiceTask
 
@@ -23,6 +24,27 @@ class Send(Struct, frozen=True, tag=True, kw_only=True):
 
 class TakeInventory(Struct, frozen=True, tag=True):
     """Probe the services on this machine, and bring any that are neither running nor stopped into a known state."""
+
+
+class SuspendServices(Struct, frozen=True, tag=True):
+    """Forget which services are known to be stopped here, because operators may now start them manually."""
+
+
+class SurveyServices(Struct, frozen=True, tag=True):
+    """Probe all services without changing anything, and report a Survey with this key."""
+
+    key: str
+
+
+class ResumeServices(Struct, frozen=True, tag=True, kw_only=True):
+    """Manage services again, adopting these `services` and `primaries`. `promoted` is as in the last Survey."""
+
+    services: tuple[ServiceName, ...] = ()
+    primaries: tuple[ServiceName, ...] = ()
+    promoted: tuple[ServiceName, ...] = ()
+
+
+MaintenanceTask = SuspendServices | SurveyServices | ResumeServices
 
 
 class StageConfig(Struct, frozen=True, tag=True, kw_only=True):
@@ -124,6 +146,7 @@ Task = (
     | StartAttempt
     | CancelAttempt
     | TakeInventory
+    | MaintenanceTask
     | OfferConfig
     | StageConfig
     | DropStagedConfig

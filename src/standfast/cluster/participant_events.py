@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from standfast.cluster.entry import Entry
 from standfast.cluster.health_entries import Remark
+from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.state import OperatorRequest
 from standfast.fencing.device_checks import CheckReport
@@ -229,6 +230,7 @@ Event = (
     | RequestSubmitted
     | WorkEnded
     | WorkDelayed
+    | Survey
     | DefinitionLoaded
     | CheckFailed
     | NotifyEnded

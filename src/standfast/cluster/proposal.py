@@ -159,6 +159,13 @@ class SetLock(Struct, frozen=True, tag=True, kw_only=True):
     because: Reason
 
 
+class AdvanceMaintenance(Struct, frozen=True, tag=True, kw_only=True):
+    """Carry out the next step of a maintenance request."""
+
+    request: str
+    because: Reason
+
+
 class SetDrained(Struct, frozen=True, tag=True, kw_only=True):
     """Drain a node so that it is assigned no services, or undrain it."""
 
@@ -198,6 +205,7 @@ Proposal = (
     | AcceptFencing
     | BeginCheck
     | SetLock
+    | AdvanceMaintenance
     | SetDrained
     | Tick
     | BeginFencing

@@ -31,8 +31,15 @@ from standfast.cluster.entry import (
 from standfast.cluster.export_order import list_exports_to_keep
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockUseReported
+from standfast.cluster.maintenance.requests import get_survey_key
 from standfast.cluster.node_work import NodeWork, has_no_active_services
-from standfast.cluster.participant_effects import PersistEpoch, TakeInventory, Task, WriteConfig
+from standfast.cluster.participant_effects import (
+    PersistEpoch,
+    SurveyServices,
+    TakeInventory,
+    Task,
+    WriteConfig,
+)
 from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.replication.releases import (
     CONTENT_SINCE,
@@ -92,6 +99,7 @@ class Permission(Struct, frozen=True, kw_only=True):
     may_act: bool
     must_stop: str
     evicted: bool
+    keeps_services: bool = False  # maintenance mode overrides `must_stop`
     is_last: bool = False  # during a full stop, no other member remains in the view
     view_protocol: int = PROTOCOL_VERSION  # the protocol common to all nodes in the view, including joiners
     overdue_stops: Container[ServiceName] = ()  # unplanned stops that no longer wait for dependents
@@ -119,6 +127,10 @@ def reconcile(
     services: ServiceComparison | None = None,
 ) -> ReconcileResult:
     """Return what this node should do now. A repeated caller can pass its cached `compare_services` result as `services`."""
+    if state is not None and state.maintenance is not None and state.halt is not None and state.halt.begun:
+        return ReconcileResult(leave=_may_leave_without_waiting(state, me, allowed))
+    if allowed.keeps_services:
+        return ReconcileResult(tasks=_cancel_fence_attempts(own_work), restart=allowed.evicted)
     if allowed.must_stop:
         return _order_local_stops(_stop_everything(state, me, own_work, allowed), state, own_work, allowed)
     if state is None or not allowed.begun:
@@ -159,10 +171,7 @@ def _stop_everything(
     if own_work.inventory_taken:  # otherwise the inventory itself probes for guests
         tasks.extend(_probe_incoming_migrations(state, me, own_work))
     is_idle = not tasks  # no event follows a cancellation, so nothing may wait for one
-    tasks.extend(
-        fencing.CancelAttempt(nodeid=n, generation=g, number=k)
-        for n, g, k in (a.id for a in own_work.attempts)
-    )
+    tasks.extend(_cancel_fence_attempts(own_work))
     if not own_work.inventory_taken:
         if not own_work.inventory_asked:
             tasks.append(TakeInventory())
@@ -191,6 +200,25 @@ def _stop_everything(
             tasks=new
         )  # leaving implies that nothing runs here, so check every service first
     return ReconcileResult(tasks=tuple(tasks), restart=allowed.evicted and is_done, leave=leave)
+
+
+def _cancel_fence_attempts(own_work: NodeWork) -> tuple[Task, ...]:
+    return tuple(
+        fencing.CancelAttempt(nodeid=n, generation=g, number=k)
+        for n, g, k in (a.id for a in own_work.attempts)
+    )
+
+
+def _reconcile_survey(
+    state: ClusterState, member: Member, own_work: NodeWork
+) -> tuple[list[Task], list[Fact]]:
+    """Return the task or the report for the survey that a maintenance request is waiting for."""
+    key, survey = get_survey_key(state), own_work.survey
+    if not key or own_work.surveying:
+        return [], []
+    if survey is None or survey.key != key:
+        return [SurveyServices(key)], []
+    return [], [] if member.survey == survey else [survey]
 
 
 def _order_local_stops(
@@ -272,7 +300,8 @@ def _reconcile_joining(
     is_victim = state.fence.victim(me.nodeid) is not None  # it stays one until its old resources are stopped
     if any(state.protocol < EXCLUSION_SINCE or not w.slow or (is_victim and w.found) for w in pending):
         return ReconcileResult(entries=requests)
-    if unknown := _stop_unprobed_services_batch(services):  # services were added since the inventory began
+    # Services may have been added since the inventory began.
+    if state.maintenance is None and (unknown := _stop_unprobed_services_batch(services)):
         return ReconcileResult(tasks=unknown, entries=requests)
     plan = find_plan(state.config, me.nodeid)
     if plan is not None and plan.digest not in own_work.armed_plans:  # the node could not be fenced yet
@@ -306,13 +335,15 @@ def _reconcile_online(  # noqa: PLR0917
     facts: list[Fact] = []
     protocol = min(state.protocol, allowed.view_protocol)
     waiting: tuple[ServiceName, ...] = ()
-    if services.open or services.unseen:
+    if state.maintenance is not None:
+        tasks, facts = _reconcile_survey(state, member, own_work)
+    elif services.open or services.unseen:
         order = LocalOrder(own_work, allowed.overdue_stops)
         tasks, facts = _reconcile_services(state, member, allowed, services, order)
         waiting = tuple(order.waiting)
         if member.leaving and (kept := list_exports_to_keep(state, own_work)):
             tasks = [task for task in tasks if not (isinstance(task, StopService) and task.service in kept)]
-    if state.notifications and allowed.may_act:
+    if state.notifications and allowed.may_act and state.maintenance is None:
         steps = list(reconcile_notifications(state, me.nodeid, own_work))
         tasks += [step for step in steps if isinstance(step, NotifyCopy)]
         facts += [step for step in steps if not isinstance(step, NotifyCopy)]

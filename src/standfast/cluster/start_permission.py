@@ -1,6 +1,7 @@
 """The one rule for calling an agent with `start` or `recover`."""
 
 from standfast.cluster.export_order import list_storage_exports
+from standfast.cluster.maintenance.requests import forbids_starts
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.state import MemberStatus, is_epoch_durable
@@ -14,6 +15,8 @@ def may_start_resources(node: Participant, service: ServiceName) -> bool:
     """Return True if this node is the quorate owner of a service that is to run, and no other node may be running it."""
     state, me = node.session.state, node.session.me
     if state is None or node.ended or not compute_permission(node).may_act or not is_epoch_durable(state):
+        return False
+    if forbids_starts(state):
         return False
     if node.own_work.dlm is DlmPhase.STARTING and service not in list_storage_exports(state.config):
         return False

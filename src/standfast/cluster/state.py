@@ -7,6 +7,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from standfast.cluster.health_entries import Remark
+from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.store.durable_store import Store
@@ -22,6 +23,7 @@ from standfast.services.repeated_failures import FailCount
 from standfast.services.sorted_records import find_by_name
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.fencing import AgentRun
+from standfast.wire.maintenance import Maintenance, MaintenanceAction
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.rollout import Rollout
@@ -69,6 +71,7 @@ class Member(Struct, frozen=True, kw_only=True):
     offered_version: int = 0  # of the newer configuration that it joined with, unless that was refused
     manager_stopped: bool = False  # it votes and fences, but runs no services
     uses_dlm: bool | None = None  # it may have kernel lockspaces; None: not reported by this daemon yet
+    survey: Survey | None = None  # its last probe of all services during maintenance
     uses_locks: bool = False  # its processes may hold application locks
     attribute_writes: int = 0  # the number of its daemon's last attribute write that was applied
 
@@ -104,6 +107,7 @@ class HaltRequest(Struct, frozen=True, tag=True, kw_only=True):
     asked_by: NodeId
     document: str
     cluster: Cluster
+    keeps_services: bool = False  # it is valid only in maintenance mode
 
 
 class LeaveRequest(Struct, frozen=True, tag=True, kw_only=True):
@@ -199,6 +203,18 @@ class LockRequest(Struct, frozen=True, tag=True, kw_only=True):
     locked: bool
 
 
+class MaintenanceRequest(Struct, frozen=True, tag=True, kw_only=True):
+    """A request as in wire.maintenance.ChangeMaintenance. `is_entering`: it began the current period."""
+
+    id: str
+    asked_by: NodeId
+    action: MaintenanceAction
+    purpose: str = ""
+    plan: str = ""
+    force: bool = False
+    is_entering: bool = False
+
+
 class DrainRequest(Struct, frozen=True, tag=True, kw_only=True):
     """A request to drain a node (move its services off and assign no new ones), or to undrain it."""
 
@@ -223,6 +239,7 @@ OperatorRequest = (
     | QuorumRequest
     | KillRequest
     | LockRequest
+    | MaintenanceRequest
     | DrainRequest
 )
 
@@ -337,6 +354,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     store: Store = ()
     store_index: int = 0  # `index` at the last write to the store that members have to confirm
     tokens: TokenBlock = TokenBlock()
+    maintenance: Maintenance | None = None
     attributes: tuple[NodeAttribute, ...] = ()  # the transient and private ones, by node and name
     notifications: dict[ServiceName, NotifyBarrier] = {}  # by clone
 

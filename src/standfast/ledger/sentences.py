@@ -44,6 +44,8 @@ _EVENT_TEMPLATES = {
     "storage.failed": "{subject} failed {text}",
     "daemon.stalled": "{subject}: {text}",
     "link.up": "{subject}: {text}",
+    "maintenance.on": "maintenance mode is on: services are not monitored, and no node is fenced",
+    "maintenance.off": "maintenance mode ended",
     "services.locked": "the services were locked: no service can start",
     "services.unlocked": "the services were unlocked",
     "daemon.started": "the daemon of {subject} started",

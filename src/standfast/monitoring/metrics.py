@@ -52,6 +52,7 @@ METRICS = {
     "standfast_locks_waiting": "waiting requests for application locks",
     "standfast_locks_paused": "1 if no application lock can be granted, for example until a node is fenced",
     "standfast_cluster_config_version": "active version of cluster.conf",
+    "standfast_cluster_maintenance": "1 if the cluster is in maintenance mode",
     "standfast_cluster_locked": "1 if services are locked and cannot start",
     "standfast_node_online": "1 if the node is online",
     "standfast_node_votes": "the node's votes",
@@ -160,6 +161,7 @@ def _build_storage_samples(status: Status, cluster: Mapping[str, str]) -> Iterat
 
 
 def _build_state_samples(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:
+    yield "standfast_cluster_maintenance", cluster, status.maintenance is not None
     yield "standfast_cluster_locked", cluster, status.locked
     for node in status.nodes:
         labels = {**cluster, "node": node.name}

@@ -9,12 +9,16 @@ from contextlib import ExitStack, contextmanager, suppress
 
 from msgspec.structs import replace
 
+from standfast.cluster.maintenance.requests import read_stored_maintenance
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.own_node import find_own_node, require_own_node
 from standfast.errors import RefusedError, StandfastError
+from standfast.ids import BootId
 from standfast.node.corosync import corosync_conf, corosync_process
 from standfast.node.corosync.running_corosync import find_corosync_process, read_corosync_identity
+from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.node_paths import NodePaths
+from standfast.node.files.store_files import read_store
 from standfast.node.startstop.daemon_call import fetch_daemon_status, find_lock_holder
 from standfast.node.startstop.systemctl import DAEMON_UNIT
 from standfast.release import release
@@ -44,6 +48,7 @@ def inspect_node(paths: NodePaths, step: Inspect, name_override: str) -> NodeFac
         cluster=cluster.name if cluster else "",
         config_version=cluster.config_version if cluster else 0,
         nodes=tuple(node.name for node in cluster.nodes) if cluster else (),
+        in_maintenance=read_stored_maintenance(read_store(paths, BootId(read_boot_id("")))) is not None,
         key_digest=compute_key_digest(key),
         is_enabled=manager.is_enabled(DAEMON_UNIT) if manager else None,
         is_running=daemon is not None,

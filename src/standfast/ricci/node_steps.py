@@ -10,7 +10,7 @@ from standfast.decoding import UnreadableError, from_json
 from standfast.errors import RefusedError, StandfastError
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.startstop.daemon_call import call_daemon, describe_call_failure
-from standfast.ricci import node_checks, node_files
+from standfast.ricci import corosync_steps, node_checks, node_files
 from standfast.this_machine.node_settings import find_name_override
 from standfast.wire import node_steps
 from standfast.wire.config import StopCluster
@@ -63,6 +63,19 @@ def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResul
             return StepResult(changed=node_files.revert_files(paths, step))
         case node_steps.RemoveFiles():
             return StepResult(changed=node_files.remove_files(paths))
+        case node_steps.CheckKey():
+            corosync_steps.check_key(paths)
+            return StepResult()
+        case node_steps.WriteKey():
+            return StepResult(changed=corosync_steps.write_key(paths, step.key))
+        case node_steps.ActivateKey():
+            return StepResult(changed=corosync_steps.activate_key(paths, step.key_digest))
+        case node_steps.CheckQuorumServer():
+            corosync_steps.check_quorum_server(paths, step)
+            return StepResult()
+        case node_steps.InstallQuorumCertificates():
+            corosync_steps.install_quorum_certificates(paths, step.files)
+            return StepResult(changed=True)
         case node_steps.StopAllMembers():
             answer = call_daemon(paths.control_socket, StopCluster())
             if not isinstance(answer, Acknowledged):

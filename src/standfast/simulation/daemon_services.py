@@ -8,7 +8,7 @@ from urllib.parse import unquote
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster.participant_effects import TakeInventory
+from standfast.cluster.participant_effects import MaintenanceTask, TakeInventory
 from standfast.cluster.participant_events import AttributeSubmitted, CheckFailed, Event, WorkEnded
 from standfast.conf.instances import is_primary
 from standfast.conf.model import Cluster, ClusterNode, Recovery
@@ -153,7 +153,7 @@ class DaemonServices:
         world.agents.resources.register_config(machine.disk)
         self.loop.create_task(self._run_service_code()).add_done_callback(self._raise_failure)
 
-    def perform(self, task: ServiceTask | InitializeService | TakeInventory) -> None:
+    def perform(self, task: ServiceTask | InitializeService | TakeInventory | MaintenanceTask) -> None:
         """Begin a task of the core."""
         world, machine = self._world, self._machine
         if world.time.keep_log:

@@ -12,7 +12,7 @@ from standfast.cluster.fence_race_history import FenceRaceHistories
 from standfast.cluster.locks.manager import LockManager
 from standfast.cluster.locks.table import Claim
 from standfast.cluster.participant import Participant
-from standfast.cluster.participant_effects import Effect, TakeInventory, WriteStore
+from standfast.cluster.participant_effects import Effect, MaintenanceTask, TakeInventory, WriteStore
 from standfast.cluster.participant_events import Event
 from standfast.cluster.replication.replica import Identity
 from standfast.conf.model import Cluster
@@ -76,7 +76,7 @@ class ServiceCode(Protocol):
 
     loop: VirtualLoop
 
-    def perform(self, task: ServiceTask | InitializeService | TakeInventory) -> None:
+    def perform(self, task: ServiceTask | InitializeService | TakeInventory | MaintenanceTask) -> None:
         """Begin a task of the core."""
 
     def activate_config(self, cluster: Cluster) -> None:

@@ -16,7 +16,7 @@ from standfast.conf.model import Cluster
 from standfast.fencing import keepalive_rule as rule
 from standfast.fencing.domain import AttemptId
 from standfast.ids import Incarnation, NodeId
-from standfast.node.control.status_line import may_have_running_services
+from standfast.node.control.status_line import needs_watchdog
 from standfast.simulation import chronicle as steps
 from standfast.simulation.configs import FENCE_DISKS
 from standfast.simulation.fault import FenceDisksFail
@@ -116,7 +116,7 @@ class SimulatedSelfFencing:
     def release(self, machine: Machine) -> None:
         """Disarm the watchdog unless the daemon, which is about to exit, believes that services may be running."""
         node = None if machine.daemon is None else machine.daemon.participant
-        if node is not None and may_have_running_services(node, node.session.me.inherits):
+        if node is not None and needs_watchdog(node, node.session.me.inherits):
             return
         if watcher := self._watchers.pop(machine.nodeid, None):
             watcher.is_released = True
@@ -210,7 +210,7 @@ class SimulatedSelfFencing:
             self._world.deliver_event(machine, daemon.incarnation, WatchdogArmed(plans=state.armed_plans))
         elif not (
             rule.may_send_keepalive(state, local_ms)
-            or may_have_running_services(node, node.session.me.inherits)
+            or needs_watchdog(node, node.session.me.inherits)
             or is_fencing_under_way(node)
         ):
             self._record_reset(machine, "daemon restart")

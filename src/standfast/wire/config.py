@@ -56,6 +56,10 @@ class Reconfigure(Struct, frozen=True, tag="reconfigure"):
     document: str
 
 
+class ReconfigureInMaintenance(Reconfigure, frozen=True, tag="reconfigure-in-maintenance"):
+    """Like Reconfigure, but rejected unless the services can keep running while the nodes are stopped."""
+
+
 class Updated(Struct, frozen=True, tag="updated", kw_only=True, omit_defaults=True):
     """The configuration `new` is active and on the disk of every member.
 
@@ -98,5 +102,7 @@ class UpdateRejected(Struct, frozen=True, tag="update-rejected", kw_only=True):
     findings: tuple[str, ...] = ()
 
 
-ConfigCall = UpdateConfig | CheckConfig | GetPlan | GetChanges | Reconfigure | StopCluster
+ConfigCall = (
+    UpdateConfig | CheckConfig | GetPlan | GetChanges | Reconfigure | StopCluster | ReconfigureInMaintenance
+)
 ConfigAnswer = Updated | ConfigChecked | Changes | UpdateRejected | Plan

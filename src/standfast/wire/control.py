@@ -17,6 +17,7 @@ from standfast.wire.fencing import FenceAnswer, FenceCall
 from standfast.wire.forecast import Forecasts, GetForecast
 from standfast.wire.health import HealthWarning
 from standfast.wire.locks import ApplicationAnswer, ApplicationCall, LockSummary
+from standfast.wire.maintenance import ChangeMaintenance, Maintenance, MaintenancePlan
 from standfast.wire.monitoring import GetMonitoring, Monitoring
 from standfast.wire.objections import GetObjections, Objection, Objections
 from standfast.wire.operations import Code, Operation
@@ -138,6 +139,7 @@ OperatorCall = (
     | OperatePermanently
     | PlanOperation
     | LockServices
+    | ChangeMaintenance
     | DrainNode
     | SwitchManager
     | ConfigCall
@@ -284,6 +286,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     time_s: int = 0  # Unix time of the answer
     locked: bool = False  # no service starts (clusvcadm -l)
     election: Election | None = None
+    maintenance: Maintenance | None = None
     protocol: int = 0  # the cluster protocol version in use; 0 if unknown, or from an earlier release
     protocol_min: int = 0  # the required feature level: nodes that speak only older versions are refused
     protocol_reason: str = ""  # the feature in use that requires it
@@ -374,6 +377,7 @@ Answer = (
     | DaemonReport
     | ServiceOperationResult
     | Moves
+    | MaintenancePlan
     | ConfigAnswer
     | Acknowledged
     | History

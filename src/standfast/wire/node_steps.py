@@ -16,6 +16,7 @@ MESSAGE_BYTES_MAX = 2 * FILES_BYTES_MAX
 CONNECTION_FAILED = 255  # the exit status of ssh, and of the relay to a management agent
 PEERS_DIRECTORY = "peers"  # in the state directory: one NODE.json for each paired management agent
 
+CERTIFICATE_FILES = ("cert9.db", "key4.db")
 SITE_DIRECTORIES = ("etc/cluster", "etc/corosync/qdevice")
 _EXCLUDED = ("cluster.conf", "authkey", "boot.toml", "overlay/", "dnsmasq.d/")  # prefixes, below etc/cluster
 
@@ -82,7 +83,50 @@ class StopAllMembers(Struct, frozen=True, tag="stop-all", forbid_unknown_fields=
     """Stop all services in dependency order, and then all members."""
 
 
-NodeStep = Inspect | ProbeLinks | ExportFiles | InstallFiles | RevertFiles | RemoveFiles | StopAllMembers
+class CheckKey(Struct, frozen=True, tag="check-key", forbid_unknown_fields=True):
+    """Check that this node's key can be replaced."""
+
+
+class WriteKey(Struct, frozen=True, tag="write-key", forbid_unknown_fields=True):
+    """Replace the key file. A running corosync keeps its key."""
+
+    key: bytes
+
+
+class ActivateKey(Struct, frozen=True, tag="activate-key", forbid_unknown_fields=True):
+    """Make a running corosync use the key file, which must have this digest."""
+
+    key_digest: str
+
+
+class CheckQuorumServer(Struct, frozen=True, tag="check-quorum-server", forbid_unknown_fields=True):
+    """Check that this node can use a quorum server."""
+
+    host: str
+    port: int
+    needs_certificates: bool = False
+
+
+class InstallQuorumCertificates(Struct, frozen=True, tag="quorum-certificates", forbid_unknown_fields=True):
+    """Install the CERTIFICATE_FILES of corosync-qdevice, or remove them if `files` is empty."""
+
+    files: dict[str, bytes]
+
+
+NodeStep = (
+    Inspect
+    | ProbeLinks
+    | ExportFiles
+    | InstallFiles
+    | RevertFiles
+    | RemoveFiles
+    | StopAllMembers
+    | CheckKey
+    | WriteKey
+    | ActivateKey
+    | CheckQuorumServer
+    | InstallQuorumCertificates
+)
 
 
 class NodeFacts(Struct, frozen=True, kw_only=True):
@@ -97,6 +141,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     key_digest: str = ""
     is_enabled: bool | None = None  # at boot; None without systemd
     is_running: bool = False  # the daemon
+    in_maintenance: bool = False  # according to its own disk
     has_corosync: bool = False  # corosync is running with a configuration that Standfast wrote
     status: Status | None = None
     addresses: dict[str, tuple[str, ...]] = {}  # of each node's links, as this machine resolves them

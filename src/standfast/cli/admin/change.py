@@ -101,7 +101,7 @@ def make_change(args: Invocation, edit: Edit, *, refused_codes: Collection[str] 
     if args.values.get("wait"):
         raise UsageError("--wait cannot be combined with --file")
     with lock_for_edit(file):
-        text, result = _prepare_change(args, read_config(args), edit, refused_codes)
+        text, result = prepare_change(args, read_config(args), edit, refused_codes)
         _print_warnings(args, result.warnings)
         if result.changed and not result.dry_run:
             replace_file(file, text.encode())
@@ -115,7 +115,7 @@ def report_change(args: Invocation, result: ChangeResult, services: Collection[s
         summary = f"The configuration is unchanged (version {result.old})"
     elif result.dry_run:
         summary = f"\n{result.diff}\nDry run: nothing was changed"
-    elif result.plan is None:
+    elif args.values.get("conf_file") is not None:
         summary = f"Version {result.new} is saved in {args.conf_file}"
     else:
         summary = f"\nVersion {result.new} is active on every member (previously version {result.old})"
@@ -197,7 +197,7 @@ def _read_active_config(args: Invocation, *, for_edit: bool) -> bytes:
         sleep(0.1)
 
 
-def _prepare_change(
+def prepare_change(
     args: Invocation, old: Document, edit: Edit, refused_codes: Collection[str]
 ) -> tuple[str, ChangeResult]:
     """Return the validated text of the next version, and the result that applying it would have."""
@@ -238,7 +238,7 @@ def _change_cluster(args: Invocation, edit: Edit, refused_codes: Collection[str]
     ask, deadline = make_daemon_client(args.environ), monotonic() + RETRY_S_MAX
     accepted: object = None
     while True:
-        text, result = _prepare_change(
+        text, result = prepare_change(
             args, read_config(args, for_edit=not _is_applying_local_file(args)), edit, refused_codes
         )
         if not result.changed:

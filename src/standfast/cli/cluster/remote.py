@@ -95,6 +95,7 @@ class NodeAccess:
         self._prefix = args.environ.get(PREFIX_VARIABLE, "")
         self._own_name = find_node_name(args.environ).lower()
         self._routes: dict[str, _Route] = {}
+        self._plain_hosts: set[str] = set()  # these run sh instead of standfast
         self._password = ""
         self._cleanup = ExitStack()
         self._socket_directories: dict[pwd.struct_passwd | None, str] = {}
@@ -200,12 +201,25 @@ class NodeAccess:
             raise StandfastError(f"{node}: {result.error}", code=result.code)
         return result
 
+    def run_script(self, host: str, script: str, *arguments: str) -> str:
+        """Run a shell script as root over ssh on a machine without Standfast. Raises StandfastError if it fails."""
+        self._plain_hosts.add(host)
+        self.connect([host])
+        result = self._run_on_route(
+            host, self._routes[host], ("-ec", script, "sh", *arguments), "", STEP_S_MAX
+        )
+        if result.returncode:
+            raise StandfastError(f"{host}: {collapse_to_line(result.stderr, 400)}", code="step-failed")
+        return result.stdout
+
     def _list_routes(self, node: str) -> Iterator[_Route]:
-        if self.is_local(node):
+        if self.is_local(node) and node not in self._plain_hosts:
             yield _Route("local")
             return
         peers = Path(paths_under(self._prefix).state_dir, node_steps.PEERS_DIRECTORY)
-        if os.access(peers / f"{node.lower()}.json", os.R_OK) and not self._args.ssh_user:
+        if os.access(peers / f"{node.lower()}.json", os.R_OK) and not (
+            self._args.ssh_user or node in self._plain_hosts
+        ):
             yield _Route("agent")
         yield from (_Route("ssh", account) for account in self._socket_directories)
 
@@ -231,7 +245,8 @@ class NodeAccess:
         return route, error
 
     def _test_route(self, node: str, route: _Route) -> str:
-        result = self._run_on_route(node, route, ("version", "--help"), "", STEP_S_MAX)
+        arguments = ("-c", "true") if node in self._plain_hosts else ("version", "--help")
+        result = self._run_on_route(node, route, arguments, "", STEP_S_MAX)
         last_line = result.stderr.strip().rpartition("\n")[2] or f"exit status {result.returncode}"
         return collapse_to_line(last_line, 400) if result.returncode else ""
 
@@ -249,7 +264,11 @@ class NodeAccess:
             command += [f"-o{option}" for option in _SSH_OPTIONS]
             command += [] if route.may_prompt else ["-oBatchMode=yes"]
             command += ["-l", self._args.ssh_user] if self._args.ssh_user else []
-            command += ["--", node, shlex.join((*as_root, "standfast", *arguments))]
+            command += [
+                "--",
+                node,
+                shlex.join((*as_root, "sh" if node in self._plain_hosts else "standfast", *arguments)),
+            ]
         password = f"{route.password}\n" if route.password else ""
         return self._run_process(command, route, password + stdin, timeout_s)
 

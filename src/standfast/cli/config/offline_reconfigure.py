@@ -17,7 +17,7 @@ from standfast.conf.machine import NO_MACHINE_FACTS
 from standfast.conf.model import Cluster
 from standfast.errors import UnreachableError
 from standfast.linux.command_wrapper import INTERRUPTED
-from standfast.wire.config import Changes, GetChanges, Reconfigure, UpdateRejected
+from standfast.wire.config import Changes, GetChanges, Reconfigure, ReconfigureInMaintenance, UpdateRejected
 from standfast.wire.control import Acknowledged, Answer, Failure, GetStatus, NodeState, Status
 from standfast.wire.gfs2_journals import list_journal_warnings
 
@@ -78,11 +78,18 @@ def render_plan(change: ReconfigurePlan) -> Iterator[str]:
         yield "Other changes:"
         yield from (f"  {changes.summaries.get(text, text)}" for text in changes.live)
     running = [f"{s.name} on {s.owner}" for s in status.services or () if s.state in RUNNING_STATES]
+    if status.maintenance is not None:
+        running = []
     yield f"Interrupted until the nodes are started again: {', '.join(running) or 'no service'}"
     yield ""
     yield "Steps:"
     yield f"  1. write the new file on every member, or abort: {', '.join(there)}"
-    yield f"  2. stop all services, then the daemon and corosync on: {', '.join((*others, local))}"
+    services = (
+        "leave the services running (maintenance mode), and stop"
+        if status.maintenance
+        else "stop all services, then"
+    )
+    yield f"  2. {services} the daemon and corosync on: {', '.join((*others, local))}"
     yield "  3. you start each node with: standfast up"
     absent = [n.name for n in new.nodes if n.name not in there]
     if absent:
@@ -130,7 +137,8 @@ def _request_reconfigure(
     change: ReconfigurePlan, ask: DaemonRequestSender, say: Callable[[str], None]
 ) -> None:
     try:
-        answer = ask(Reconfigure(change.document), progress=say)
+        call = ReconfigureInMaintenance if change.status.maintenance else Reconfigure
+        answer = ask(call(change.document), progress=say)
     except UnreachableError as gone:
         raise StopError(f"{PROGRAM}: {gone}; check every node with: standfast status") from gone
     if not isinstance(answer, Acknowledged):

@@ -11,6 +11,7 @@ from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
 from standfast.wire.control import Moves, NodeState, NodeStatus, Status
 from standfast.wire.health import Check
+from standfast.wire.maintenance import MAINTENANCE_NOTE
 from standfast.wire.rollout import RolloutOrder, RolloutStatus
 
 
@@ -36,6 +37,8 @@ def describe_unusable_node(node: NodeStatus) -> str:
 
 def describe_unavailable_peers(status: Status, order: RolloutOrder, name: str) -> str:
     """Return why some other node is unavailable to take over services, or ""."""
+    if status.maintenance is not None:
+        return MAINTENANCE_NOTE
     for node in status.nodes:
         if node.name == name or node.estranged or (node.name in order.without and not node.victim):
             continue

@@ -9,6 +9,7 @@ from standfast.cli.services.clustat_text import join_printable_lines
 from standfast.command_line.declaration import Argument, Command, Invocation, load_command
 from standfast.linux.control_client import parse_status
 from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status
+from standfast.wire.maintenance import MAINTENANCE_NOTE
 from standfast.wire.status_rows import collect_node_attributes, list_notable_rows
 from standfast.wire.storage_overview import describe_locks, group_storage_items
 
@@ -102,6 +103,8 @@ def _render_table(status: Status, titles: tuple[str, str], rows: Sequence[tuple[
 def render_warnings_and_notes(status: Status) -> str:
     """Return a line for each pending fencing, health warning, node note and service problem."""
     notes = [*status.fencing, *status.alarms, *status.worries]
+    if status.maintenance is not None:
+        notes.insert(0, MAINTENANCE_NOTE)
     if status.locked:
         notes.append(
             "the services are locked until the whole cluster is stopped, so none will start; unlock them "

@@ -4,6 +4,7 @@ from standfast.cluster.configuration import staging
 from standfast.cluster.configuration.activation import describe_handover_conflict
 from standfast.cluster.configuration.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.leaving import describe_leave_obstacle
+from standfast.cluster.maintenance.requests import describe_config_obstacle, describe_halt_obstacle
 from standfast.cluster.proposal import (
     ActivateConfig,
     BeginHalt,
@@ -67,6 +68,7 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
         or ReasonCode.TEXT(
             text=describe_unmet_requirement(find_stored_feature_level(request.cluster, state.store), state)
         )
+        or ReasonCode.TEXT(text=describe_config_obstacle(state, request.cluster))
         or _describe_unarmed_victim(state, request.cluster)
         or ReasonCode.TEXT(text=describe_quorum_loss(state, request.cluster))
         # This check scans all services, so it runs once after staging instead of at every decision.
@@ -111,6 +113,8 @@ def _decide_full_cluster_stop(state: ClusterState, request: HaltRequest) -> Begi
         why = ReasonCode.FENCING_PENDING(node=state.name_of(state.fence.victims[0].nodeid))
     elif moved := explain_changed_keys(state.config, request.cluster):
         why = ReasonCode.TEXT(text=moved)  # the machines stay up and keep their current keys
+    elif state.maintenance is not None or request.keeps_services:
+        why = ReasonCode.TEXT(text=describe_halt_obstacle(state, request))
     elif frozen := [r.name for r in state.services if r.frozen]:
         why = ReasonCode.SERVICE_FROZEN(service=frozen[0])
     else:

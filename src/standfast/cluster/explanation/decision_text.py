@@ -126,6 +126,7 @@ def _describe_cluster_proposal(
     | cluster_proposal.AcceptFencing
     | cluster_proposal.BeginCheck
     | cluster_proposal.SetLock
+    | cluster_proposal.AdvanceMaintenance
     | cluster_proposal.Tick,
     state: ClusterState,
 ) -> str:
@@ -148,6 +149,8 @@ def _describe_cluster_proposal(
             return "accept the operator's fencing"
         case cluster_proposal.BeginCheck():
             return "every node checks its fence devices"
+        case cluster_proposal.AdvanceMaintenance():
+            return "carry out the maintenance request"
         case cluster_proposal.SetLock(locked=locked):
             return "no service starts" if locked else "services start again"
         case cluster_proposal.Tick(protocol=protocol):

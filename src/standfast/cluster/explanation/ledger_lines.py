@@ -13,7 +13,7 @@ from standfast.cluster.explanation.state_change_text import (
     list_stop_warnings,
 )
 from standfast.cluster.explanation.why_not_chosen import explain_rejected_nodes
-from standfast.cluster.proposal import ActivateConfig, Kill, Override, SetDrained, SetLock
+from standfast.cluster.proposal import ActivateConfig, AdvanceMaintenance, Kill, Override, SetDrained, SetLock
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.timers import DetectionDelay
 from standfast.conf.policy_model import Constraint
@@ -55,6 +55,8 @@ _REPLICATED_EVENTS = frozenset(
         "fence.ready",
         "fence.victim",
         "fence.would-fail",
+        "maintenance.off",
+        "maintenance.on",
         "member.away",
         "member.joined",
         "member.left",
@@ -112,7 +114,9 @@ def build_initial_lines(state: ClusterState, at_ms: int) -> tuple[LedgerLine, ..
     if state.index != 1:
         return ()
     place = f"{state.epoch}.{state.begun_view}.1"
-    frozen = (StateChange("service.frozen", record.name) for record in state.services if record.frozen)
+    frozen = [StateChange("service.frozen", record.name) for record in state.services if record.frozen]
+    if state.maintenance is not None:
+        frozen.append(StateChange("maintenance.on", state.config.name))
     return tuple(
         LedgerLine(id=f"{place}.{number}", at_ms=at_ms, event=one.event, subject=one.subject, text=one.text)
         for number, one in enumerate((*list_pending_fence_events(state), *frozen))
@@ -207,8 +211,10 @@ def _build_change_line(
         return replace(line, cause=_find_request_cause(Kill, applied))
     if change.event == "member.away":  # the host may have rebooted before its loss was detected
         return replace(line, unsure_ms=late.ms + late.unsure_ms)
-    decisions: dict[str, type[ActivateConfig | SetLock | SetDrained]] = {
+    decisions: dict[str, type[ActivateConfig | AdvanceMaintenance | SetLock | SetDrained]] = {
         "config.activated": ActivateConfig,
+        "maintenance.on": AdvanceMaintenance,
+        "maintenance.off": AdvanceMaintenance,
         "services.locked": SetLock,
         "services.unlocked": SetLock,
         "node.drained": SetDrained,
@@ -219,7 +225,8 @@ def _build_change_line(
 
 
 def _find_request_cause(
-    kind: type[ActivateConfig | Kill | Override | SetDrained | SetLock], applied: AppliedEntry
+    kind: type[ActivateConfig | AdvanceMaintenance | Kill | Override | SetDrained | SetLock],
+    applied: AppliedEntry,
 ) -> Cause | None:
     """Return the operator request that caused a proposal of this type, if any."""
     request = next((p.request for p in applied.proposals if isinstance(p, kind)), "")

@@ -14,11 +14,13 @@ from standfast.cluster.state import (
     KillRequest,
     LeaveRequest,
     LockRequest,
+    MaintenanceRequest,
     OperatorRequest,
     OverrideRequest,
     VotesRequest,
 )
 from standfast.services.proposal import ServiceRequest
+from standfast.wire.maintenance import MaintenanceAction
 
 
 def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:
@@ -34,7 +36,14 @@ def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:
             return state.name_of(nodeid)
         case LeaveRequest(asked_by=nodeid):
             return state.name_of(nodeid)
-        case ConfigRequest() | HaltRequest() | CheckRequest() | ExpectedRequest() | LockRequest():
+        case (
+            ConfigRequest()
+            | HaltRequest()
+            | CheckRequest()
+            | ExpectedRequest()
+            | LockRequest()
+            | MaintenanceRequest()
+        ):
             return state.config.name
         case _:
             assert_never(request)
@@ -68,6 +77,10 @@ def describe_request(request: OperatorRequest, state: ClusterState) -> str:
             return f"give {name} {votes} votes"
         case KillRequest():
             return f"kill the daemon of {name}"
+        case MaintenanceRequest(action=MaintenanceAction.PROBE):
+            return "probe all services"
+        case MaintenanceRequest(action=action, purpose=purpose):
+            return f"turn maintenance mode {action}{f' ({purpose})' if purpose else ''}"
         case LockRequest(locked=locked):
             return "start no service" if locked else "start services again"
         case DrainRequest(drained=drained):

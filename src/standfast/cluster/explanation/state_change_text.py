@@ -90,6 +90,10 @@ def list_state_changes(before: ClusterState, after: ClusterState) -> tuple[State
     if before.config is not after.config:
         text = f"version {before.config.config_version} to {after.config.config_version}"
         lines.append(StateChange("config.activated", after.config.name, text))
+    if bool(before.maintenance) != bool(after.maintenance):
+        lines.append(
+            StateChange("maintenance.on" if after.maintenance else "maintenance.off", after.config.name)
+        )
     if before.locked is not after.locked:
         lines.append(
             StateChange("services.locked" if after.locked else "services.unlocked", after.config.name)

@@ -21,6 +21,7 @@ from standfast.cluster.explanation.status_warnings import (
     list_storage_reports,
 )
 from standfast.cluster.explanation.victim_text import describe_victim
+from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.feature_level import Requirement, find_required_feature_level
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
@@ -98,6 +99,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         storage=list_storage_reports(node),
         time_s=time_s,
         election=build_quorum_status(node, config, clients),
+        maintenance=get_maintenance(session),
         locked=state is not None and state.locked,
         protocol=0 if state is None else state.protocol,
         protocol_min=required.level,

@@ -15,6 +15,8 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
     name = state.name_of(victim.nodeid)
     waits = _describe_waiting_services(state, victim.nodeid)
     why = f"{victim.reason}{waits}"
+    if state.maintenance is not None:
+        return f"{name} is absent and may be running services; it is not fenced during maintenance; run on it: standfast up"
     if not is_decided:
         return f"{name} cannot be fenced until the cluster has quorum: {why}"
     cut = find_running_fence_request(state.fence.cuts, victim.nodeid, victim.incarnation)

@@ -12,12 +12,28 @@ from standfast.cluster.replication.releases import (
     CLONES_SINCE,
     EXCLUSION_SINCE,
     LOCKS_SINCE,
+    MAINTENANCE_SINCE,
     MANAGER_SINCE,
     STORAGE_SINCE,
     STORE_SINCE,
 )
-from standfast.cluster.state import PROTOCOL_VERSION_MIN, ClusterState, ConfigRequest, HaltRequest
-from standfast.cluster.store.durable_store import ATTRIBUTE, DISABLED, ENABLED, FREEZE, SERVICE, Store
+from standfast.cluster.state import (
+    PROTOCOL_VERSION_MIN,
+    ClusterState,
+    ConfigRequest,
+    HaltRequest,
+    MaintenanceRequest,
+)
+from standfast.cluster.store.durable_store import (
+    ATTRIBUTE,
+    DISABLED,
+    ENABLED,
+    FREEZE,
+    MAINTENANCE,
+    SERVICE,
+    Store,
+    get_record,
+)
 from standfast.conf.fencing.self_fencing import uses_self_fencing
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
@@ -91,6 +107,8 @@ def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
     for request in state.requests:
         if isinstance(request, ServiceRequest) and request.permanent and state.protocol >= STORE_SINCE:
             yield Requirement(STORE_SINCE, f"a permanent decision about {request.service} is in progress")
+        elif isinstance(request, MaintenanceRequest):
+            yield Requirement(MAINTENANCE_SINCE, "a maintenance request is in progress")
         elif isinstance(request, (ConfigRequest, HaltRequest)) and state.protocol >= STORAGE_SINCE:
             yield find_config_feature_level(request.cluster)
 
@@ -110,6 +128,8 @@ def _list_stored_features(config: Cluster, store: Store) -> Iterator[Requirement
     """Permanent decisions count only where an older release would do something else after a cold start."""
     if any(record.kind == ATTRIBUTE and record.permanent for record in store):
         yield Requirement(CLONES_SINCE, "durable node attributes are set")
+    if get_record(store, MAINTENANCE).value:
+        yield Requirement(MAINTENANCE_SINCE, "maintenance mode is on")
     decided = [record for record in store if record.permanent and record.kind in (SERVICE, FREEZE)]
     if not decided:
         return

@@ -27,13 +27,17 @@ def create_initial_state(
     ballot: Ballot,
     wall_s: int,
     clean: frozenset[NodeId] = frozenset(),
+    in_maintenance: bool = False,
 ) -> ClusterState:
     """Return the initial state of a newly formed cluster.
 
     Any service may be running on any node, so each service waits until every configured node has reported its inventory
     or has been fenced. `clean` lists absent nodes that are known to run nothing.
     """
-    victims = fencing.find_startup_victims(cluster.nodes, present | clean, cluster.fence_daemon)
+    settings = cluster.fence_daemon
+    if in_maintenance:  # services outlive their daemons, so no absent node can be presumed clean
+        settings = replace(settings, clean_start=False, skip_undefined=False)
+    victims = fencing.find_startup_victims(cluster.nodes, present | clean, settings)
     domain = fencing.FenceDomain()
     for nodeid in victims:
         domain = fencing.add_victim(

@@ -32,6 +32,7 @@ EXCLUSION_SINCE = (
 )
 FULL_STOP_SINCE = 3  # a full stop that keeps the active configuration
 LOCKS_SINCE = 3  # application locks
+MAINTENANCE_SINCE = 3  # maintenance mode
 MANAGER_SINCE = 3  # a member can stop its service manager
 NEGOTIATION_SINCE = 3  # the protocol rises when an old node leaves, and is lowered before one joins
 PEER_QUESTIONS_SINCE = 3  # a node asks another whether it can be spared, or about its disks
@@ -96,6 +97,9 @@ FIELDS_SINCE: dict[str, int] = {
     "Member.store_index": 3,
     "Member.uses_locks": 3,
     "ClusterState.tokens": 3,
+    "ClusterState.maintenance": 3,
+    "HaltRequest.keeps_services": 3,
+    "Member.survey": 3,
     "ClusterState.notifications": 3,
     "ClusterState.attributes": 3,
     "Hello.attributes": 3,
@@ -168,6 +172,11 @@ KINDS_SINCE: dict[str, int] = {
     "AttributeWrite": 3,
     "AttributesWritten": 3,
     "NodeAttribute": 3,
+    "AdvanceMaintenance": 3,
+    "Maintenance": 3,
+    "MaintenanceAction": 3,
+    "MaintenanceRequest": 3,
+    "Survey": 3,
     "ManagerReported": 3,
     "Objection": 3,
     "PeerAnswered": 3,

@@ -6,11 +6,13 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Hello, Joiner, Lineage, Open, Snapshot
+from standfast.cluster.maintenance.requests import read_stored_maintenance
 from standfast.cluster.replication.epoch import proves_no_later_epoch
 from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.replication.releases import CONTENT_SINCE, SERVES_SINCE
 from standfast.cluster.replication.replica import Session, get_quorum_votes
 from standfast.cluster.state import PROTOCOL_VERSION
+from standfast.cluster.store.durable_store import merge_stores
 from standfast.cluster.store.stored_decisions import find_cleanly_stopped_nodes, restore_at_cluster_formation
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
@@ -130,6 +132,7 @@ def create_founding_snapshot(session: Session, wall_s: int) -> Snapshot | None:
         ballot=get_quorum_votes(session),
         wall_s=wall_s,
         clean=find_cleanly_stopped_nodes(session.config, get_quorum_votes(session), own) - set(view.members),
+        in_maintenance=read_stored_maintenance(merge_stores(h.store for h in own)) is not None,
     )
     state = restore_at_cluster_formation(state, (h.store for h in own))
     return Snapshot(

@@ -23,6 +23,7 @@ ABSENT = "absent"  # by node name: YES while the node is known to run nothing (i
 ATTRIBUTE = "attribute"  # by "NODE NAME": "=" and the value of a durable node attribute
 CONFIG = "config"  # the last config_version that was activated
 LOCK = "lock"  # YES
+MAINTENANCE = "maintenance"  # JSON of wire.maintenance.Maintenance
 ROLLOUT = "rollout"  # JSON of the last rollout
 TOKENS = "tokens"  # the number of the last block of fencing tokens
 BASELINE = "baseline"  # its version is the time at which the store was last rebuilt from the state

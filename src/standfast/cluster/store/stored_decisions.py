@@ -12,10 +12,19 @@ from msgspec.structs import replace
 
 from standfast.cluster import leaving
 from standfast.cluster.entry import Hello, Joiner
+from standfast.cluster.maintenance.requests import restore_maintenance
 from standfast.cluster.membership import reevaluate_placement
 from standfast.cluster.replication.releases import STORE_SINCE
 from standfast.cluster.rollout_drain import find_node_drained_by_rollout
-from standfast.cluster.state import ClusterState, Drained, DrainRequest, LockRequest, OperatorRequest, Outcome
+from standfast.cluster.state import (
+    ClusterState,
+    Drained,
+    DrainRequest,
+    LockRequest,
+    MaintenanceRequest,
+    OperatorRequest,
+    Outcome,
+)
 from standfast.cluster.store import stored_services
 from standfast.cluster.store.durable_store import (
     ABSENT,
@@ -24,6 +33,7 @@ from standfast.cluster.store.durable_store import (
     DRAIN,
     FREEZE,
     LOCK,
+    MAINTENANCE,
     ROLLOUT,
     SERVICE,
     YES,
@@ -39,6 +49,7 @@ from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, is_durable_majority
 from standfast.services.proposal import ServiceRequest
+from standfast.wire.maintenance import MaintenanceAction
 from standfast.wire.operations import Code
 from standfast.wire.rollout import Rollout
 
@@ -71,6 +82,8 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
 
 def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:
     """Whether a request that ended this way is written to the store."""
+    if isinstance(request, MaintenanceRequest):
+        return request.action is not MaintenanceAction.PROBE and outcome.code is Code.SUCCESS
     if isinstance(request, ServiceRequest):
         is_done = outcome.code in (Code.SUCCESS, Code.WARNING, Code.RUNNING)
         return is_done and request.operation in stored_services.STORED_OPERATIONS
@@ -111,6 +124,8 @@ def restore_decisions(before: Store, state: ClusterState) -> ClusterState:
             state = stored_services.restore_service(state, record)
         elif record.kind == DRAIN:
             state = _restore_drain(state, record)
+        elif record.kind == MAINTENANCE:
+            state = restore_maintenance(state)
         elif record.kind == LOCK:
             state = (
                 replace(state, locked=True)
@@ -142,7 +157,9 @@ def _merge_current_records(stores: Iterable[Store]) -> Store:
     """Merge stores, dropping records older than the last rebuild unless a mixed-release cluster cannot have known them."""
     merged = merge_stores(stores)
     baseline = get_record(merged, BASELINE).version
-    return tuple(r for r in merged if r.version >= baseline or (r.permanent and r.kind != DRAIN))
+    return tuple(
+        r for r in merged if r.version >= baseline or (r.permanent and r.kind not in (DRAIN, MAINTENANCE))
+    )
 
 
 def _rebuild_store(state: ClusterState) -> ClusterState:
@@ -163,7 +180,7 @@ def _record_requests(requests: tuple[OperatorRequest, ...], state: ClusterState)
             state = stored_services.record_request(state, request)
         elif isinstance(request, DrainRequest):
             state = write_record(state, _build_drain_record(state, request.nodeid))
-        else:
+        elif isinstance(request, LockRequest):
             state = write_record(state, _build_lock_record(state))
     return state
 

@@ -89,6 +89,12 @@ def uses_self_fencing(cluster: Cluster) -> bool:
     return any(is_self_fencing(step) for node in cluster.nodes for step in _list_steps(node))
 
 
+def is_fenced_by_watchdog(cluster: Cluster, nodeid: int) -> bool:
+    """Return True if one of the node's fence devices assumes that it stops or resets itself, with or without a lease."""
+    steps = (step for node in cluster.nodes if node.nodeid == nodeid for step in _list_steps(node))
+    return any(step.agent == WATCHDOG or is_self_fencing(step) for step in steps)
+
+
 def find_plan(cluster: Cluster, nodeid: int) -> SelfFencingPlan | None:
     """Return the plan of a node in a valid configuration, or None if it has no self-fencing device."""
     steps = (step for node in cluster.nodes if node.nodeid == nodeid for step in _list_steps(node))

@@ -14,10 +14,11 @@ from standfast.cluster.explanation.cman_status import (
 from standfast.cluster.explanation.state_change_text import STOP_WARNING
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
+from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import Event
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
-from standfast.cluster.replication.releases import STORE_SINCE
+from standfast.cluster.replication.releases import MAINTENANCE_SINCE, STORE_SINCE
 from standfast.cluster.state import (
     ClusterState,
     DrainRequest,
@@ -25,6 +26,7 @@ from standfast.cluster.state import (
     KillRequest,
     LeaveRequest,
     LockRequest,
+    MaintenanceRequest,
     OperatorRequest,
     Outcome,
     OverrideRequest,
@@ -32,6 +34,7 @@ from standfast.cluster.state import (
 )
 from standfast.cluster.store.stored_services import STORED_OPERATIONS
 from standfast.conf.instances import get_configured_name
+from standfast.conf.stack_restart import describe_stack_dependency
 from standfast.engine.votequorum_info import VoteCount
 from standfast.ids import Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import MemberRemoved, apply_quorum_event
@@ -61,9 +64,11 @@ from standfast.wire.daemon import DaemonReport, GetDaemon, RestartDaemon, SetDeb
 from standfast.wire.fencing import CheckFencing, ConfirmFenced, FenceNode, GetFencing
 from standfast.wire.forecast import GetForecast
 from standfast.wire.locks import LockSummary
+from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
 from standfast.wire.monitoring import GetMonitoring
 from standfast.wire.objections import GetObjections
 from standfast.wire.operations import Code
+from standfast.wire.reasons import ReasonCode
 from standfast.wire.rollout import BeginRollout, ChangeRollout, GetRollout
 from standfast.wire.storage_inspection import InspectStorage
 from standfast.wire.support import GatherSupport
@@ -194,6 +199,10 @@ class CallHandler:
                 self._acknowledge_fencing(nodename, reply)
             case control.LeaveCluster() | RestartDaemon() if self.requests.is_closed:
                 reply(build_exiting_failure())
+            case control.LeaveCluster() if get_maintenance(self._get_participant().session):
+                self._detach(call, reply)
+            case ChangeMaintenance():
+                self._change_maintenance(call, reply)
             case control.LeaveCluster():
                 self._leave(call, reply)
             case control.LockServices(locked=locked):
@@ -306,6 +315,45 @@ class CallHandler:
             )
         )
         self._daemon.exit_without_leaving()
+
+    def _detach(self, call: control.LeaveCluster, reply: ReplyCallback) -> None:
+        """Exit during maintenance, unless something on this node would have to stop."""
+        obstacle = describe_stack_dependency(self._get_participant().session.config, [self._nodeid])
+        if call.remove:
+            obstacle = "a node cannot leave permanently now"
+        elif count := self._daemon.count_lock_holders():
+            obstacle = f"application locks would be lost ({count} held)"
+        if obstacle:
+            reply(control.Failure(code="in-maintenance", text=f"{obstacle}; {ReasonCode.IN_MAINTENANCE()}"))
+            return
+        self._leave_waiters.append(reply)
+        reply(control.Progress("maintenance mode: the services on this node keep running"))
+        self._daemon.exit_without_leaving()
+
+    def _change_maintenance(self, call: ChangeMaintenance, reply: ReplyCallback) -> None:
+        state = self._get_participant().session.state
+        if state and (
+            unmet := describe_unmet_requirement(Requirement(MAINTENANCE_SINCE, "maintenance mode"), state)
+        ):
+            reply(control.Failure(code="upgrade-needed", text=unmet))
+            return
+
+        def settle(outcome: Outcome) -> None:
+            surveyed = self._get_participant().session.state
+            if surveyed and call.action is MaintenanceAction.PROBE and outcome.code is Code.SUCCESS:
+                self._forecaster.predict_maintenance_end(surveyed, reply)
+            else:
+                reply(build_acknowledgement(outcome))
+
+        request = MaintenanceRequest(
+            id=self.requests.allocate_id(),
+            asked_by=self._nodeid,
+            action=call.action,
+            purpose=call.purpose[:SERVICE_CHARS_MAX],
+            plan=call.plan[:SERVICE_CHARS_MAX],
+            force=call.force,
+        )
+        self.requests.submit(request, settle)
 
     def _change_membership(
         self, call: control.SetExpectedVotes | control.SetNodeVotes | control.KillNode, reply: ReplyCallback
@@ -476,7 +524,9 @@ class CallHandler:
 
 
 def can_leave_gracefully(node: Participant) -> bool:
-    """Whether this node can leave gracefully, which requires it to be synchronized and quorate."""
+    """Whether this node can leave gracefully, which requires it to be synchronized, quorate and not in maintenance."""
+    if get_maintenance(node.session) is not None:
+        return False
     allowed = compute_permission(node)
     return allowed.begun and node.session.quorate is True and not allowed.must_stop
 

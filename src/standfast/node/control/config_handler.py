@@ -89,8 +89,8 @@ class ConfigHandler:
                 work = self._reply_with_plan(document, reply)
             case config.GetChanges(document=document):
                 work = self._reply_with_changes(document, reply)
-            case config.Reconfigure(document=document):
-                work = self._reconfigure(document, reply, submit, when_left)
+            case config.Reconfigure():
+                work = self._reconfigure(call, reply, submit, when_left)
             case config.StopCluster():
                 self._stop_cluster(reply, submit, when_left)
                 return
@@ -235,16 +235,19 @@ class ConfigHandler:
 
     async def _reconfigure(
         self,
-        document: str,
+        call: config.Reconfigure,
         reply: ReplyCallback,
         submit: SubmitRequest,
         when_left: Callable[[ReplyCallback], None],
     ) -> None:
+        document, keeps_services = call.document, isinstance(call, config.ReconfigureInMaintenance)
         cluster = await self._load_newer_config(document, reply)
         if cluster is None:
             return
         proposed = cluster.config_version
-        request = HaltRequest(id="", asked_by=self._me, document=document, cluster=cluster)
+        request = HaltRequest(
+            id="", asked_by=self._me, document=document, cluster=cluster, keeps_services=keeps_services
+        )
         if (text := await self._check_size(request)) is not None:
             reply(config.UpdateRejected(reason="invalid", findings=(text,)))
             return
@@ -254,7 +257,8 @@ class ConfigHandler:
                 reply(self._build_update_answer(outcome, proposed))
                 return
             when_left(reply)
-            reply(Progress(f"version {proposed} is stored on every member; stopping all services and nodes"))
+            what = "the cluster stack" if keeps_services else "all services and nodes"
+            reply(Progress(f"version {proposed} is stored on every member; stopping {what}"))
             self._await_boot_server_copy(lambda text: reply(Progress(f"Warning: {text}")) if text else None)
 
         submit(lambda number: replace(request, id=number), settle)

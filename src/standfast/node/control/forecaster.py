@@ -7,6 +7,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from standfast.cluster.forecast.failure_forecast import forecast_failures, forecast_node_failure
+from standfast.cluster.forecast.maintenance_plan import plan_maintenance_end
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.forecast.redundancy import simulate_quorum_device_loss
 from standfast.cluster.participant import Participant, compute_permission
@@ -18,6 +19,7 @@ from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
 from standfast.services.proposal import ServiceRequest
 from standfast.wire.control import Answer, Failure, Moves
+from standfast.wire.maintenance import MAINTENANCE_NOTE
 
 
 class Forecaster:
@@ -47,12 +49,23 @@ class Forecaster:
             )
             reply(Failure(code="not-quorate", text=text))
             return
+        if state.maintenance is not None:
+            reply(Failure(code="in-maintenance", text=MAINTENANCE_NOTE))
+            return
         # The state's clock does not advance between decisions.
         now_ms = state.now_ms + max(0, int(time.time()) - state.wall_s) * 1000
         now = replace(state, now_ms=now_ms)
         if count is not None and not count.device_votes:
             now = simulate_quorum_device_loss(now, node.session.me.nodeid)
         reply(await asyncio.to_thread(_forecast_node_failures, now, nodename, engine))
+
+    def predict_maintenance_end(self, state: ClusterState, reply: ReplyCallback) -> None:
+        """Reply with the plan for leaving maintenance mode."""
+
+        async def plan() -> None:
+            reply(await asyncio.to_thread(plan_maintenance_end, state))
+
+        self._tasks.create_task(plan())
 
     def predict_service_moves(
         self, request: DrainRequest | ServiceRequest, reply: ReplyCallback, then: Callable[[Moves], None]

@@ -3,6 +3,7 @@
 Pure.
 """
 
+from standfast.cluster.maintenance.local_mode import may_keep_services
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import FREEZE, get_record
@@ -16,6 +17,8 @@ def format_status_line(node: Participant) -> str:
     session = node.session
     here = count_locally_active(node.own_work.services)
     stopping = f"; stopping {_format_service_count(here)}" if here else ""
+    if may_keep_services(session):
+        stopping = "; maintenance mode"
     if session.evicted:
         return f"evicted from the cluster: {session.evicted}{stopping}"
     if (
@@ -63,10 +66,19 @@ def may_have_running_services(node: Participant, found_at_start: bool) -> bool:
     return any(may_run_locally(work) for work in node.own_work.services)
 
 
+def needs_watchdog(node: Participant, found_at_start: bool) -> bool:
+    """Whether local services require a reset if this node stays outside a quorate cluster or loses its daemon."""
+    if may_keep_services(node.session):
+        return False
+    return node.own_work.has_unmanaged_services or may_have_running_services(node, found_at_start)
+
+
 def _describe_membership(state: ClusterState, node: Participant, here: int) -> str:
     member = state.member(node.session.me.nodeid)
     victims = ", ".join(state.name_of(victim.nodeid) for victim in state.fence.victims)
     fencing = f"; waiting for the fencing of {victims}" if victims else ""
+    if state.maintenance is not None:
+        fencing = "; maintenance mode"
     if member is None or member.status is not MemberStatus.ONLINE:
         plan = find_plan(state.config, node.session.me.nodeid)
         if plan is not None and plan.digest not in node.own_work.armed_plans:

@@ -31,7 +31,7 @@ from standfast.node.control.status_line import (
     format_status_line,
     is_active_member,
     is_leaving,
-    may_have_running_services,
+    needs_watchdog,
 )
 from standfast.node.daemon.application_api import ApplicationApi
 from standfast.node.daemon.attribute_subsystem import AttributeSubsystem
@@ -304,7 +304,7 @@ class Daemon:
                 lambda: is_active_member(self._dispatcher.participant),
                 lambda found_at_start: (
                     bool(self._locks.count_holders())
-                    or may_have_running_services(self._dispatcher.participant, found_at_start)
+                    or needs_watchdog(self._dispatcher.participant, found_at_start)
                 ),
             )
         )
@@ -393,7 +393,9 @@ class Daemon:
         if isinstance(exit_reason, Left):
             await self._boot_copy.wait_for_callbacks()
         self._dlm.close()
-        exit_reason = await self._exit_sequence.run(exit_reason)
+        exit_reason = await self._exit_sequence.run(
+            exit_reason, is_system_shutdown=self._signals.is_system_shutdown
+        )
         self._dispatcher.close()
         self._fencing.attempts.cancel_all()
         self._links.close()

@@ -234,7 +234,9 @@ class DlmSubsystem:
     def _fence_merged_node(self, nodeid: NodeId) -> None:
         node = self._runtime.get_participant()
         state = node.session.state
-        if state and is_active_member(node) and not state.fence.victims and node.session.me.nodeid < nodeid:
+        if state is None or state.maintenance is not None:
+            return
+        if is_active_member(node) and not state.fence.victims and node.session.me.nodeid < nodeid:
             self._fence(state.name_of(nodeid))
 
 

@@ -9,6 +9,10 @@ class Left(Struct, frozen=True, tag=True):
     """The node leaves the cluster gracefully."""
 
 
+class Detached(Struct, frozen=True, tag=True):
+    """The daemon exits during maintenance and leaves its services running."""
+
+
 class Refused(Struct, frozen=True, tag=True):
     """The cluster has rejected this node."""
 
@@ -51,12 +55,14 @@ class Stuck(Struct, frozen=True, tag=True):
     text: str
 
 
-ExitReason = Left | Refused | Restarting | EngineLost | GaveWay | Killed | Told | Stuck
+ExitReason = Left | Detached | Refused | Restarting | EngineLost | GaveWay | Killed | Told | Stuck
 
 
 def describe_exit_reason(exit_reason: ExitReason) -> str:
     """Return the exit reason as text for the history."""
     match exit_reason:
+        case Detached():
+            return "it stopped during maintenance, and left its services running"
         case Left():
             return "it left the cluster"
         case (

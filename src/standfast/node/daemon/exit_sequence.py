@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import assert_never
 
+from standfast.cluster.maintenance.local_mode import can_detach
 from standfast.engine.contract import Engine
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import StandfastError
@@ -22,6 +23,7 @@ from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.node_paths import build_node_paths
 from standfast.node.files.store_files import remove_volatile_store
 from standfast.node.services.all_services import LocalServiceManager
+from standfast.node.startstop.systemctl import find_systemd
 from standfast.wire.control import Acknowledged, Failure
 
 FLUSH_S_MAX = 5.0  # timeout for flushing queued messages to the engine
@@ -69,9 +71,16 @@ class ExitSequence:
         """Stop waiting for services to stop, and leave them in their current state."""
         self._wait_aborted.set()
 
-    async def run(self, exit_reason: exits.ExitReason) -> exits.ExitReason:
+    async def run(
+        self, exit_reason: exits.ExitReason, *, is_system_shutdown: bool = False
+    ) -> exits.ExitReason:
         """Run the sequence and return the final exit reason, which `abort_service_stop_wait` or a failed stop can change."""
         self._locks.close()
+        keeps_services = can_detach(self._dispatcher.participant.session)
+        is_orderly = exit_reason in (exits.Left(), exits.Told(at_once=False))
+        if keeps_services and is_orderly and not (is_system_shutdown or await self._is_system_stopping()):
+            exit_reason = exits.Detached()
+        release_services = self._leave_services_running if keeps_services else self._stop_all_services
         if not isinstance(exit_reason, exits.Restarting) and exit_reason != exits.Told(at_once=True):
             self._locks.revoke_all(f"the daemon is exiting ({exits.describe_exit_reason(exit_reason)})")
         match exit_reason:
@@ -80,14 +89,22 @@ class ExitSequence:
                 await _await_best_effort(LEAVE_S_MAX, self._engine.leave())
                 await self._stop_corosync_if_halted()
                 self._finish_leave()
+            case exits.Detached():
+                await self._leave_services_running()
+                await _await_best_effort(FLUSH_S_MAX, self._sender.wait_until_flushed())
+                await _await_best_effort(LEAVE_S_MAX, self._engine.leave())
+                await self._stop_corosync_if_halted()
+                self._call_handler.notify_leave_waiters(
+                    Acknowledged("left the cluster; services keep running")
+                )
             case exits.Refused() | exits.EngineLost():
-                await self._stop_all_services()
+                await release_services()
                 await self._engine.close()
             case exits.GaveWay(reason=because):
                 self._history.add("node.gives-way", self._nodename, because)
                 # Stop corosync first, because the other nodes are waiting for that.
                 await self._stop_corosync("so that the other nodes can continue")
-                await self._stop_all_services()
+                await release_services()
                 await self._engine.close()
             case exits.Told(at_once=False):
                 left = await self._stop_all_services(is_exiting=True)
@@ -118,6 +135,19 @@ class ExitSequence:
             case _:
                 assert_never(exit_reason)
         return exit_reason
+
+    async def _is_system_stopping(self) -> bool:
+        """Return True during a shutdown that bypassed logind. Services should then stop in order."""
+        if not self._prefix and (systemd := find_systemd()) is not None:
+            with suppress(TimeoutError, OSError):
+                return await call_in_thread_with_timeout(systemd.is_shutting_down, LEAVE_S_MAX)
+        return False
+
+    async def _leave_services_running(self) -> None:
+        self._dispatcher.close()
+        self._call_handler.requests.close()
+        await self._locks.wait_for_holders()
+        self._watchdog_keeper.record_stop_result(everything=not self._locks.count_holders())
 
     def _finish_leave(self) -> None:
         remove_volatile_store(build_node_paths(self._prefix))

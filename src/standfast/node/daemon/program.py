@@ -21,6 +21,8 @@ from typing import NoReturn, assert_never
 
 from msgspec.structs import replace
 
+from standfast.cluster.maintenance.local_mode import may_keep_services
+from standfast.cluster.replication.replica import Session
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.fencing.self_fencing import find_plan
@@ -192,12 +194,14 @@ async def _run_with_watchdog(
     if watchdog is not None:
         setup = replace(setup, me=replace(setup.me, watchdog_ms=watchdog.timeout_ms))
     history = NodeHistory(setup.paths.history)
+    session = Session(me=setup.me, config=setup.config, document=setup.document, store=setup.me.store)
+    needs_daemon = setup.found_running and not may_keep_services(session)
     keeper = WatchdogKeeper(
         watchdog=watchdog,
         notify_settings=setup.notify_settings,
         grace_file=setup.paths.grace_period_file,
         boot_id=setup.me.boot_id,
-        may_run=setup.found_running,
+        may_run=needs_daemon,
     )
     try:
         keeper.start()
@@ -211,7 +215,7 @@ async def _run_with_watchdog(
         return exit_reason
     except asyncio.CancelledError:
         history.add("daemon.signalled", setup.me.name, "exiting before joining the cluster")
-        return exits.Told(at_once=setup.found_running)
+        return exits.Told(at_once=needs_daemon)
     finally:
         keeper.close()
 
@@ -355,7 +359,7 @@ def _open_configured_watchdog(
 
 def _exit_or_restart(exit_reason: exits.ExitReason) -> int:
     match exit_reason:
-        case exits.Left() | exits.Told(at_once=False):
+        case exits.Left() | exits.Detached() | exits.Told(at_once=False):
             return exits.ExitStatus.CLEAN
         case exits.Refused(text=text):
             print_daemon_message(text)

@@ -10,7 +10,13 @@ from pathlib import Path
 from typing import assert_never
 
 from standfast.cluster.participant import Participant
-from standfast.cluster.participant_effects import TakeInventory
+from standfast.cluster.participant_effects import (
+    MaintenanceTask,
+    ResumeServices,
+    SurveyServices,
+    SuspendServices,
+    TakeInventory,
+)
 from standfast.cluster.participant_events import Event
 from standfast.cluster.start_permission import may_start_resources
 from standfast.node.agents.discovery import AgentDiscovery
@@ -94,6 +100,7 @@ class ServiceSubsystem:
         task: service_tasks.ServiceTask
         | service_tasks.InitializeService
         | service_tasks.NotifyCopy
+        | MaintenanceTask
         | TakeInventory,
     ) -> None:
         """Begin a task; its result is reported as an event."""
@@ -120,6 +127,12 @@ class ServiceSubsystem:
                 get_runner(service).release()
             case service_tasks.AbortWork(service=service):
                 get_runner(service).cancel_operation()
+            case SuspendServices():
+                self.service_manager.suspend()
+            case SurveyServices(key=key):
+                self.service_manager.tasks.create_task(self.service_manager.survey(key))
+            case ResumeServices():
+                self.service_manager.resume(task)
             case TakeInventory():
                 self.service_manager.tasks.create_task(self._start_service_probes())
             case _:

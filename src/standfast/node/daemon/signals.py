@@ -51,6 +51,11 @@ class TerminationSignalHandler:
         self._shuts_down = False
         self._is_shutdown_forced = False  # the system is shutting down although the leave was refused
 
+    @property
+    def is_system_shutdown(self) -> bool:
+        """Whether a system shutdown has been announced."""
+        return self._shuts_down
+
     def handle_system_shutdown(self) -> None:
         """Start leaving because of a system shutdown. SIGTERM follows unless this node has left by then."""
         self._shuts_down = True

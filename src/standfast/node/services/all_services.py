@@ -7,10 +7,13 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 
+from standfast.cluster.maintenance.survey import Survey
+from standfast.cluster.participant_effects import ResumeServices
 from standfast.cluster.participant_events import Event, InventoryCompleted
 from standfast.cluster.reconcile import INITIALIZE_BATCH_SIZE
 from standfast.conf.instances import is_copy, is_primary
 from standfast.conf.model import Cluster
+from standfast.conf.policy_model import Role
 from standfast.ids import BootId, NodeId, ServiceName
 from standfast.node.event_loop_yielding import TimeSlice
 from standfast.node.files.boot_and_epoch import read_initial_stop_record, write_initial_stop_record
@@ -18,6 +21,7 @@ from standfast.node.services.clone_runners import CopyRunner, PrimaryRunner
 from standfast.node.services.ordered_stop import stop_in_order
 from standfast.node.services.runner import DELAY_S, ServiceRunner
 from standfast.node.services.runner_context import RecordEventCallback
+from standfast.node.services.survey import ProbeResult
 from standfast.node.services.trees import CopyRole, ServiceDefinitions, StoredTree, TreePhase, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
@@ -70,6 +74,7 @@ class LocalServiceManager:
         self.names: Mapping[NodeId, str] = {}  # of current and former nodes
         self._is_frozen = is_frozen
         self._rounds_max: int | None = None
+        self._is_suspended = False
         self._runners: dict[ServiceName, ServiceRunner] = {}
         self._startup_probes: asyncio.Task[None] | None = None
         self._stopped: set[ServiceName] = set()  # known to be stopped; stored for the next daemon
@@ -127,7 +132,7 @@ class LocalServiceManager:
 
     def may_check(self, service: ServiceName) -> bool:
         """Return True if a round of status checks may begin: the service is not frozen, and status_child_max allows it."""
-        if self._is_frozen(service):
+        if self._is_suspended or self._is_frozen(service):
             return False
         limit = self._rounds_max
         return limit is None or sum(runner.is_checking for runner in self._runners.values()) < limit
@@ -155,7 +160,8 @@ class LocalServiceManager:
         may_run = {
             name for name in services if name in self._runners and self._runners[name].tree.root is not None
         }
-        self._stopped |= find_known_stopped(services, may_run)
+        if not self._is_suspended:
+            self._stopped |= find_known_stopped(services, may_run)
         self._save_initial_stop_record()
 
     def save_tree(
@@ -170,9 +176,53 @@ class LocalServiceManager:
     def remove_tree(self, service: ServiceName) -> None:
         """Record that no resource of the service is running on this node. Raises OSError."""
         self.store.remove_tree(service)
-        if self.definitions.get_tree(service) is not None:
+        if self.definitions.get_tree(service) is not None and not self._is_suspended:
             self._stopped.add(service)
             self._save_initial_stop_record()
+
+    def suspend(self) -> None:
+        """Stop checking services, and forget which are stopped, also for the next daemon."""
+        self._is_suspended = True
+        self._stopped.clear()
+        if read_initial_stop_record(self._boot_marker, self._boot_id) is not None:
+            self._save_initial_stop_record()
+
+    async def survey(self, key: str) -> None:
+        """Probe every service without changing anything, and report the result."""
+        turns = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
+
+        async def probe(service: ServiceName) -> ProbeResult:
+            async with turns:
+                await self.time_slice.acquire()
+                return await self.get_runner(service).survey()
+
+        names = sorted(self.definitions.services)
+        found = dict(zip(names, await asyncio.gather(*map(probe, names)), strict=True))
+        self.dispatch(
+            Survey(
+                key=key,
+                running=tuple(name for name in names if found[name].is_running),
+                partial=tuple(name for name in names if found[name].is_partial),
+                promoted=tuple(name for name in names if found[name].is_promoted),
+            )
+        )
+
+    def resume(self, task: ResumeServices) -> None:
+        """Adopt what the survey found running, and check all local services."""
+        self._is_suspended = False
+        for runner in self._runners.values():
+            if isinstance(runner, CopyRunner):
+                runner.distrust_role()
+        for primary in task.primaries:
+            self.get_copy_runner(primary).tree.set_role(Role.PRIMARY, primary)
+        for service in task.services:
+            runner = self.get_runner(service)
+            if service not in task.promoted:
+                runner.tree.set_role(Role.SECONDARY, None)
+            runner.adopt_surveyed()
+            runner.resume_checks()
+        for service in sorted(self._runners.keys() - task.services):
+            self._runners[service].check_now(lambda _: True)
 
     def start_probes(
         self, unfence: Callable[[], Awaitable[None]] | None = None, *, is_fenced: bool = False
@@ -237,14 +287,18 @@ class LocalServiceManager:
                     runner.tree.set_phase(TreePhase.CHANGING)
                 elif runner.tree.phase is TreePhase.STARTED:
                     runner.tree.set_phase(TreePhase.UNKNOWN)
-        probes = self._begin_probes(left, frozenset(() if note is None else note.services))
+        # Even during maintenance, a node that was cut off from its storage must be clean before it is unfenced.
+        must_clean = is_fenced or (note is None and unfence is not None and bool(left))
+        is_passive = self._is_suspended and not must_clean
+        stopped = self.definitions.services if is_passive else () if note is None else note.services
+        probes = self._begin_probes(left, frozenset(stopped), is_passive=is_passive)
         await _await_probes_until_stalled(probes.values())
         if note is None and unfence is not None:
             await self._unfence_if_clean(unfence, {name: probes[name] for name in left})
-        self._report_probe_results(probes)
+        self._report_probe_results(probes, is_passive=is_passive)
 
     def _begin_probes(
-        self, left: Collection[ServiceName], stopped: Collection[ServiceName]
+        self, left: Collection[ServiceName], stopped: Collection[ServiceName], *, is_passive: bool
     ) -> dict[ServiceName, Probe]:
         """Begin to examine every service; `left` have a stored tree, and `stopped` are known not to run here."""
         services = (*left, *self.definitions.services)
@@ -255,7 +309,8 @@ class LocalServiceManager:
             logger.info("services.initializing", extra={"services": new})
         turns = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
         probes = {
-            name: self.tasks.create_task(self._probe(name, action, turns)) for name, action in actions.items()
+            name: self.tasks.create_task(self._probe(name, action, turns, is_passive))
+            for name, action in actions.items()
         }
         held = filter(None, (self._runners[name].tree.primary for name in left))
         for primary in dict.fromkeys((*held, *self.definitions.primaries)):
@@ -268,12 +323,12 @@ class LocalServiceManager:
         return await self.get_runner(primary).run_initial_stop()
 
     async def _probe(
-        self, service: ServiceName, action: StartupAction, turns: asyncio.Semaphore
+        self, service: ServiceName, action: StartupAction, turns: asyncio.Semaphore, is_passive: bool
     ) -> tuple[bool | None, str]:
         await self.time_slice.acquire()
         runner = self.get_runner(service)
         if action is StartupAction.ADOPT:
-            return await runner.adopt(is_frozen=self._is_frozen(service))
+            return await runner.adopt(is_frozen=is_passive or self._is_frozen(service))
         if action is StartupAction.SEEK:
             return await runner.adopt_guest_if_running()
         async with turns:
@@ -292,7 +347,7 @@ class LocalServiceManager:
         if not remaining:
             await unfence()
 
-    def _report_probe_results(self, probes: Mapping[ServiceName, Probe]) -> None:
+    def _report_probe_results(self, probes: Mapping[ServiceName, Probe], *, is_passive: bool) -> None:
         """Report the results. A probe that is still running reports by itself, and holds up only its own service."""
         results = {service: probe.result()[0] for service, probe in probes.items() if probe.done()}
         for service, probe in probes.items():
@@ -300,7 +355,11 @@ class LocalServiceManager:
                 self.get_runner(service).track_probe(probe)
                 self.get_runner(service).report_slow_agent_call()
         self.mark_initialized(
-            [name for name in self.definitions.services if results.get(name, False) is not False]
+            [
+                name
+                for name in self.definitions.services
+                if not is_passive and results.get(name, False) is not False
+            ]
         )
         running = tuple(sorted(name for name, runs in results.items() if runs is True))
         roots = ((service, runner.tree.root) for service, runner in self._runners.items())

@@ -85,6 +85,10 @@ class CopyRunner(ServiceRunner):
         self._notifications.append(cancel)
         self._context.tasks.create_task(self._notify(task, cancel))
 
+    def distrust_role(self) -> None:
+        """Probe the role before the next stop, because an operator may have promoted the copy."""
+        self._is_role_known = False
+
     async def find_role(self, primary: ServiceName) -> tuple[bool | None, str]:
         """Return True if the copy holds this role, None if it does not, and False with a reason if that is uncertain."""
         async with self._lock:

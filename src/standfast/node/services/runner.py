@@ -8,6 +8,8 @@ import logging
 from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
+from msgspec.structs import replace
+
 from standfast.cluster.explanation.state_change_text import STOP_WARNING
 from standfast.cluster.participant_events import CheckFailed, DefinitionLoaded, WorkDelayed, WorkEnded
 from standfast.ids import ServiceName
@@ -16,6 +18,7 @@ from standfast.node.services.partial_recovery import SubtreeRecovery
 from standfast.node.services.runner_context import RunnerContext
 from standfast.node.services.running_tree import RunningTree
 from standfast.node.services.status_monitor import StatusMonitor
+from standfast.node.services.survey import ProbeResult, probe_resources
 from standfast.node.services.trees import LoadTree, StoredTree, TreePhase
 from standfast.node.services.walker import WalkContext, WalkResult
 from standfast.resources.agent_call import BAD_PARAMETERS, STILL_HERE, AgentOperation, find_action
@@ -44,6 +47,7 @@ from standfast.services.record import is_guest
 from standfast.wire.ledger import PARTS_RUN, PARTS_STOP
 
 DELAY_S = 5.0  # a probe or stop that takes longer is reported, and other services no longer wait for it
+SURVEY_WAIT_S = 60.0  # how long a survey waits for an operation that began before maintenance
 RELOAD_S = 30.0  # interval between searches for agents that a changed definition needs
 
 Result = TypeVar("Result")
@@ -173,6 +177,21 @@ class ServiceRunner:
             self._context.dispatch(CheckFailed(self.service, "it had failed before the daemon restarted"))
         else:
             self.check_now(lambda _: True)
+
+    async def survey(self) -> ProbeResult:
+        """Find out how much of the service runs here, whoever has started it."""
+        if busy := [task for task in (self._work, self._monitor.current_round) if task is not None]:
+            await asyncio.wait(busy, timeout=SURVEY_WAIT_S)
+        if (root := self.tree.root or self._get_configured_root()) is None:
+            return ProbeResult()
+        context = replace(self._make_walk_context(root, self._loop.create_future()), is_search=True)
+        return await probe_resources(self._context.walker, context, self.tree)
+
+    def adopt_surveyed(self) -> None:
+        """Take over a service that the survey found running; `resume_checks` must follow."""
+        if self.tree.root is None and (root := self._get_configured_root()) is not None:
+            self.tree.assume_started(root)
+        self.tree.set_phase(TreePhase.STARTED)
 
     async def adopt_guest_if_running(self) -> tuple[bool | None, str]:
         """Probe for a guest that runs on this node although no daemon started it; if found, adopt it and return True.

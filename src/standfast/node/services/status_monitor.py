@@ -100,6 +100,11 @@ class StatusMonitor:
         """Whether recent failures of the service or of its parts count towards a restart delay."""
         return bool(self.backoff.failures or self._subtree_backoff.failures)
 
+    @property
+    def current_round(self) -> asyncio.Task[None] | None:
+        """The round of checks in progress, including any restart in place."""
+        return self._round
+
     def reset_backoff(self) -> None:
         """End the restart delays of the service and of its parts."""
         self.backoff.reset()

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from urllib.parse import unquote
 
+from standfast.cluster.maintenance.requests import read_stored_maintenance
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.command_line.dispatch import run_program
 from standfast.errors import EngineError, StandfastError, UnreachableError
@@ -22,6 +23,7 @@ from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.files import remove_file
 from standfast.node.files.lock import ProcessHandle
 from standfast.node.files.node_paths import NodePaths, build_node_paths
+from standfast.node.files.store_files import read_store
 from standfast.node.services.trees import TreeStore
 from standfast.node.startstop import daemon_call
 from standfast.node.startstop.steps import Step, StepRunner, hold_start_stop_lock, run_steps
@@ -47,18 +49,28 @@ INTERRUPTED = (
     Option("--remove", "Leave permanently, so that the other nodes no longer expect this node's votes"),
     Option("--force", "Kill unresponsive processes; the other nodes then fence this node"),
     Option("--services-only", "Move the services off, but keep voting and fencing (service rgmanager stop)"),
+    Option(
+        "--keep-services", "Fail unless this node is in maintenance mode, which leaves its services running"
+    ),
     Option("--after-leave"),  # for cman_tool leave
     Option("--json", "Report each step as a JSON object, one per line"),
     exit_status="0 if everything has stopped, 1 if not, 2 for a usage error, 130 if interrupted.",
 )
 def main(args: Invocation) -> int:
     """Stop this node, or only its services."""
+    if args.keep_services and args.force:
+        raise UsageError("--keep-services cannot be combined with --force")
     if args.services_only and (args.remove or args.force):
         raise UsageError("--services-only cannot be combined with --remove or --force")
     paths = build_node_paths(args.environ.get(PREFIX_VARIABLE, ""))
     boot_id = BootId(read_boot_id(args.environ.get(BOOT_ID_VARIABLE, "")))
 
     def work(steps: StepRunner) -> str:
+        if args.keep_services and read_stored_maintenance(read_store(paths, boot_id)) is None:
+            raise StandfastError(
+                "this node is not in maintenance mode; run: standfast maintenance on",
+                code="not-in-maintenance",
+            )
         steps.reporter.report_title("Stopping services" if args.services_only else "Stopping cluster")
         stop = _NodeStopSequence(args, paths, boot_id, steps)
         if args.services_only:
@@ -82,6 +94,7 @@ class _NodeStopSequence:
         self._steps = steps
         self._manager = find_systemd() if not paths.prefix else None
         self._did_anything = False
+        self._in_maintenance = read_stored_maintenance(read_store(paths, boot_id)) is not None
         self._has_killed = False
         self._spared: tuple[int, ...] = ()
 
@@ -107,10 +120,14 @@ class _NodeStopSequence:
                 f"the processes were killed; addresses, mounts and units of {', '.join(left)} may remain: "
                 "reboot this machine, or start a daemon to recover them: standfast up"
             )
+        if self._in_maintenance:
+            return "the cluster stack is down; services are left running in maintenance mode"
         return "this node is down" if self._did_anything else "this node is already down"
 
     def stop_manager(self) -> str:
         """Stop the service manager and wait until no service is left here. Raises StandfastError, OSError."""
+        if self._in_maintenance:
+            return "services are left running in maintenance mode"
         daemon = daemon_call.await_running_daemon(self._paths, self._steps)
         if daemon is None and not (self._manager is not None and self._manager.is_busy(DAEMON_UNIT)):
             self._refuse_or_kill_leftovers()
@@ -170,7 +187,12 @@ class _NodeStopSequence:
         self._did_anything = True
         with daemon:
             try:
-                with self._steps.step("leave", "Stopping services and leaving the cluster") as step:
+                title = (
+                    "Leaving the cluster"
+                    if self._in_maintenance
+                    else "Stopping services and leaving the cluster"
+                )
+                with self._steps.step("leave", title) as step:
                     self._leave(daemon, step)
             except UnreachableError:
                 if not self._options.force:
@@ -184,11 +206,12 @@ class _NodeStopSequence:
         status = daemon_call.fetch_daemon_status(path)
         if status is None:
             return  # the daemon is already exiting
-        if not self._options.remove and (warning := describe_quorum_loss(status)):
-            step.note(warning)
-        for line in list_states_lost_at_full_stop(status):
-            step.note(line)
-        self._warn_of_shutdown_blockers(step)
+        if status.maintenance is None:
+            if not self._options.remove and (warning := describe_quorum_loss(status)):
+                step.note(warning)
+            for line in list_states_lost_at_full_stop(status):
+                step.note(line)
+            self._warn_of_shutdown_blockers(step)
         try:
             answer = daemon_call.call_daemon(
                 path,
@@ -270,7 +293,7 @@ class _NodeStopSequence:
                 code="services-left",
             )
         left = self._list_remaining_services()
-        if not left or self._has_killed:
+        if not left or self._has_killed or (self._in_maintenance and not self._options.force):
             return
         if not self._options.force:
             raise StandfastError(
@@ -333,6 +356,8 @@ class _NodeStopSequence:
                     f"standfastd was restarted in the meantime, as process {daemon.pid}; try again",
                     code="daemon-stays",
                 )
+        if self._in_maintenance and not self._has_killed:
+            return  # the next daemon continues from these files, and OCF agents keep their state among them
         for file in (place.lock, place.boot_marker, place.control_socket, place.manager_stopped):
             remove_file(file)
         for directory in (place.agents, place.output):

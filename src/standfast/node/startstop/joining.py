@@ -81,6 +81,8 @@ def suggest_next_step(status: Status) -> str:
     away = [node.name for node in status.nodes if not node.online and not node.estranged]
     if away:
         return f"run the same command on {' and '.join(away)}"
+    if status.maintenance is not None:
+        return "the cluster is in maintenance mode; end it with: standfast maintenance off"
     if status.services == ():
         return (
             "add services to a copy of cluster.conf (see: standfast config example), raise its "

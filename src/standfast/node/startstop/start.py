@@ -1,17 +1,24 @@
 """Starts corosync and the daemon, and waits until this node has joined the cluster."""
 
 import os
+import time
 from pathlib import Path
 
+from standfast.cluster.maintenance.requests import build_maintenance_record, read_stored_maintenance
+from standfast.cluster.participant_effects import WriteStore
+from standfast.cluster.store.durable_store import RecordVersion, put_record
 from standfast.command_line.declaration import Invocation
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.conf.own_node import find_own_node
 from standfast.errors import EngineError, RefusedError
+from standfast.ids import BootId
 from standfast.node.corosync import corosync_conf, running_corosync
 from standfast.node.corosync.corosync_process import CONF, get_key_path
 from standfast.node.corosync.node_list_sharing import parse_header_config_version
+from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.files import read_file
-from standfast.node.files.node_paths import NodePaths
+from standfast.node.files.node_paths import NodePaths, create_node_directories
+from standfast.node.files.store_files import read_store, write_persistent_store
 from standfast.node.startstop import joining
 from standfast.node.startstop.daemon_call import (
     MANAGER_UNIT,
@@ -21,11 +28,13 @@ from standfast.node.startstop.daemon_call import (
     fetch_daemon_status,
     start_or_stop_rgmanager,
 )
+from standfast.node.startstop.down import BOOT_ID_VARIABLE
 from standfast.node.startstop.launcher import launch_corosync, launch_daemon
 from standfast.node.startstop.preparation import CorosyncPreparation, choose_engine
 from standfast.node.startstop.steps import StepRunner, hold_start_stop_lock
 from standfast.node.startstop.systemctl import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Systemd, find_systemd
 from standfast.this_machine.node_settings import DEFAULTS, NAME_VARIABLE, read_setting
+from standfast.wire.maintenance import Maintenance
 from standfast.wire.paths import SEQUENCER_VARIABLE
 
 
@@ -73,6 +82,8 @@ class NodeStartSequence:
     def _start_cluster_daemons(self, cluster: Cluster, me: ClusterNode, engine: str) -> bool:
         """Start corosync, the daemon and rgmanager as needed. Return whether anything was started."""
         daemon = await_running_daemon(self._paths, self._steps)
+        if self._options.maintenance:
+            self._store_maintenance(has_daemon=daemon is not None)
         if daemon is not None:
             with daemon, self._steps.step("daemon", "Starting standfastd") as step:
                 _check_daemon_node_name(self._paths, me.name)
@@ -88,6 +99,23 @@ class NodeStartSequence:
             self._set_rgmanager_startup_mode()
             self._start_daemon(me, engine)
         return True
+
+    def _store_maintenance(self, *, has_daemon: bool) -> None:
+        """Record maintenance mode on this node's disk, so that its first daemon stops and starts nothing."""
+        store = read_store(self._paths, BootId(read_boot_id(self._options.environ.get(BOOT_ID_VARIABLE, ""))))
+        if read_stored_maintenance(store) is not None:
+            return
+        if has_daemon:
+            raise RefusedError(
+                "this node is already up; run: standfast maintenance on", code="not-in-maintenance"
+            )
+        now_s = int(time.time())
+        store = put_record(
+            store, build_maintenance_record(Maintenance(now_s)), RecordVersion(0, now_s * 1000)
+        )
+        create_node_directories(self._paths)
+        if error := write_persistent_store(self._paths, WriteStore(number=0, records=store)):
+            raise RefusedError(f"{error}; nothing was started", code="not-in-maintenance")
 
     def _set_rgmanager_startup_mode(self) -> None:
         """Tell the next daemon whether to run services. One that systemd is already starting keeps its stage."""

@@ -34,6 +34,10 @@ class Systemd:
         """Whether the unit starts at boot."""
         return self._run("is-enabled", unit).returncode == 0
 
+    def is_shutting_down(self) -> bool:
+        """Whether the machine is shutting down."""
+        return self._run("is-system-running").stdout.strip() == "stopping"
+
     def has_job(self, unit: str) -> bool:
         """Whether a start or stop of the unit is queued or in progress."""
         return unit in self._run("list-jobs", "--no-legend", "--full", unit).stdout

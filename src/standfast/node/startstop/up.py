@@ -31,6 +31,7 @@ INTERRUPTED = (
         "Fail if there is no quorum within this time; the daemon keeps waiting (default: no timeout)",
         convert=parse_seconds,
     ),
+    Option("--maintenance", "Start in maintenance mode, and leave services that already run here untouched"),
     Option("--no-wait", "Return once the daemon is running, without waiting for quorum or the fence domain"),
     Option(
         "--membership-only",

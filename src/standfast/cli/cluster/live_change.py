@@ -1,0 +1,225 @@
+"""Changes corosync's configuration or key beneath running services, in maintenance mode.
+
+A marker file records that a change has begun on this node. The next command finds it, brings all nodes to the
+local key and the newest stored cluster.conf, and ends the maintenance.
+"""
+
+import fcntl
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from standfast.cli.client import make_daemon_client
+from standfast.cli.cluster.maintenance import (
+    enter_maintenance,
+    fetch_status,
+    leave_maintenance,
+    print_progress,
+    probe_services,
+)
+from standfast.cli.cluster.remote import NodeAccess
+from standfast.cli.config.conf_file import read_file
+from standfast.cli.config.plan import describe_refusal
+from standfast.command_line.declaration import Invocation
+from standfast.conf.load import load
+from standfast.conf.model import Cluster
+from standfast.conf.parse import BYTES_MAX
+from standfast.conf.stack_restart import describe_stack_dependency
+from standfast.errors import ConfError, RefusedError, StandfastError, UnreachableError
+from standfast.wire import node_steps
+from standfast.wire.config import ReconfigureInMaintenance, UpdateRejected
+from standfast.wire.control import Acknowledged, Status
+from standfast.wire.maintenance import DifferenceKind
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+
+JOIN_S_MAX = 300.0
+POLL_S = 0.5
+_RESUME = (
+    "the services keep running in maintenance mode; repeat this command on this node to finish the change"
+)
+
+
+def check_stack_restart(status: Status, cluster: Cluster) -> None:
+    """Raise RefusedError if restarting corosync on all nodes of `cluster` would interrupt anything, or miss a node."""
+    names = {node.name for node in cluster.nodes}
+    if obstacle := describe_stack_dependency(cluster, [node.nodeid for node in cluster.nodes]):
+        obstacle += (
+            '; to accept the downtime, edit a copy of cluster.conf and run "standfast reconfigure COPY"'
+        )
+    elif status.locks is not None and status.locks.held:
+        obstacle = (
+            "application locks would be lost; stop their holders first (list them with: standfast locks)"
+        )
+    elif absent := [
+        node.name for node in status.nodes if node.name in names and not (node.manager or node.estranged)
+    ]:
+        obstacle = f"{', '.join(absent)} would miss it; run first: standfast cluster start"
+    if obstacle:
+        raise RefusedError(f"this change restarts corosync on all nodes, but {obstacle}", code="live-change")
+
+
+def apply_with_stack_restart(args: Invocation, access: NodeAccess, document: str, purpose: str) -> None:
+    """Store the next cluster.conf on all members, and restart the stack on all its nodes. Raises StandfastError.
+
+    A new node must have its files and be stopped. A removed node must have left. `purpose` reads like "adding node3".
+    """
+    cluster, status = load_cluster(document.encode()), fetch_status(args)
+    check_stack_restart(status, cluster)
+    access.connect(node.name for node in cluster.nodes)
+    with hold_maintenance(args, purpose):
+        print_progress(args, f"Storing version {cluster.config_version} on all members")
+        answer = make_daemon_client(args.environ)(ReconfigureInMaintenance(document))
+        if not isinstance(answer, UpdateRejected):
+            _restart_outdated_nodes(args, access)
+    if not isinstance(answer, Acknowledged):
+        raise RefusedError("\n".join(describe_refusal("cluster.conf", answer)), code="live-change")
+
+
+def finish_interrupted_change(args: Invocation, access: NodeAccess) -> bool:
+    """Finish a live change that was interrupted on this node, and return whether there was one. Raises StandfastError."""
+    marker = _get_marker_path(args)
+    if args.values.get("dry_run") or not marker.exists():
+        return False
+    with _lock_marker(marker):
+        with suppress(UnreachableError):
+            if fetch_status(args).maintenance is None:
+                marker.unlink()
+                return False
+        print_progress(args, "Finishing an interrupted change")
+        nodes = list_configured_nodes(args)
+        access.connect(nodes)
+        files = access.run_step(
+            next(filter(access.is_local, nodes), nodes[0]), node_steps.ExportFiles()
+        ).files
+        if files is not None and files.key:
+            distribute_key(access, nodes, files.key)
+        _restart_outdated_nodes(args, access)
+        _end_own_maintenance(args, is_resumed=True)
+        marker.unlink()
+    return True
+
+
+@contextmanager
+def hold_maintenance(args: Invocation, purpose: str) -> Iterator[None]:
+    """Run a change in maintenance mode. The mode stays on after an exception, or if an operator has turned it on."""
+    marker = _get_marker_path(args)
+    purpose += f" from {next(node.name for node in fetch_status(args).nodes if node.local)}"
+    with _lock_marker(marker):
+        print_progress(args, "Entering maintenance mode")
+        enter_maintenance(args, purpose)
+        if (current := fetch_status(args).maintenance) and current.purpose not in ("", purpose):
+            marker.unlink()
+            raise RefusedError(
+                f"another change has not finished ({current.purpose}); wait for it, or repeat it there",
+                code="live-change",
+            )
+        try:
+            yield
+        except StandfastError as error:
+            raise StandfastError(f"{error}\n{_RESUME}", code=error.code) from error
+        except KeyboardInterrupt:
+            args.print_error(f"interrupted; {_RESUME}")
+            raise
+        _end_own_maintenance(args, is_resumed=False)
+        marker.unlink()
+
+
+def distribute_key(access: NodeAccess, nodes: Sequence[str], key: bytes) -> None:
+    """Write a key on all nodes, and then make every running corosync use it. Raises StandfastError."""
+    access.map(nodes, lambda node: access.run_step(node, node_steps.WriteKey(key)))
+    for node in nodes:  # the first reloads all nodes that it can reach, and the others verify that
+        access.run_step(node, node_steps.ActivateKey(node_steps.compute_key_digest(key)))
+
+
+def list_configured_nodes(args: Invocation) -> list[str]:
+    """Return the node names in the local cluster.conf. Raises ConfError."""
+    path = paths_under(args.environ.get(PREFIX_VARIABLE, "")).cluster_conf
+    return [node.name for node in load_cluster(read_file(path, BYTES_MAX)).nodes]
+
+
+def load_cluster(data: bytes) -> Cluster:
+    """Parse and validate a cluster.conf. Raises ConfError."""
+    loaded = load("cluster.conf", data)
+    if loaded.cluster is None:
+        raise ConfError("\n".join(loaded.lines), code="conf-invalid")
+    return loaded.cluster
+
+
+def await_status(args: Invocation, describe_problem: Callable[[Status], str], timeout_s: float) -> None:
+    """Wait until the local status has no problem. Raises StandfastError with the last problem after the timeout."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        try:
+            problem = describe_problem(fetch_status(args))
+        except UnreachableError as error:
+            problem = str(error)
+        if not problem:
+            return
+        if time.monotonic() > deadline:
+            raise StandfastError(problem, code="live-change")
+        time.sleep(POLL_S)
+
+
+def _restart_outdated_nodes(args: Invocation, access: NodeAccess) -> None:
+    """Stop every stack that does not run the newest stored configuration, and only then start all of them."""
+    nodes = list_configured_nodes(args)
+    results = access.map(nodes, lambda node: access.run_step(node, node_steps.Inspect()))
+    facts = {node: result.facts for node, result in results.items() if result.facts is not None}
+    newest = max(one.config_version for one in facts.values())
+    outdated = [
+        node for node, one in facts.items() if one.status is None or one.status.config_version < newest
+    ]
+    if outdated:
+        print_progress(args, f"Restarting corosync and the daemon on {', '.join(outdated)}")
+    access.map(
+        outdated,
+        lambda node: access.run(node, "down", *(["--keep-services"] if facts[node].is_running else [])),
+    )
+    # A new node does not know of the maintenance, so it must find the others running.
+    former = [node for node in outdated if facts[node].in_maintenance]
+    for group in (former, [node for node in outdated if node not in former]):
+        access.map(group, lambda node: access.run(node, "up", "--no-wait", timeout_s=JOIN_S_MAX))
+    print_progress(args, "Waiting for all nodes to join")
+    await_status(args, _describe_missing_nodes, JOIN_S_MAX)
+
+
+def _describe_missing_nodes(status: Status) -> str:
+    missing = [
+        n.name for n in status.nodes if not n.estranged and (n.victim or not n.manager or not status.synced)
+    ]
+    return f"{', '.join(missing)} did not join; run there: standfast doctor" if missing else ""
+
+
+def _end_own_maintenance(args: Invocation, *, is_resumed: bool) -> None:
+    maintenance = fetch_status(args).maintenance
+    if maintenance is not None and not maintenance.purpose:
+        print_progress(args, "Maintenance mode stays on; end it with: standfast maintenance off")
+        return
+    plan = probe_services(args)
+    # Unless the change was interrupted, a duplicate comes from an agent that reports "running" on every node.
+    force = not is_resumed and all(one.kind is not DifferenceKind.ABSENT for one in plan.differences)
+    interrupts = any(not action.startswith("start ") for action in plan.actions)
+    leave_maintenance(args, plan, force=force, must_ask=interrupts or (is_resumed and bool(plan.differences)))
+
+
+def _get_marker_path(args: Invocation) -> Path:
+    return Path(paths_under(args.environ.get(PREFIX_VARIABLE, "")).state_dir, "live-change")
+
+
+@contextmanager
+def _lock_marker(marker: Path) -> Iterator[None]:
+    try:
+        marker.touch(mode=0o600)
+    except OSError as error:
+        raise RefusedError(
+            f"{marker}: {error.strerror}; run as root, and check the disk", code="live-change"
+        ) from error
+    with marker.open("a") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            raise RefusedError(
+                "another change is in progress on this node; wait for it", code="live-change"
+            ) from error
+        yield

@@ -1,0 +1,1 @@
+"""Maintenance mode. See docs/decisions/0054-maintenance-mode.md."""

@@ -1,0 +1,150 @@
+"""Compares the members' surveys with the service records, and derives the records with which management resumes."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from functools import reduce
+
+from msgspec.structs import replace
+
+from standfast.cluster.state import ClusterState, digest_document
+from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
+from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
+from standfast.ids import NodeId, ServiceName
+from standfast.services.record import ServiceRecord, ServiceState, add_possible_host
+from standfast.services.transitions import mark_gone_from_node
+from standfast.wire.maintenance import Difference, DifferenceKind
+from standfast.wire.reasons import ReasonCode
+
+_ADOPTABLE = (ServiceState.STARTED, ServiceState.STOPPED, ServiceState.RECOVERING)
+
+
+class SurveyComparison:
+    """`differences` are for the operator, and `records` take effect when maintenance ends."""
+
+    def __init__(self, state: ClusterState) -> None:
+        self._state = state
+        self._found: list[Difference] = []
+        self._running: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
+        self._partial: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
+        promoted: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
+        for member in state.members:
+            if (survey := member.survey) is not None:
+                for name in survey.running:
+                    self._running[name].append(member.nodeid)
+                for name in survey.partial:
+                    self._partial[name].append(member.nodeid)
+                for name in survey.promoted:
+                    promoted[get_configured_name(name)].append(member.nodeid)
+        for clone, nodes in promoted.items():
+            self._assign_primaries(clone, nodes)
+        for victim in state.fence.victims:
+            self._report_victim(victim.nodeid)
+        self.records = tuple(self._require_confirmation(self._resolve(record)) for record in state.services)
+        self.differences = tuple(self._found)
+        self.id = digest_document(
+            repr((state.config.config_version, [(d.kind.value, d.subject, d.text) for d in self._found]))
+        )
+
+    def _require_confirmation(self, record: ServiceRecord) -> ServiceRecord:
+        """Block starts until every other node has stopped the service or is fenced: a failed probe proves no stop."""
+        members = [member.nodeid for member in self._state.members]
+        victims = [victim.nodeid for victim in self._state.fence.victims]
+        record = reduce(add_possible_host, members + victims, record)
+        # Nodes that rejoined during maintenance cause no failback.
+        return replace(record, evaluate=0, retry_at_ms=None)
+
+    def _report_victim(self, nodeid: NodeId) -> None:
+        name = self._state.name_of(nodeid)
+        if is_fenced_by_watchdog(self._state.config, nodeid):
+            text = (
+                "is absent, and its watchdog does not cover services that were started manually; "
+                f"run standfast up there, or power it off and run: fence_ack_manual {name}"
+            )
+            self._report(DifferenceKind.CONFLICT, name, text)
+        else:
+            self._report(
+                DifferenceKind.ABSENT, name, "is absent; it will be fenced before any service starts"
+            )
+
+    def _assign_primaries(self, clone: ServiceName, nodes: list[NodeId]) -> None:
+        """Match the promoted copies of a clone with its primary roles, keeping each role where it was."""
+        state = self._state
+        roles = [r for r in state.services if is_primary(r.name) and get_configured_name(r.name) == clone]
+        free = [r for r in roles if r.owner not in nodes and _is_adoptable(r)]
+        for nodeid in nodes:
+            role = next((r for r in roles if r.owner == nodeid), None)
+            copy = state.service(make_copy_name(clone, state.name_of(nodeid)))
+            if role is None and free and copy and _is_adoptable(copy) and self._running[copy.name]:
+                role = free.pop(0)
+            if role is None:
+                text = (
+                    f"is promoted on {self._join_names(nodes)}, but {state.name_of(nodeid)} has no healthy copy or no "
+                    "primary role is available for it; demote or stop the copy whose data is not to be kept"
+                )
+                self._report(DifferenceKind.CONFLICT, clone, text)
+            else:
+                self._running[role.name].append(nodeid)
+
+    def _resolve(self, record: ServiceRecord) -> ServiceRecord:
+        name, owner = record.name, record.owner
+        running, partial = self._running[name], self._partial[name]
+        if not _is_adoptable(record):
+            if nodes := self._join_names(n for n in running + partial if n not in record.may_run_on):
+                text = f"runs on {nodes} although it is {record.state}; it will be stopped there"
+                self._report(DifferenceKind.UNWANTED, name, text)
+            return record
+        keeper = owner if owner in running or not running else running[0]
+        for nodeid in partial:
+            action = (
+                "its status checks decide on recovery" if nodeid == keeper else "it will be stopped there"
+            )
+            self._report(
+                DifferenceKind.PARTIAL, name, f"runs partly on {self._state.name_of(nodeid)}; {action}"
+            )
+        if keeper is None:
+            return record
+        node = self._state.name_of(keeper)
+        if len(running) > 1:
+            text = f"runs on {self._join_names(running)}; it will be stopped except on {node}"
+            self._report(DifferenceKind.DUPLICATE, name, text)
+        if keeper != owner:
+            return self._adopt(record, keeper)
+        if running or keeper in partial or self._state.member(keeper) is None:
+            return record
+        self._report(DifferenceKind.STOPPED, name, f"no longer runs on {node}")
+        if record.frozen:
+            return record
+        return mark_gone_from_node(record, keeper, ReasonCode.STOPPED_IN_MAINTENANCE(), self._state.wall_s)
+
+    def _adopt(self, record: ServiceRecord, nodeid: NodeId) -> ServiceRecord:
+        node = self._state.name_of(nodeid)
+        if record.owner is None:
+            self._report(
+                DifferenceKind.STARTED, record.name, f"was started on {node}; it will be adopted there"
+            )
+        else:
+            text = f"has moved from {self._state.name_of(record.owner)} to {node}; it will be adopted there"
+            self._report(DifferenceKind.MOVED, record.name, text)
+        return replace(
+            record,
+            state=ServiceState.STARTED,
+            owner=nodeid,
+            last_owner=record.owner or record.last_owner,
+            generation=record.generation + 1,
+            intent=None,
+            parked=False,
+            running_definition=0,
+            transition_s=self._state.wall_s,
+            because=ReasonCode.FOUND_AFTER_MAINTENANCE(),
+        )
+
+    def _report(self, kind: DifferenceKind, subject: str, text: str) -> None:
+        self._found.append(Difference(kind, subject, text))
+
+    def _join_names(self, nodes: Iterable[NodeId]) -> str:
+        return " and ".join(map(self._state.name_of, nodes))
+
+
+def _is_adoptable(record: ServiceRecord) -> bool:
+    is_requested = record.intent is not None and record.intent.request is not None
+    return record.state in _ADOPTABLE and not record.removed and not is_requested

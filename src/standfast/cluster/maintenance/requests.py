@@ -1,0 +1,178 @@
+"""Enters and leaves maintenance mode in the replicated state. Part of `apply` and `decide`."""
+
+from msgspec import json
+from msgspec.structs import replace
+
+from standfast.cluster.maintenance.differences import SurveyComparison
+from standfast.cluster.state import (
+    ClusterState,
+    DrainRequest,
+    HaltRequest,
+    LeaveRequest,
+    MaintenanceRequest,
+    MemberStatus,
+    OperatorRequest,
+    finish_request,
+)
+from standfast.cluster.store.durable_store import MAINTENANCE, Store, StoredRecord, decode_value, get_record
+from standfast.cluster.store.store_replication import write_record
+from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
+from standfast.conf.model import Cluster
+from standfast.conf.stack_restart import describe_stack_dependency
+from standfast.services.proposal import ServiceRequest
+from standfast.services.record import ServiceState
+from standfast.wire.maintenance import Maintenance, MaintenanceAction, describe_exit_obstacle
+from standfast.wire.operations import Code
+from standfast.wire.reasons import ReasonCode
+
+
+def read_stored_maintenance(store: Store) -> Maintenance | None:
+    """Return the period of maintenance that a store records. An unreadable value still counts as one."""
+    record = get_record(store, MAINTENANCE)
+    return (decode_value(record, Maintenance) or Maintenance()) if record.value else None
+
+
+def build_maintenance_record(maintenance: Maintenance | None) -> StoredRecord:
+    """Return the store record for a period of maintenance, or for its end."""
+    return StoredRecord(
+        MAINTENANCE, permanent="" if maintenance is None else json.encode(maintenance).decode()
+    )
+
+
+def restore_maintenance(state: ClusterState) -> ClusterState:
+    """Apply a record from a node's disk. If it says that maintenance has ended, the probes still come first."""
+    stored = read_stored_maintenance(state.store)
+    if stored is not None or state.maintenance is None:
+        return replace(state, maintenance=stored)
+    request = MaintenanceRequest(
+        id=f"stored-{state.epoch}-{state.index}", asked_by=state.begun_by, action=MaintenanceAction.OFF
+    )
+    return _set_maintenance(replace(state, requests=(*state.requests, request)), state.maintenance)
+
+
+def refuse_during_maintenance(state: ClusterState, request: OperatorRequest) -> ClusterState:
+    """Fail a newly queued request that would start, stop or move services during maintenance."""
+    if state.maintenance is None or not isinstance(request, ServiceRequest | DrainRequest | LeaveRequest):
+        return state
+    return finish_request(state, request.id, Code.FAIL, text=ReasonCode.IN_MAINTENANCE())
+
+
+def find_maintenance_request(state: ClusterState) -> MaintenanceRequest | None:
+    """Return the maintenance request whose turn it is."""
+    return next((r for r in state.requests if isinstance(r, MaintenanceRequest)), None)
+
+
+def get_survey_key(state: ClusterState) -> str:
+    """Return the key of the surveys that the cluster is waiting for, or ""."""
+    request = find_maintenance_request(state)
+    return "" if request is None else f"{request.id} {state.begun_view} {state.config.config_version}"
+
+
+def find_due_request(state: ClusterState) -> MaintenanceRequest | None:
+    """Return the current maintenance request, unless it is waiting for surveys."""
+    request = find_maintenance_request(state)
+    if request is None or state.maintenance is None:
+        return request
+    key = get_survey_key(state)
+    is_complete = all(
+        m.status is MemberStatus.ONLINE and m.survey and m.survey.key == key for m in state.members
+    )
+    return request if is_complete else None
+
+
+def forbids_starts(state: ClusterState) -> bool:
+    """Return True during maintenance. Restarts in place may finish until `maintenance on` has been answered."""
+    if state.maintenance is None:
+        return False
+    request = find_maintenance_request(state)
+    return request is None or not request.is_entering
+
+
+def advance_maintenance(state: ClusterState, request_id: str) -> ClusterState:
+    """Carry out the next step of a maintenance request."""
+    request = find_due_request(state)
+    if request is None or request.id != request_id:
+        return state
+    if request.action is MaintenanceAction.ON:
+        if state.maintenance is None:
+            return _enter(state, request)
+        # A live change must not end a period that an operator has asked for.
+        purpose = request.purpose and state.maintenance.purpose
+        state = _set_maintenance(state, replace(state.maintenance, purpose=purpose))
+    elif request.action is MaintenanceAction.OFF and state.maintenance is not None:
+        comparison = SurveyComparison(state)
+        if text := _describe_off_obstacle(state, request, comparison):
+            return finish_request(state, request.id, Code.FAIL, text=ReasonCode.TEXT(text=text))
+        state = end_maintenance(state, comparison)
+    return finish_request(state, request.id, Code.SUCCESS)
+
+
+def end_maintenance(state: ClusterState, comparison: SurveyComparison) -> ClusterState:
+    """Resume management with what the surveys have found."""
+    members = tuple(replace(member, survey=None) for member in state.members)
+    # A node in maintenance mode does not reset itself, so a fence_watchdog that is added later must not rely on that.
+    fence = replace(state.fence, victims=tuple(replace(v, watchdog_ms=0) for v in state.fence.victims))
+    return _set_maintenance(replace(state, services=comparison.records, members=members, fence=fence), None)
+
+
+def describe_config_obstacle(state: ClusterState, new: Cluster) -> str:
+    """Return why a configuration must wait until maintenance has ended, or ""."""
+    if state.maintenance is None:
+        return ""
+    kept = {(node.nodeid, node.name) for node in new.nodes}
+    for node in state.config.nodes:
+        if state.member(node.nodeid) is None and state.fence.victim(node.nodeid) is None:
+            continue
+        if (node.nodeid, node.name) not in kept:
+            return f"{node.name} may be running services and cannot be removed: {ReasonCode.IN_MAINTENANCE()}"
+        if is_fenced_by_watchdog(new, node.nodeid) != is_fenced_by_watchdog(state.config, node.nodeid):
+            return f"watchdog fencing of {node.name} cannot be changed: {ReasonCode.IN_MAINTENANCE()}"
+    return ""
+
+
+def describe_halt_obstacle(state: ClusterState, request: HaltRequest) -> str:
+    """Return why the stack cannot stop on all nodes while the services keep running; "" if it can or need not."""
+    if state.maintenance is None:
+        return (
+            "maintenance mode has ended, so the services would be stopped" if request.keeps_services else ""
+        )
+    nodes = [member.nodeid for member in state.members]
+    return describe_config_obstacle(state, request.cluster) or describe_stack_dependency(state.config, nodes)
+
+
+def _enter(state: ClusterState, request: MaintenanceRequest) -> ClusterState:
+    if activity := _describe_activity(state):
+        return finish_request(state, request.id, Code.AGAIN, text=ReasonCode.TEXT(text=activity))
+    requests = tuple(replace(request, is_entering=True) if r is request else r for r in state.requests)
+    return _set_maintenance(replace(state, requests=requests), Maintenance(state.wall_s, request.purpose))
+
+
+def _describe_activity(state: ClusterState) -> str:
+    """Return an operation that must finish before maintenance begins, or ""."""
+    if state.fence.victims:
+        return f"{state.name_of(state.fence.victims[0].nodeid)} has not been fenced yet"
+    for member in state.members:
+        if member.leaving or member.killed or member.status is not MemberStatus.ONLINE:
+            return f"{state.name_of(member.nodeid)} is joining or leaving"
+    for record in state.services:
+        if record.owner is not None and record.state is not ServiceState.STARTED:
+            return f"{record.name} is {record.state}"
+    if state.rollout is not None and state.rollout.is_running:
+        return "a rollout is in progress"
+    if state.halt or state.distribution or not all(isinstance(r, MaintenanceRequest) for r in state.requests):
+        return "another request is in progress"
+    return ""
+
+
+def _describe_off_obstacle(
+    state: ClusterState, request: MaintenanceRequest, comparison: SurveyComparison
+) -> str:
+    if state.halt is not None:
+        return str(ReasonCode.HALTING())
+    if request.plan not in ("", comparison.id):
+        return "the cluster has changed since it was probed; repeat: standfast maintenance off"
+    return describe_exit_obstacle(comparison.differences, force=request.force)
+
+
+def _set_maintenance(state: ClusterState, maintenance: Maintenance | None) -> ClusterState:
+    return write_record(replace(state, maintenance=maintenance), build_maintenance_record(maintenance))

@@ -1,0 +1,44 @@
+"""Probes a service resource by resource during maintenance, without starting or stopping anything."""
+
+from msgspec import Struct
+
+from standfast.conf.policy_model import Role
+from standfast.node.services.running_tree import RunningTree
+from standfast.node.services.walker import ResourceTreeWalker, WalkContext
+from standfast.resources.agent_call import PROMOTED, UNPROMOTED, AgentOperation, is_wrong_role
+from standfast.resources.checks import build_probe_schedule
+from standfast.resources.resource import iter_subtree
+from standfast.resources.roles import list_promotable
+from standfast.resources.walk import make_step
+from standfast.services.record import is_guest
+
+
+class ProbeResult(Struct, frozen=True, kw_only=True):
+    """How much of a service runs on this node."""
+
+    is_running: bool = False
+    is_partial: bool = False
+    is_promoted: bool = False
+
+
+async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree: RunningTree) -> ProbeResult:
+    """Run the shallowest status check of each resource that can show whether this service runs here."""
+    root = context.root
+    depths = {timer.key: timer.depth for timer in build_probe_schedule(root).timers}
+    promotable = {node.key for node in list_promotable(root)} if root.clone else set()
+    codes: list[int | None] = []  # None: the agent gave no answer
+    is_promoted = False
+    for node in iter_subtree(root):
+        is_container = node is root and not is_guest(context.service)
+        if node.key not in depths or is_container or tree.is_used_by_others(node):
+            continue
+        outcome = await walker.query(context, make_step(node, AgentOperation.STATUS, depths[node.key]).call)
+        code = None if outcome is None or outcome.timed_out else outcome.exit_code
+        codes.append(code)
+        if node.key in promotable:
+            is_promoted |= tree.primary is not None if code is None else is_wrong_role(Role.SECONDARY, code)
+    if not codes:
+        return ProbeResult(is_running=tree.root is not None, is_promoted=tree.primary is not None)
+    passed = [code in PROMOTED or code in UNPROMOTED for code in codes]
+    is_partial = not all(passed) and (any(passed) or None in codes or is_promoted)
+    return ProbeResult(is_running=all(passed), is_partial=is_partial, is_promoted=is_promoted)

@@ -1,0 +1,81 @@
+"""Control socket requests and responses for maintenance mode."""
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+MAINTENANCE_NOTE = (
+    "maintenance mode: services are not monitored or recovered, and no node is fenced; "
+    "end it with: standfast maintenance off"
+)
+
+
+class Maintenance(Struct, frozen=True):
+    """A period of maintenance. `purpose` names the live change that began it, or is "" if an operator did."""
+
+    since_s: int = 0  # Unix time
+    purpose: str = ""
+
+
+class MaintenanceAction(StrEnum):
+    """What a maintenance request does. Each action probes all services on all members."""
+
+    ON = "on"
+    PROBE = "probe"
+    OFF = "off"
+
+
+class ChangeMaintenance(Struct, frozen=True, tag="maintenance", kw_only=True):
+    """Enter or leave maintenance mode, or request a MaintenancePlan.
+
+    With a `plan` ID, the cluster leaves only if it finds the same differences again.
+    """
+
+    action: MaintenanceAction
+    purpose: str = ""
+    plan: str = ""
+    force: bool = False
+
+
+class DifferenceKind(StrEnum):
+    """How the probes differ from the cluster's records."""
+
+    STARTED = "started"
+    MOVED = "moved"
+    STOPPED = "stopped"
+    PARTIAL = "partial"
+    UNWANTED = "unwanted"
+    DUPLICATE = "duplicate"  # needs `force`
+    ABSENT = "absent"  # needs `force`
+    CONFLICT = "conflict"  # an operator must resolve it
+
+
+class Difference(Struct, frozen=True):
+    """A finding about a service or node. `text` continues a sentence that begins with `subject`."""
+
+    kind: DifferenceKind
+    subject: str
+    text: str
+
+
+class MaintenancePlan(Struct, frozen=True, tag="maintenance-plan", kw_only=True):
+    """What the probes found, and what the cluster would start and stop after maintenance."""
+
+    id: str = ""
+    differences: tuple[Difference, ...] = ()
+    actions: tuple[str, ...] = ()
+
+
+def describe_exit_obstacle(differences: tuple[Difference, ...], *, force: bool) -> str:
+    """Return why these differences keep the cluster in maintenance mode, or ""."""
+    for one in differences:
+        if one.kind is DifferenceKind.CONFLICT:
+            return f"{one.subject} {one.text}"
+    for one in () if force else differences:
+        if one.kind is DifferenceKind.ABSENT:
+            return (
+                f"{one.subject} could not be probed; run standfast up there, or have it fenced with --force"
+            )
+        if one.kind is DifferenceKind.DUPLICATE:
+            return f"{one.subject} runs on several nodes; stop it on all but one, or accept the plan with --force"
+    return ""
