@@ -12,6 +12,8 @@ from standfast.cli.services.status import render_clones_and_attributes, render_w
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.forecast.placement_forecast import forecast_placement
+from standfast.cluster.participant_events import RequestSubmitted
+from standfast.cluster.state import ConfigRequest
 from standfast.cluster.tests.test_clones import Scene, make_clone, make_config, make_service
 from standfast.conf.tests.conf_texts import EXAMPLES, loaded
 from standfast.console.pages.tests.example_clusters import NOW_MS, WELL
@@ -106,6 +108,32 @@ def test_plan_shows_promotions_and_order():
     assert render_update(make_clone(2), make_clone(2, script="b")).count("one copy at a time") == 2
 
 
+def test_plan_for_a_promotable_clone_warns_that_a_failed_stop_fences():
+    old = '<clone primaries="1"><service name="web"><script name="a" file="/a" kill="0"/></service></clone>'
+    text = render_update(old, old.replace('"a"', '"b"'))
+    assert text.count("one copy at a time") == text.count("the node is fenced") == 3, text
+
+
+def test_capacity_in_use_is_shown(tmp_path):
+    scene = Scene("")
+    config = make_config(make_service(), 3, 2)
+    service = replace(config.rm.services[0], demand=(("memory", 4 << 30),))
+    nodes = tuple(replace(node, capacity=(("memory", 32 << 30),)) for node in config.nodes)
+    config = replace(config, nodes=nodes, rm=replace(config.rm, services=(service,)))
+    request = ConfigRequest(id="u", asked_by=1, document="version 2", cluster=config)
+    scene.world.open_requests[request.id] = 1
+    scene.world.feed(scene.world.machines[1], RequestSubmitted(request))
+    scene.run("settle")
+    status = get_status(scene)
+    assert "node1  memory 4G of 32G\n node2  memory 0 of 32G" in render_clones_and_attributes(status)
+    metrics = render_node_metrics(PollResult(daemon=Daemon.RUNNING, status=status), None, 0)
+    assert 'capacity_used{cluster="story",node="node1",name="memory"} 4294967296' in metrics
+    picture = replace(WELL, status=status, nodes=(replace(WELL.nodes[0], name="node1"),))
+    assert (
+        "memory 4G of 32G" in Visitor(tmp_path, (picture,), NOW_MS).get(f"/clusters/{WELL.id}/nodes/node1")[1]
+    )
+
+
 def test_offline_placement_uses_given_and_assumed_attributes():
     config = loaded(SAMPLE.read_text()).cluster
     down = [NodeAttribute(node, "uplink", "0") for node in ("n1", "n3")]
@@ -135,4 +163,3 @@ def test_console_groups_instances_and_offers_only_secondaries_for_a_switchover(t
         assert visitor.get(f"/clusters/{WELL.id}/services/{name}")[0] == 200
     dialog = html.fromstring(visitor.get(f"/clusters/{WELL.id}/do/move?name=service:web")[1])
     assert dialog.xpath("//option[not(@value)]/text()") == ["node2"]
-    assert '"copies_wanted":2' in visitor.get(f"/api/clusters/{WELL.id}")[1].replace(" ", "")

@@ -60,6 +60,8 @@ METRICS = {
     "standfast_node_victim": "1 if fencing of the node is pending",
     "standfast_node_coordinator": "1 if the node is the coordinator",
     "standfast_node_attribute": "the value of a numeric node attribute",
+    "standfast_node_capacity": "an amount of the node's capacity",
+    "standfast_node_capacity_used": "the demand of the services on the node",
     "standfast_service_state": "always 1; the state label gives the state shown by clustat",
     "standfast_service_owner": "always 1; the node label gives the service's owner",
     "standfast_service_frozen": "1 if the service is frozen",
@@ -171,6 +173,10 @@ def _build_state_samples(status: Status, cluster: Mapping[str, str]) -> Iterator
         for name, value in collect_node_attributes(status, node.name).items():
             if (number := parse_number(value)) is not None:
                 yield "standfast_node_attribute", {**labels, "attribute": name}, number
+    for usage in status.capacity:
+        labels = {**cluster, "node": usage.node, "name": usage.name}
+        yield "standfast_node_capacity", labels, usage.total
+        yield "standfast_node_capacity_used", labels, usage.used
     for service in list_all_rows(status):
         labels = {**cluster, "service": service.name}
         yield "standfast_service_state", {**labels, "state": service.state}, 1

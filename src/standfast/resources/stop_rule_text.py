@@ -12,36 +12,38 @@ from standfast.resources.resource import ResourceNode
 _NO = frozenset(("0", "no", "false", "off"))
 _YES = frozenset(("1", "yes", "true", "on"))
 _FAILS = "then the stop fails, and the service cannot start on any node"
+_FENCES = "then the stop fails, and the node is fenced"
 
 
 def describe_stop_timeouts(
-    nodes: Iterable[ResourceNode], overridden_types: Collection[str] = ()
+    nodes: Iterable[ResourceNode], overridden_types: Collection[str] = (), *, fences: bool = False
 ) -> Iterator[str]:
     """Yield a description for each resource whose stop may have to wait for a program.
 
     `overridden_types` lists the types for which a custom agent overrides the built-in one.
+    With `fences`, a failed stop fences the node.
     """
     for node in nodes:
-        if rule := _describe_stop(node, overridden_types):
+        if rule := _describe_stop(node, overridden_types, _FENCES if fences else _FAILS):
             yield f"{node.type}:{node.name} {rule}"
 
 
-def _describe_stop(node: ResourceNode, overridden_types: Collection[str]) -> str:
+def _describe_stop(node: ResourceNode, overridden_types: Collection[str], failure: str) -> str:
     if find_action(node, AgentOperation.STOP) is None:
         return ""
     limit_s = get_action_timeout_s(node, AgentOperation.STOP)
     agent = BUILTIN_AGENTS.get(node.type)
     if agent is None or node.type.lower() in overridden_types:
-        return f"is stopped by its own agent, with a timeout of {_format_duration(limit_s)}; {_FAILS}"
+        return f"is stopped by its own agent, with a timeout of {_format_duration(limit_s)}; {failure}"
     known = {parameter.name for parameter in agent.parameters}
     if "kill" not in known:
         return ""
     is_spared = (node.get("kill") or "").strip().lower() in _NO
-    end = _FAILS if is_spared else "then it is killed, and unwritten data is lost"
+    end = failure if is_spared else "then it is killed, and unwritten data is lost"
     if "force_unmount" in known:
         if (node.get("force_unmount") or "").strip().lower() in _YES:
             return f"gives each process that uses it {_format_duration(limit_s)} to exit; {end}"
-        return f"waits up to {_format_duration(limit_s)} for processes that use it; {_FAILS}"
+        return f"waits up to {_format_duration(limit_s)} for processes that use it; {failure}"
     wait = (node.get("shutdown_wait") or "").strip()
     if (
         wait.isascii()

@@ -17,6 +17,7 @@ from standfast.services.claims import NO_USAGE, get_active_node
 from standfast.services.occupancy import PlacementCounts
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.targets import is_stuck
+from standfast.wire.capacity import format_amount
 from standfast.wire.reasons import Reason, ReasonCode
 
 _NO_ATTRIBUTES: Mapping[str, str] = {}
@@ -343,11 +344,3 @@ class Constraints:
 def describe_target(rule: Constraint) -> str:
     """Return the target of a constraint as a noun phrase."""
     return rule.service if rule.role is Role.ANY else f"a {rule.role.value} of {rule.service}"
-
-
-def format_amount(amount: int) -> str:
-    """Return an amount with the largest of the suffixes M, G and T that expresses it exactly."""
-    for suffix, bits in (("T", 40), ("G", 30), ("M", 20)):
-        if amount and not amount % (1 << bits):
-            return f"{amount >> bits}{suffix}"
-    return str(amount)

@@ -11,6 +11,7 @@ from msgspec import Struct, json
 from standfast.decoding import from_json
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.attributes import AttributeCall, CommandOutput, NodeAttribute
+from standfast.wire.capacity import CapacityUsage
 from standfast.wire.config import ConfigAnswer, ConfigCall
 from standfast.wire.daemon import DaemonCall, DaemonReport
 from standfast.wire.fencing import FenceAnswer, FenceCall
@@ -293,6 +294,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     health: tuple[HealthWarning, ...] = ()  # the warnings about nodes; `worries` includes their lines
     storage: tuple[NodeStorage, ...] = ()  # of the reachable nodes that use shared storage
     locks: LockSummary | None = None  # None if no node uses application locks
+    capacity: tuple[CapacityUsage, ...] = ()
     attributes: tuple[NodeAttribute, ...] = ()  # each after those that it overrides
 
 

@@ -8,6 +8,7 @@ from standfast.cli.services import clustat
 from standfast.cli.services.clustat_text import join_printable_lines
 from standfast.command_line.declaration import Argument, Command, Invocation, load_command
 from standfast.linux.control_client import parse_status
+from standfast.wire.capacity import describe_capacity
 from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status
 from standfast.wire.maintenance import MAINTENANCE_NOTE
 from standfast.wire.status_rows import collect_node_attributes, list_notable_rows
@@ -62,15 +63,20 @@ def main(
 
 
 def render_clones_and_attributes(status: Status) -> str:
-    """Return a line for each clone and for each node that has attributes, or "" if there are none."""
+    """Return a line for each clone and for each node that has attributes or a capacity, or "" if there are none."""
     clones = [(one.name, "disabled" if one.state == "disabled" else one.because) for one in status.clones]
     attributes = [
         (node.name, " ".join(f"{name}={quote(value)}" for name, value in values.items()))
         for node in status.nodes
         if (values := collect_node_attributes(status, node.name))
     ]
-    return _render_table(status, ("Clone", "State"), clones) + _render_table(
-        status, ("Node", "Attributes"), attributes
+    capacity = [
+        (node.name, text) for node in status.nodes if (text := describe_capacity(status.capacity, node.name))
+    ]
+    return (
+        _render_table(status, ("Clone", "State"), clones)
+        + _render_table(status, ("Node", "Attributes"), attributes)
+        + _render_table(status, ("Node", "Capacity in use"), capacity)
     )
 
 

@@ -37,9 +37,12 @@ from standfast.cluster.store.stored_services import (
 from standfast.conf.model import Cluster
 from standfast.fencing.device_checks import filter_current_reports, list_device_warnings
 from standfast.ids import NodeId
+from standfast.services.claims import NO_USAGE
 from standfast.services.handover import may_run_removed_resources
+from standfast.services.placement import get_counts
 from standfast.services.record import ServiceRecord, get_migration_target
 from standfast.services.scheduler_context import SchedulerContext
+from standfast.wire.capacity import CapacityUsage
 from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
 
 
@@ -61,6 +64,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         victims = state.fence.victims
         fencing = tuple(describe_victim(v, state, time_s, is_decided=not unavailable) for v in victims)
     services = None
+    capacity: tuple[CapacityUsage, ...] = ()
     clones: tuple[CloneStatus, ...] = ()
     if state is not None and not unavailable:
         now_ms = state.now_ms + max(0, time_s - state.wall_s) * 1000
@@ -76,6 +80,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
             )
             for record in state.services
         )
+        capacity = _list_capacity_usage(config, context)
         services, clones = add_clone_status(services, context.placement)
     required = Requirement(0) if state is None else find_required_feature_level(state)
     health = list_health_warnings(node)
@@ -89,6 +94,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         local=me.nodeid,
         nodes=_build_node_statuses(node, config, addresses, time_s),
         services=services,
+        capacity=capacity,
         clones=clones,
         unavailable=unavailable,
         fencing=fencing,
@@ -104,6 +110,15 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         protocol=0 if state is None else state.protocol,
         protocol_min=required.level,
         protocol_reason=required.reason,
+    )
+
+
+def _list_capacity_usage(config: Cluster, context: SchedulerContext) -> tuple[CapacityUsage, ...]:
+    held = get_counts(context.placement).held
+    return tuple(
+        CapacityUsage(node.name, name, held.get(node.nodeid, NO_USAGE).amounts.get(name, 0), total)
+        for node in config.nodes
+        for name, total in node.capacity
     )
 
 

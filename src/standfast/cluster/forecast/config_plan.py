@@ -22,6 +22,7 @@ from standfast.services.instance_index import index_instances
 from standfast.services.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.sorted_records import find_by_name
 from standfast.wire.config_plan import Dependent, Plan, ServicePlan
+from standfast.wire.reasons import ReasonCode
 
 NAMES_SHOWN = 5  # the most service names listed in one sentence
 
@@ -59,7 +60,7 @@ def _describe_order(plan: ServicePlan, after: ClusterState, affected: Collection
     if (
         service.clone
         and is_copy(plan.service)
-        and (service.clone.ordered or plan.because == RESOURCES_CHANGED)
+        and (service.clone.ordered or plan.because in (RESOURCES_CHANGED, str(ReasonCode.COPY_CHANGE_DUE())))
     ):
         return "one copy at a time"
     if plan.what not in {"start", "restart", "relocate"}:

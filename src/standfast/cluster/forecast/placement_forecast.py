@@ -187,7 +187,10 @@ def _build_placement(
         rows[nodeid] = NodeSuitability(min(verdict.score, Score.BETTER) if ranking else verdict.score, text)
     if after is not None and target is not None and record.pinned_to and after.state is ServiceState.STOPPED:
         rows[target], target = (
-            replace(rows[target], because=explain_stopped_service(after, final) or str(after.because)),
+            NodeSuitability(
+                min(rows[target].score, Score.BETTER),
+                explain_stopped_service(after, final) or str(after.because),
+            ),
             None,
         )
     dependency = find_unmet_dependency(service, now.placement)

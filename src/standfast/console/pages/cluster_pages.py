@@ -9,6 +9,7 @@ from standfast.console.pages.page_rendering import get_requested_cluster, list_v
 from standfast.console.pages.template_functions import summarize_cluster_sizes, summarize_health
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.request_context import RequestContext
+from standfast.wire.capacity import describe_capacity
 from standfast.wire.control import ServiceStatus
 from standfast.wire.status_rows import collect_node_attributes
 from standfast.wire.storage import DISK_KINDS, StorageKind
@@ -82,7 +83,10 @@ def show_node(visit: RequestContext, layout: str) -> Response:
     """One node."""
     node, status = get_requested_node(visit), get_requested_cluster(visit).status
     attributes = {} if status is None else collect_node_attributes(status, node.name)
-    return _render_cluster_page(visit, "node.html", layout, "Nodes", node=node, attributes=attributes)
+    capacity = "" if status is None else describe_capacity(status.capacity, node.name)
+    return _render_cluster_page(
+        visit, "node.html", layout, "Nodes", node=node, attributes=attributes, capacity=capacity
+    )
 
 
 def get_requested_service(visit: RequestContext) -> ServiceStatus:

@@ -22,6 +22,7 @@ from standfast.resources.legacy_reconfig import restrict_reconfig
 from standfast.resources.order import stop_order
 from standfast.resources.resource import Finding, ServiceTrees, describe_missing_resources
 from standfast.resources.stop_rule_text import describe_stop_timeouts
+from standfast.services.on_fail import is_fenced_on_failed_stop
 from standfast.wire.config_plan import Plan, ServicePlan
 from standfast.wire.gfs2_journals import list_journal_warnings
 from standfast.wire.health import Check
@@ -60,12 +61,13 @@ def plan_config_update(
         needs += (
             "corosync's changes are postponed while a key file differs from the key in use; see: standfast status",
         )
+    fenced = {one.name for one in list_instances(cluster) if is_fenced_on_failed_stop(one)}
     running = _index_trees(old)
     services = tuple(
         replace(
             each,
             because=_explain_step(each, unloadable),
-            endings=_describe_stops(each, running, old.overridden_types),
+            endings=_describe_stops(each, running, old.overridden_types, fences=each.service in fenced),
         )
         for each in plan.services
     )
@@ -97,7 +99,9 @@ def _explain_step(planned: ServicePlan, unloadable: Mapping[ServiceName, str]) -
     return unloadable.get(ServiceName(planned.service), planned.because)
 
 
-def _describe_stops(planned: ServicePlan, running: Trees, theirs: tuple[str, ...]) -> tuple[str, ...]:
+def _describe_stops(
+    planned: ServicePlan, running: Trees, theirs: tuple[str, ...], *, fences: bool
+) -> tuple[str, ...]:
     """Describe how the affected resources will be stopped, according to the tree that they were started with."""
     root = running.get(ServiceName(planned.service))
     if root is None:
@@ -105,7 +109,7 @@ def _describe_stops(planned: ServicePlan, running: Trees, theirs: tuple[str, ...
     is_whole = planned.what in {"stop", "restart", "relocate"}
     parts = frozenset(planned.stops)
     stopped = (node for node in stop_order(root) if is_whole or f"{node.type}:{node.name}" in parts)
-    return tuple(describe_stop_timeouts(stopped, theirs))
+    return tuple(describe_stop_timeouts(stopped, theirs, fences=fences))
 
 
 def _expand_clones(forest: ServiceTrees, config: Cluster) -> ServiceTrees:
