@@ -49,7 +49,7 @@ CONF = """<?xml version="1.0"?>
 """
 """Two nodes; nobody fences in these tests, and one that starts alone takes the other for switched off."""
 
-HOSTS = "127.0.0.1 localhost\n10.77.0.1 vapp1\n10.77.0.2 vapp2\n10.77.0.3 vapp3\n"
+HOSTS = "127.0.0.1 localhost\n10.77.0.1 vapp1\n10.77.0.2 vapp2\n10.77.0.3 vapp3\n10.77.0.4 vapp4\n"
 KEY = bytes(range(256))
 
 
@@ -97,11 +97,15 @@ class BootedMachine:
         """Copy a folder to the disk of a machine that is switched off."""
         shutil.copytree(folder, self._disk / path.lstrip("/"))
 
+    def hide_host_files(self, directory: str) -> None:
+        """Let a directory on the machine's disk contain only what was put there."""
+        os.setxattr(self._disk / directory.lstrip("/"), "trusted.overlay.opaque", b"y")
+
     def install_system(self) -> None:
         """Make it a machine as Debian has set it up with its package corosync, whose example runs."""
         units = self._disk / "etc/systemd/system"
         units.mkdir(parents=True)
-        os.setxattr(units, "trusted.overlay.opaque", b"y")  # what was enabled here is not enabled there
+        self.hide_host_files("/etc/systemd/system")  # what was enabled here is not enabled there
         wants = units / "multi-user.target.wants"
         wants.mkdir()
         (wants / "corosync.service").symlink_to("/lib/systemd/system/corosync.service")
@@ -192,9 +196,19 @@ class BootedMachine:
         """Its network is there."""
         _do(*_network(self._first), "ip", "address", "add", f"{self.address}/24", "dev", "eth0")
 
+    @property
+    def within(self) -> tuple[str, ...]:
+        """The prefix of a command that is to run on this machine as root."""
+        return ("nsenter", "--target", str(self._first), *ALL, *ENVIRONMENT)
+
+    def erase_disk(self) -> None:
+        """Power off and discard everything that was installed."""
+        self.close()
+        shutil.rmtree(self._folder)
+
     def run(self, *arguments: str, timeout_s: float = WAIT_S_MAX) -> CompletedProcess[str]:
         """Run a command there."""
-        words = ("nsenter", "--target", str(self._first), *ALL, *ENVIRONMENT, *arguments)
+        words = (*self.within, *arguments)
         return subprocess.run(words, capture_output=True, check=False, text=True, timeout=timeout_s)
 
     def must(self, *arguments: str, timeout_s: float = WAIT_S_MAX) -> str:
@@ -206,9 +220,8 @@ class BootedMachine:
     def write(self, path: str, text: str | bytes, mode: int = 0o644) -> None:
         """Write a file there while it is on."""
         words = 'mkdir -p "$(dirname "$1")"; (umask 077; cat >"$1"); chmod "$2" "$1"'
-        into = ("nsenter", "--target", str(self._first), *ALL, *ENVIRONMENT)
         data = text.encode() if isinstance(text, str) else text
-        subprocess.run((*into, "sh", "-ec", words, "sh", path, f"{mode:o}"), input=data, check=True)
+        subprocess.run((*self.within, "sh", "-ec", words, "sh", path, f"{mode:o}"), input=data, check=True)
 
     def seen(self, path: str) -> Path:
         """Where a path of the machine is to be found from here while it is on."""

@@ -1,16 +1,14 @@
 """Debian's package on machines that systemd boots, by the commands of the pages: installed, used, upgraded and removed."""
 
-import os
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.corosync.booted import CONF, ROOT, BootedMachine, eventually, reason_against, two_machines
+from tests.corosync.administered import build_package
+from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
 from tests.corosync.packaged import (
     OFFLINE,
     SCP,
@@ -36,19 +34,9 @@ WITH_MANUALS = (
 )
 
 
-def build(folder: Path, *options: str) -> Path:
-    if reason := reason_against():
-        pytest.skip(reason)
-    command = (sys.executable, "-m", "packages", "debian12", "--into", folder, *options)
-    environ = {**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"}
-    subprocess.run(command, cwd=ROOT, check=True, env=environ, stdin=subprocess.DEVNULL)
-    (package,) = folder.glob("*.deb")
-    return package
-
-
 @pytest.fixture(name="package", scope="module")
 def _package(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return build(tmp_path_factory.mktemp("dist"))
+    return build_package(tmp_path_factory.mktemp("dist"))
 
 
 @contextmanager
@@ -152,7 +140,7 @@ def traces(machine: BootedMachine) -> set[str]:
 
 
 def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp_path: Path) -> None:
-    first = build(tmp_path, "--commit", COMMITS[1]) if has_history() else package
+    first = build_package(tmp_path, "--commit", COMMITS[1]) if has_history() else package
     upgrade, _without_a_package, _back = commands("docs/running.md", "Upgrading")
     with fresh_machines({"/root/first": first, "/root": package}) as machines:
         before = traces(machines[0])

@@ -62,6 +62,11 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
     "Nodes": (
         ("cluster", "Set up, start, stop, back up and restore the whole cluster", "standfast.cli.cluster.groups"),
         ("cluster rotate-key", "Replace the cluster key without interrupting services", "standfast.cli.cluster.rotate_key"),
+        ("cluster setup", "Check machines, and make them a running cluster", "standfast.cli.cluster.setup"),
+        ("cluster start", "Start all nodes", "standfast.cli.cluster.start_stop"),
+        ("cluster stop", "Stop all services in dependency order, then all nodes", "standfast.cli.cluster.start_stop"),
+        ("cluster backup", "Save the configuration and key in an archive", "standfast.cli.cluster.backup"),
+        ("cluster restore", "Install a backup on all nodes", "standfast.cli.cluster.backup"),
         ("node", "Add, remove and replace nodes, or put them in standby", "standfast.cli.cluster.groups"),
         ("node standby", "Move a node's services off and assign no new ones", "standfast.cli.services.drain"),
         ("node unstandby", "Let a node run services again", "standfast.cli.services.drain"),

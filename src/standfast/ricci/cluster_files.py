@@ -102,6 +102,7 @@ def _looks_like_key(data: bytes) -> bool:
 
 
 def decode_key(text: str) -> bytes:
+    """Decode a base64 key. Raises RefusedError if corosync would reject it."""
     try:
         key = b64decode(text, validate=True)
     except (Base64Error, ValueError):

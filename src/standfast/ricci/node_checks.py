@@ -25,6 +25,7 @@ from standfast.release import release
 from standfast.ricci.node_files import find_unit_manager, load_valid_conf, read_conf_and_key
 from standfast.this_machine.node_settings import DEFAULTS, NAME_VARIABLE
 from standfast.wire.node_steps import Inspect, NodeFacts, ProbeLinks, compute_key_digest
+from standfast.wire.paths import list_config_versions
 
 PROBE_INTERVAL_S = 0.1
 _PROBE, _REPLY = b"standfast probe", b"standfast reply"
@@ -41,12 +42,14 @@ def inspect_node(paths: NodePaths, step: Inspect, name_override: str) -> NodeFac
         daemon, corosync = find_lock_holder(paths.lock), None if paths.prefix else find_corosync_process()
         for process in filter(None, (daemon, corosync)):
             stack.enter_context(process)
+    archived = list_config_versions(path.name for path in paths.versions.glob("*"))
     facts = NodeFacts(
         release=release(),
         time_s=time.time(),
         has_conf=paths.cluster_conf.exists(),
         cluster=cluster.name if cluster else "",
         config_version=cluster.config_version if cluster else 0,
+        last_version=max([cluster.config_version if cluster else 0, *archived]),
         nodes=tuple(node.name for node in cluster.nodes) if cluster else (),
         in_maintenance=read_stored_maintenance(read_store(paths, BootId(read_boot_id("")))) is not None,
         key_digest=compute_key_digest(key),
@@ -95,34 +98,39 @@ def _collect_error(problems: list[str]) -> Iterator[None]:
 
 
 def probe_links(step: ProbeLinks) -> None:
-    """Raise RefusedError unless a datagram arrives from every peer on every link."""
+    """Raise RefusedError unless a datagram arrives from every peer on every link.
+
+    A node that is not among the peers has a running corosync. It only sends, from another port.
+    """
     cluster = load_valid_conf(step.conf)
     addresses = corosync_process.resolve_addresses(cluster, _FILE)
     me, *peers = (require_own_node(cluster, name, "", _FILE) for name in (step.node, *step.peers))
     with ExitStack() as stack:
-        silent: dict[tuple[socket.socket, tuple[str, int]], str] = {}
-        sockets = []
+        silent: dict[tuple[socket.socket, str], str] = {}
+        ports: dict[socket.socket, int] = {}
         for link, (address, port) in enumerate(
             zip(addresses[me.nodeid], list_link_ports(cluster), strict=False)
         ):
             family = socket.AF_INET6 if ":" in address else socket.AF_INET
-            sockets.append(stack.enter_context(socket.socket(family, socket.SOCK_DGRAM)))
-            sockets[link].bind((address, port))
-            silent |= {(sockets[link], (addresses[p.nodeid][link], port)): p.name for p in peers if p != me}
+            endpoint = stack.enter_context(socket.socket(family, socket.SOCK_DGRAM))
+            endpoint.bind((address, port if me in peers else 0))
+            ports[endpoint] = port
+            silent |= {(endpoint, addresses[peer.nodeid][link]): peer.name for peer in peers if peer != me}
         deadline = time.monotonic() + step.timeout_s
         while silent and time.monotonic() < deadline:
-            for sender, target in silent:
+            for endpoint, address in silent:
                 with suppress(OSError):  # a local firewall rejects it
-                    sender.sendto(_PROBE, target)
+                    endpoint.sendto(_PROBE, (address, ports[endpoint]))
             time.sleep(PROBE_INTERVAL_S)
-            while (ready := select.select(sockets, (), (), 0)[0]) and time.monotonic() < deadline:
-                data, source = ready[0].recvfrom(64)
-                silent.pop((ready[0], source[:2]), None)
-                if data == _PROBE:
-                    with suppress(OSError):
+            while (ready := select.select(list(ports), (), (), 0)[0]) and time.monotonic() < deadline:
+                with suppress(OSError):
+                    data, source = ready[0].recvfrom(64)
+                    if data == _PROBE:
                         ready[0].sendto(_REPLY, source)
-    if silent:
-        sources = ", ".join(f"{name} on port {port}/udp" for (_, (_, port)), name in silent.items())
+                    if data in (_PROBE, _REPLY):
+                        silent.pop((ready[0], source[0]), None)
+    if silent and me in peers:
+        sources = ", ".join(f"{name} on port {ports[endpoint]}/udp" for (endpoint, _), name in silent.items())
         raise RefusedError(
             f"no packets arrive from {sources}; open the port in every firewall", code="nodes-unfit"
         )

@@ -11,6 +11,8 @@ from msgspec import Struct
 from standfast.wire.control import Status
 
 STEP_COMMAND = ("standfast", "node", "step")
+KEY_BYTES = 256  # of a new cluster
+NODES_MAX = 32
 FILES_BYTES_MAX = 8 * 1024 * 1024
 MESSAGE_BYTES_MAX = 2 * FILES_BYTES_MAX
 CONNECTION_FAILED = 255  # the exit status of ssh, and of the relay to a management agent
@@ -137,6 +139,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     has_conf: bool = False
     cluster: str = ""
     config_version: int = 0
+    last_version: int = 0  # the highest that this node has had, even if cluster.conf is lost
     nodes: tuple[str, ...] = ()
     key_digest: str = ""
     is_enabled: bool | None = None  # at boot; None without systemd

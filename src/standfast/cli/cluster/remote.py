@@ -44,8 +44,10 @@ _REMEDIES = (
     ("resolve hostname", "check the name, or add it to /etc/hosts on every node"),
     (
         "Permission denied",
-        "install your key (ssh-copy-id {node}), keep your ssh agent (sudo --preserve-env=SSH_AUTH_SOCK), "
-        "or use --ssh-user or --pair",
+        (
+            "install your key (ssh-copy-id {node}), keep your ssh agent (sudo --preserve-env=SSH_AUTH_SOCK), "
+            "or use --ssh-user or --pair"
+        ),
     ),
     ("sudo: a password", "run this command on a terminal, or allow sudo without a password"),
     ("standfast: ", "install the same release of Standfast there"),
@@ -102,7 +104,7 @@ class NodeAccess:
         self._is_interrupted = False
 
     def __enter__(self) -> Self:
-        for node, code in self._args.pair or ():
+        for node, code in self._args.values.get("pair") or ():
             result = self._run_process((*_RELAY, "pair", node), _Route("agent"), code, STEP_S_MAX)
             if result.returncode:
                 raise UnreachableError(result.stderr.strip(), code="node-access")

@@ -14,6 +14,7 @@ from standfast.cluster.proposal import (
     RejectConfig,
 )
 from standfast.cluster.replication.feature_level import describe_unmet_requirement, find_stored_feature_level
+from standfast.cluster.replication.releases import FULL_STOP_SINCE
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
 from standfast.cluster.vote_requests import describe_quorum_loss
 from standfast.conf.fencing.reservations import explain_changed_keys
@@ -105,7 +106,7 @@ def _describe_nodeid_conflict(state: ClusterState, new: Cluster) -> Reason:
 
 
 def _decide_full_cluster_stop(state: ClusterState, request: HaltRequest) -> BeginHalt | RejectConfig:
-    """Propose a full cluster stop for a new configuration, unless a service could keep running or data could be lost."""
+    """Propose a full cluster stop, unless a service could keep running or data could be lost."""
     proposed, current = request.cluster.config_version, state.config.config_version
     if state.halt is not None:
         why = ReasonCode.HALTING()
@@ -123,7 +124,7 @@ def _decide_full_cluster_stop(state: ClusterState, request: HaltRequest) -> Begi
         )
     if why:
         return RejectConfig(request=request.id, reason="invalid", because=why)
-    if proposed > current:
+    if proposed > current or (request.document == state.document and state.protocol >= FULL_STOP_SINCE):
         because = ReasonCode.HALT_REQUESTED(version=proposed)
         return BeginHalt(request=request.id, because=because)
     text = ReasonCode.CONFIG_NOT_NEWER(version=proposed, current=current)

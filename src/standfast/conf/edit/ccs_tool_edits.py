@@ -131,7 +131,7 @@ def add_node(draft: Draft, node: AddNodeOptions) -> str:
         attributes=(("name", node.name), ("votes", str(node.votes)), ("nodeid", str(node.nodeid))),
         children=tuple(_build_node_children(node, arguments)),
     )
-    grown = _adjust_two_node_mode(draft, section.elements("clusternode"), node.votes)
+    grown = adjust_two_node_mode(draft, section.elements("clusternode"), node.votes)
     return draft.apply(raised, splice.append_child(draft.document, section, element), *grown)
 
 
@@ -282,7 +282,7 @@ def _build_node_children(node: AddNodeOptions, arguments: Arguments) -> Iterator
         yield _build_fence_section(node.fence, arguments)
 
 
-def _adjust_two_node_mode(draft: Draft, others: Sequence[Element], votes: int) -> Iterator[splice.Splice]:
+def adjust_two_node_mode(draft: Draft, others: Sequence[Element], votes: int) -> Iterator[splice.Splice]:
     """Enable two-node mode with the second node and disable it with the third; keep explicit quorum settings."""
     document, cman = draft.document, draft.root.find_child("cman")
     said = () if cman is None else cman.attributes

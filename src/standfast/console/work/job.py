@@ -9,14 +9,11 @@ from enum import StrEnum
 from msgspec import Struct
 
 from standfast.conf.document import Document
-from standfast.conf.edit.amend import set_config_version
 from standfast.conf.edit.ccs_tool_edits import (
-    AddNodeOptions,
     Draft,
-    add_node,
     remove_node,
-    render_new_cluster,
 )
+from standfast.conf.edit.node_edits import append_node, render_initial_conf
 from standfast.conf.findings import Finding
 from standfast.conf.parse import parse_or_report
 from standfast.console.http_errors import ConflictError, RequestError
@@ -115,22 +112,15 @@ def plan_cluster_removal(nodes: Sequence[PairedNode]) -> tuple[tuple[JobStep, ..
 def build_initial_conf(name: str, nodes: Sequence[str]) -> str:
     """Return the first cluster.conf of these nodes; raises RequestError."""
     try:
-        text = render_new_cluster(name)
-        for nodeid, node in enumerate(nodes, 1):
-            text = add_node(_parse_draft(text), AddNodeOptions(name=node, nodeid=nodeid))
-        return set_config_version(_parse_draft(text), 1)
+        return render_initial_conf(name, nodes)
     except ConfError as refusal:
         raise RequestError(str(refusal), code=refusal.code) from refusal
 
 
 def add_node_to_conf(conf: str, node: str) -> str:
     """Add a node to cluster.conf, with the highest existing id plus one; raises ConflictError."""
-    draft = _parse_draft(conf)
-    section = draft.root.find_child("clusternodes")
-    known = () if section is None else section.elements("clusternode")
-    ids = [int(text) for one in known if (text := (one.get("nodeid") or "").strip()).isdecimal()]
     try:
-        return add_node(draft, AddNodeOptions(name=node, nodeid=max(ids, default=0) + 1))
+        return append_node(_parse_draft(conf).document, node)
     except ConfError as refusal:
         raise ConflictError(str(refusal), code=refusal.code) from refusal
 

@@ -34,6 +34,7 @@ from standfast.console.work.task import Step, Task, TaskState
 from standfast.console.work.tasks import DONE, RunningTask, TaskManager, TaskOutcome
 from standfast.wire import ricci
 from standfast.wire.control import Acknowledged
+from standfast.wire.node_steps import KEY_BYTES, NODES_MAX
 
 FILES_S = 60.0
 COMMAND_S = 900.0  # a node that waits for quorum, or for services that stop
@@ -52,8 +53,6 @@ _STATUS_MAX = {StepAction.CHECK: 1}  # exit status with which a step has succeed
 
 A = TypeVar("A")
 
-KEY_BYTES = 256
-NODES_MAX = 32
 _STEP_LABELS: dict[str, str] = {
     StepAction.REGISTER: "add to the console",
     StepAction.UNREGISTER: "remove from the console",

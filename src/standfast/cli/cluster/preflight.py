@@ -1,0 +1,120 @@
+"""Inspects machines, and checks their names, ports, clocks and versions before anything is changed."""
+
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from standfast.cli.cluster.operation import Operation
+from standfast.errors import StandfastError
+from standfast.wire.control import NodeStatus, Status
+from standfast.wire.node_steps import Inspect, NodeFacts, ProbeLinks
+
+CLOCK_WARNING_S = 2
+CLOCK_OFFSET_S_MAX = 300
+
+Facts = Mapping[str, NodeFacts]
+
+
+def inspect_nodes(operation: Operation, nodes: Collection[str]) -> Facts:
+    """Connect to the nodes and return their state. Raises StandfastError."""
+    operation.access.connect(nodes)
+    return operation.access.map(nodes, lambda node: _inspect_node(operation, node, "")[0])
+
+
+def run_preflight(
+    operation: Operation, nodes: Collection[str], conf: str, *, is_new_cluster: bool = False
+) -> None:
+    """Raise StandfastError with every problem that prevents these connected nodes from running `conf` together."""
+    operation.report(f"Checking names, ports, clocks and versions on {', '.join(nodes)}")
+    inspected = operation.access.map(nodes, lambda node: _inspect_node(operation, node, conf))
+    facts = {node: found for node, (found, _) in inspected.items()}
+    offsets = {node: offset_s for node, (_, offset_s) in inspected.items()}
+    problems, warnings = assess_nodes(facts, offsets, is_new_cluster=is_new_cluster)
+    for warning in warnings:
+        operation.warn(warning)
+    refuse_problems(problems)
+    if stopped := tuple(node for node in nodes if not facts[node].has_corosync):
+        probes = {
+            node: ProbeLinks(node, conf, tuple(nodes) if node in stopped else stopped) for node in nodes
+        }
+        try:
+            operation.access.map(nodes, lambda node: operation.access.run_step(node, probes[node]))
+        except StandfastError as error:
+            refuse_problems(str(error).splitlines())
+
+
+def assess_nodes(
+    facts: Facts, clock_offsets_s: Mapping[str, float], *, is_new_cluster: bool
+) -> tuple[list[str], list[str]]:
+    """Compare the nodes with each other, and return the errors and the warnings."""
+    problems = [f"{node}: {problem}" for node, found in facts.items() for problem in found.problems]
+    warnings = [
+        f"{node}: the systemd unit is not installed, so the node will not start at boot"
+        for node, found in facts.items()
+        if found.is_enabled is None
+    ]
+    for name in facts:
+        seen = {
+            " and ".join(one.addresses[name]): node for node, one in facts.items() if name in one.addresses
+        }
+        if len(seen) > 1:
+            views = ", but ".join(f"{address} on {node}" for address, node in seen.items())
+            problems.append(f"{name} resolves to {views}; use the same address in every /etc/hosts")
+    if len({found.release for found in facts.values()}) > 1:
+        releases = ", ".join(f"{node} has {found.release}" for node, found in facts.items())
+        (problems if is_new_cluster else warnings).append(
+            f"{releases}; install the same release on all nodes"
+        )
+    for node, offset_s in clock_offsets_s.items():
+        if abs(offset_s) > CLOCK_WARNING_S:
+            (problems if abs(offset_s) > CLOCK_OFFSET_S_MAX else warnings).append(
+                f"{node}: its clock is {abs(offset_s):.0f} s {'ahead of' if offset_s > 0 else 'behind'} this "
+                "machine's; synchronize both, for example with: timedatectl set-ntp true"
+            )
+    return problems, warnings
+
+
+def list_foreign_nodes(facts: Facts, cluster: str, key_digest: str | None = None) -> Iterator[str]:
+    """Yield an error for each machine whose cluster.conf is not of this cluster, by name and optionally by key."""
+    for node, found in facts.items():
+        if found.has_conf and not found.cluster:
+            yield f'{node}: its cluster.conf is invalid; run "standfast check" there, and fix or delete the file'
+        elif found.has_conf and (found.cluster != cluster or key_digest not in (None, found.key_digest)):
+            detail = " with a different key" if found.cluster == cluster else ""
+            yield (
+                f'{node}: it belongs to another cluster, "{found.cluster}"{detail}; run "standfast node remove {node}" '
+                "in that cluster, or stop the node and delete its /etc/cluster/cluster.conf"
+            )
+
+
+def refuse_problems(problems: Iterable[str]) -> None:
+    """Raise StandfastError if there are any problems."""
+    if lines := list(problems):
+        raise StandfastError(
+            "\n  ".join(("some nodes cannot be used, so nothing was changed:", *lines)), code="nodes-unfit"
+        )
+
+
+def refuse_active_predecessor(status: Status, name: str) -> None:
+    """Raise StandfastError if an earlier machine with this node name may still run services."""
+    node = find_node_status(status, name)
+    if node is not None and node.online:
+        refuse_problems(
+            [f'{name}: a machine with this name is still online; run "standfast down" on it first']
+        )
+    if node is not None and node.victim and status.services != ():
+        refuse_problems(
+            [f"{name}: it has not been fenced; power the old machine off, then run: fence_ack_manual {name}"]
+        )
+
+
+def find_node_status(status: Status, name: str) -> NodeStatus | None:
+    """Return the status of a configured node."""
+    return next((one for one in status.nodes if one.name.lower() == name.lower() and not one.estranged), None)
+
+
+def _inspect_node(operation: Operation, node: str, conf: str) -> tuple[NodeFacts, float]:
+    """Return a node's facts, and the part of its clock offset that the round trip cannot explain."""
+    sent_s = time.time()
+    facts = operation.access.run_step(node, Inspect(node, conf)).facts
+    assert facts is not None
+    return facts, facts.time_s - min(max(facts.time_s, sent_s), time.time())

@@ -1,0 +1,95 @@
+"""Booted machines as an administrator receives them: with the Debian package, sshd and sudo, and without a cluster.
+
+Both root and the user `admin`, who may use sudo without a password, can log in from any machine to any other.
+"""
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.corosync.booted import ROOT, BootedMachine, eventually, reason_against, some_machines
+
+COMMAND_S_MAX = 400.0
+AS_ADMIN = ("runuser", "--user", "admin", "--")
+_SSHD_CONFIG = "HostKey /etc/ssh/test_key\nUsePAM yes\nSubsystem sftp internal-sftp\n"
+_PREPARE = """
+useradd --create-home --shell /bin/bash admin
+cp -r /root/.ssh /home/admin/ && chown -R admin: /home/admin
+systemctl enable --now ssh
+systemctl start systemd-user-sessions
+"""
+
+
+def build_package(directory: Path, *options: str) -> Path:
+    """Build the Debian 12 package from this checkout."""
+    if reason := reason_against():
+        pytest.skip(reason)
+    command = (sys.executable, "-m", "packages", "debian12", "--into", directory, *options)
+    environ = {**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"}
+    subprocess.run(command, cwd=ROOT, check=True, env=environ, stdin=subprocess.DEVNULL)
+    (package,) = directory.glob("*.deb")
+    return package
+
+
+def get_ssh_key(package: Path) -> Path:
+    """Return the private key of all users and hosts, which is created next to the package."""
+    key = package.with_name("ssh_key")
+    if not key.exists():
+        subprocess.run(("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key), check=True)
+    return key
+
+
+def boot_with_ssh(machine: BootedMachine, key: Path) -> None:
+    """Power on a machine after `install_system`, and set up sshd, sudo and the user admin."""
+    public = key.with_suffix(".pub").read_text()
+    machine.put("/etc/ssh/sshd_config", _SSHD_CONFIG)
+    machine.put("/etc/ssh/test_key", key.read_bytes(), 0o600)
+    machine.put("/etc/ssh/ssh_known_hosts", f"vapp*,10.77.0.* {public}")
+    machine.put("/root/.ssh/id_ed25519", key.read_bytes(), 0o600)
+    machine.put("/root/.ssh/authorized_keys", public)
+    machine.hide_host_files("/root/.ssh")
+    machine.put("/etc/sudoers.d/admin", "admin ALL=(ALL) NOPASSWD: ALL\n", 0o440)
+    machine.power_on()
+    eventually("systemd has started", lambda: machine.unit("basic.target", "ActiveState") == "active")
+    machine.must("sh", "-ec", _PREPARE, timeout_s=COMMAND_S_MAX)
+
+
+def install_machine(machine: BootedMachine, package: Path) -> None:
+    """Install and boot an empty machine."""
+    machine.install_system()
+    machine.shown += (package.parent,)
+    boot_with_ssh(machine, get_ssh_key(package))
+    machine.must("dpkg", "--no-triggers", "--install", str(package), timeout_s=COMMAND_S_MAX)
+
+
+@contextmanager
+def administered_machines(package: Path, count: int) -> Iterator[list[BootedMachine]]:
+    """Yield up to four running machines, named from vapp1."""
+    get_ssh_key(package)
+    # A machine dies with the thread that powered it on, so the pool must outlive the machines.
+    with ThreadPoolExecutor(count) as pool, some_machines(count) as machines:
+        list(pool.map(lambda machine: install_machine(machine, package), machines))
+        yield machines
+
+
+def run_json(machine: BootedMachine, command: str) -> Any:
+    """Run `sudo standfast COMMAND --json` as admin, require success, and return the result."""
+    words = (*AS_ADMIN, "sh", "-c", f"sudo standfast {command} --json")
+    return json.loads(machine.must(*words, timeout_s=COMMAND_S_MAX))
+
+
+def run_refused(machine: BootedMachine, command: str) -> str:
+    """Run `sudo standfast COMMAND` as admin, require a clean failure, and return its standard error."""
+    result = machine.run(
+        *AS_ADMIN, "sh", "-c", f"sudo standfast {command} </dev/null", timeout_s=COMMAND_S_MAX
+    )
+    assert result.returncode == 1, result.stdout + result.stderr
+    assert "Traceback" not in result.stderr, result.stderr
+    return result.stderr
