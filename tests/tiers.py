@@ -74,6 +74,7 @@ REPRESENTATIVE = (
 
 LONGEST = (
     "test_up_and_down",
+    "test_cluster_commands",
     "test_emulated_machines",
     "test_booted_nodes",
     "test_adopted_servers",

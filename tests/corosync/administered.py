@@ -7,18 +7,28 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.corosync.booted import ROOT, BootedMachine, eventually, reason_against, some_machines
+from tests.fencing import bmc
 
+BMC_PASSWORD = "s3cret"
 COMMAND_S_MAX = 400.0
 AS_ADMIN = ("runuser", "--user", "admin", "--")
 _SSHD_CONFIG = "HostKey /etc/ssh/test_key\nUsePAM yes\nSubsystem sftp internal-sftp\n"
+_POWER_SWITCH = """#!/bin/sh
+cd "$(dirname "$0")"
+case "$2 $3 $4" in
+"get power "*) echo "power:$(cat power)" ;;
+"set power 0") [ ! -e pid ] || kill -KILL "$(cat pid)"; rm -f pid; echo 0 >power ;;
+"set power 1") echo 1 >power ;;
+esac
+"""
 _PREPARE = """
 useradd --create-home --shell /bin/bash admin
 cp -r /root/.ssh /home/admin/ && chown -R admin: /home/admin
@@ -77,6 +87,38 @@ def administered_machines(package: Path, count: int) -> Iterator[list[BootedMach
     with ThreadPoolExecutor(count) as pool, some_machines(count) as machines:
         list(pool.map(lambda machine: install_machine(machine, package), machines))
         yield machines
+
+
+@contextmanager
+def emulated_bmcs(machines: Sequence[BootedMachine], directory: Path) -> Iterator[None]:
+    """Give vappN an IPMI BMC at 10.77.0.1N with the user admin.
+
+    It powers off the process in `directory`/NAME/pid, initially the current boot. The test powers the machine on again.
+    """
+    with ExitStack() as stack:
+        for machine in machines:
+            home, address = directory / machine.name, f"10.77.0.1{machine.name[-1]}"
+            home.mkdir()
+            conf = bmc.CONF.format(
+                machine=machine.name, address=address, port=623, switch=home / "switch", password=BMC_PASSWORD
+            )
+            files = {
+                "conf": conf,
+                "commands": bmc.COMMANDS,
+                "switch": _POWER_SWITCH,
+                "power": 1,
+                "pid": machine.init_pid,
+            }
+            for name, content in files.items():
+                (home / name).write_text(str(content))
+            (home / "switch").chmod(0o755)
+            network = ("setpriv", "--pdeathsig", "KILL", "nsenter", "--target", str(machine.switch), "--net")
+            subprocess.run((*network, "ip", "address", "add", f"{address}/24", "dev", "net0"), check=True)
+            command = (*network, "ipmi_sim", "-c", "conf", "-f", "commands", "-s", ".", "-n")
+            stack.callback(
+                stack.enter_context(subprocess.Popen(command, cwd=home, stdin=subprocess.DEVNULL)).kill
+            )
+        yield
 
 
 def run_json(machine: BootedMachine, command: str) -> Any:

@@ -201,6 +201,15 @@ class BootedMachine:
         """The prefix of a command that is to run on this machine as root."""
         return ("nsenter", "--target", str(self._first), *ALL, *ENVIRONMENT)
 
+    @property
+    def init_pid(self) -> int:
+        """The host's PID of the machine's systemd. Killing it powers the machine off."""
+        return self._first
+
+    def unplug(self) -> None:
+        """Disconnect the network cable until the next boot."""
+        _do(*_network(self.switch), "ip", "link", "set", f"{self.name}-{self._boots}", "down")
+
     def erase_disk(self) -> None:
         """Power off and discard everything that was installed."""
         self.close()
@@ -296,7 +305,7 @@ def some_machines(count: int) -> Iterator[list[BootedMachine]]:
 @contextmanager
 def _switch() -> Iterator[int]:
     """A network in which cables can end; yields the process that keeps it."""
-    words = "ip link add net0 type bridge && ip link set net0 up && echo ready && exec cat"
+    words = "ip link add net0 address 02:77:00:00:00:01 type bridge && ip link set net0 up && echo ready && exec cat"
     with subprocess.Popen(
         ("unshare", "--net", "sh", "-c", words), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as keeper:

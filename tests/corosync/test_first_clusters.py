@@ -1,17 +1,25 @@
-"""The cluster of three of docs/start.md, without a package: the commands of the pages, word for word."""
+"""A cluster of three that is installed without a package and configured with the RHCS commands."""
 
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.corosync.booted import HOSTS, eventually, two_machines
-from tests.corosync.packaged import SCP, carry, commands, install, type_in, warned
+from tests.corosync.packaged import SCP, carry, install, type_in, warned
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
+CONFIGURE = """
+ccs_tool create shop
+ccs_tool addfence -C power fence_manual
+for id in 1 2 3; do ccs_tool addnode -C vapp$id -n $id -f power nodename=vapp$id; done
+standfast check
+standfast keygen
+scp -p /etc/cluster/cluster.conf /etc/cluster/authkey root@vapp2:/etc/cluster/
+"""
+
 
 def test_commands_write_the_file_of_three_machines() -> None:
-    configuration, running = commands("docs/start.md", "Three or more nodes")
-    up, down = running.splitlines()
+    up, down = "standfast up", "standfast down"
     with two_machines() as machines, ThreadPoolExecutor() as both:
         first, second = machines
         for machine in machines:
@@ -21,7 +29,7 @@ def test_commands_write_the_file_of_three_machines() -> None:
             machine.power_on()
         install(machines)
         first.must("test", "-s", "/opt/standfast/share/doc/standfast/trouble.md")
-        type_in(first, warned(configuration))
+        type_in(first, warned(CONFIGURE))
         carry(first, second)
         assert all(" is up\n" in text for text in both.map(lambda machine: type_in(machine, up), machines))
         eventually("each is there", lambda: first.run("clustat").stdout.count("Online, rgmanager") == 1)

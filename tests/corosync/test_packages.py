@@ -2,21 +2,25 @@
 
 import re
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from tests.corosync.administered import build_package
+from tests.corosync.administered import (
+    AS_ADMIN,
+    BMC_PASSWORD,
+    COMMAND_S_MAX,
+    boot_with_ssh,
+    build_package,
+    emulated_bmcs,
+    get_ssh_key,
+)
 from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
 from tests.corosync.packaged import (
     OFFLINE,
-    SCP,
-    carry,
     commands,
     configure,
     type_in,
-    warned,
 )
 from tests.releases import COMMITS, has_history
 
@@ -40,18 +44,20 @@ def _package(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @contextmanager
-def fresh_machines(packages: dict[str, Path]) -> Iterator[Machines]:
+def fresh_machines(packages: dict[str, Path], ssh_key: Path | None = None) -> Iterator[Machines]:
     """Two machines as Debian has set them up, with packages in these folders."""
     with two_machines() as machines:
         for machine in machines:
             machine.install_system()
             machine.put(APT, YES + OFFLINE[APT])
             machine.put("/etc/dpkg/dpkg.cfg.d/zz-manuals", WITH_MANUALS)
-            machine.put("/usr/local/bin/scp", SCP, 0o755)
             machine.put("/root/worker", WORKER, 0o755)
             for folder, package in packages.items():
                 machine.put(f"{folder}/{package.name}", package.read_bytes())
-            machine.power_on()
+            if ssh_key:
+                boot_with_ssh(machine, ssh_key)
+            else:
+                machine.power_on()
         yield machines
 
 
@@ -77,14 +83,19 @@ def check_coexistence(node: BootedMachine) -> None:
     assert node.must("perl", "-e", script, *exempt, "standfast-metrics.service").split() == exempt
 
 
-def test_first_cluster_survives_a_pulled_plug(package: Path) -> None:
+def test_getting_started_leads_to_a_fenced_cluster(package: Path, tmp_path: Path) -> None:
     (install,) = step("1. Install")
-    (conf,) = step("2. Configure", "xml")
-    page, key = step("2. Configure")
-    (up,) = step("3. Start")
-    look, move = step("4. Check the service")
-    status, acknowledge = step("5. Test a failover")
-    with fresh_machines({"/root": package}) as machines, ThreadPoolExecutor() as both:
+    setup, fencing, service = (
+        *step("2. Create the cluster"),
+        *step("3. Add fencing"),
+        *step("4. Add a service"),
+    )
+    assert len((setup + fencing + service).replace("\\\n", "").splitlines()) == 3
+    move, explain = step("Try it")
+    with (
+        fresh_machines({"/root": package}, get_ssh_key(package)) as machines,
+        emulated_bmcs(machines, tmp_path),
+    ):
         vapp1, vapp2 = machines
         type_in(vapp1, install, "/root")
         type_in(vapp2, commands("README.md", "Installation")[0], "/root")
@@ -96,21 +107,25 @@ def test_first_cluster_survives_a_pulled_plug(package: Path) -> None:
         assert vapp1.must("getent", "group", "standfast")
         assert "clustat - show the members" in vapp1.must("man", "clustat")
         assert '<resource-agent name="ip"' in vapp1.must("/usr/share/cluster/ip.sh", "meta-data")
-        for machine in machines:
-            machine.write("/etc/cluster/cluster.conf", conf)
-            type_in(machine, warned(page))
-        type_in(vapp1, key)
-        carry(vapp1, vapp2)
-        assert all(" is up\n" in text for text in both.map(lambda machine: type_in(machine, up), machines))
-        eventually("the page is there", lambda: "Hello from vapp1" in type_in(vapp2, look))
-        assert "/usr/share/cluster" not in vapp1.run("standfast", "check").stdout + vapp1.journal()
-        assert "Hello from vapp2" in type_in(vapp1, move)
-        vapp2.close()
-        eventually("it asks for a person", lambda: "fence_ack_manual vapp2" in type_in(vapp1, status))
-        type_in(vapp1, f"echo absolutely | {acknowledge.splitlines()[0]}")
-        eventually(
-            "the page is back", lambda: "Hello from vapp1" in vapp1.run("curl", "http://10.77.0.150/").stdout
+        vapp1.must(
+            *AS_ADMIN,
+            "sh",
+            "-ec",
+            f"{setup}echo {BMC_PASSWORD} | {fencing}{service}",
+            timeout_s=COMMAND_S_MAX,
         )
+        assert "/usr/share/cluster" not in vapp1.run("standfast", "check").stdout + vapp1.journal()
+        assert "start.md" in type_in(vapp1, move)
+        assert "10.77.0.150" in vapp2.must("ip", "address")
+        vapp2.unplug()
+        eventually("the BMC has powered vapp2 off", lambda: not vapp2.is_on, COMMAND_S_MAX)
+        eventually(
+            "the page is back",
+            lambda: "start.md" in vapp1.run("curl", "-m5", "http://10.77.0.150/").stdout,
+            COMMAND_S_MAX,
+        )
+        assert "bmc" in type_in(vapp1, f"set +e\n{explain}")
+        vapp2.close()
         vapp2.power_on()
         eventually("it is ready to take over", lambda: "Online, rgmanager" in vapp1.must("clustat"))
 

@@ -1,13 +1,20 @@
 """What the agent of a node reads of consoles, and of what it wrote itself; part of `readers.py`."""
 
+import gzip
+
+from hypothesis import strategies as st
 from tests.fuzz.reader import Reader, made
 from tests.fuzz.reading import from_file, plain
 
+from standfast.cli.cluster import backup_archive
+from standfast.console.nodes import relay
+from standfast.console.nodes.pairing import PairedNode
 from standfast.decoding import UnreadableError
+from standfast.errors import StandfastError
 from standfast.ricci import consoles, pairing_code, session
 from standfast.ricci.consoles import Console, TrustedConsoles
 from standfast.ricci.pairing_code import ActivePairingCode, read_active_code
-from standfast.wire import ricci
+from standfast.wire import node_steps, ricci
 
 RICCI_READERS = (
     Reader(
@@ -47,5 +54,45 @@ RICCI_READERS = (
         read=from_file(read_active_code),
         refuses=(OSError,),
         covers=("ricci/pairing_code.py:read_active_code",),
+    ),
+    Reader(
+        name="a node step",
+        writer="`standfast cluster`, or automation",
+        bytes_max=node_steps.MESSAGE_BYTES_MAX,
+        sound=made(node_steps.NodeStep),
+        read=plain(node_steps.decode_step),
+        refuses=(UnreadableError,),
+        covers=("wire/node_steps.py:decode_step",),
+    ),
+    Reader(
+        name="the result of a node step",
+        writer="another node",
+        bytes_max=node_steps.MESSAGE_BYTES_MAX,
+        sound=made(node_steps.StepResult),
+        read=plain(node_steps.decode_result),
+        refuses=(UnreadableError,),
+        covers=("wire/node_steps.py:decode_result",),
+    ),
+    Reader(
+        name="a paired node's record",
+        writer="`--pair`",
+        bytes_max=relay.RECORD_BYTES_MAX,
+        sound=made(PairedNode),
+        read=from_file(relay.read_pairing),
+        refuses=(OSError, UnreadableError),
+        covers=("console/nodes/relay.py:read_pairing",),
+    ),
+    Reader(
+        name="a cluster backup, decompressed",
+        writer="`standfast cluster backup`",
+        bytes_max=backup_archive.BYTES_MAX,
+        depth="–",
+        sound=st.just(
+            gzip.decompress(
+                backup_archive.encode_backup(node_steps.NodeFiles(conf="<cluster/>", key=b"k"), 0)
+            )
+        ),
+        read=plain(lambda data: backup_archive.decode_backup("backup", gzip.compress(data, 0))),
+        refuses=(StandfastError,),
     ),
 )

@@ -6,7 +6,7 @@ from typing import assert_never
 from msgspec import json
 
 from standfast.command_line.declaration import Command, Invocation
-from standfast.decoding import UnreadableError, from_json
+from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError, StandfastError
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.startstop.daemon_call import call_daemon, describe_call_failure
@@ -29,7 +29,7 @@ def main(args: Invocation) -> int:
     paths = build_node_paths(args.environ.get(PREFIX_VARIABLE, ""))
     try:
         text = "" if args.stdin is None else args.stdin.read(MESSAGE_BYTES_MAX + 1)
-        step = from_json(text, json.Decoder(NodeStep), bytes_max=MESSAGE_BYTES_MAX)
+        step = node_steps.decode_step(text)
         os.umask(0o022)
         result = _run_step(step, paths, find_name_override(args.environ))
     except (UnreadableError, UnicodeError) as error:

@@ -6,8 +6,9 @@ Every step can be repeated.
 
 from hashlib import sha256
 
-from msgspec import Struct
+from msgspec import Struct, json
 
+from standfast.decoding import from_json
 from standfast.wire.control import Status
 
 STEP_COMMAND = ("standfast", "node", "step")
@@ -159,6 +160,17 @@ class StepResult(Struct, frozen=True, kw_only=True):
     error: str = ""
     facts: NodeFacts | None = None
     files: NodeFiles | None = None
+
+
+def decode_step(data: bytes | str) -> NodeStep:
+    """Decode a step. Raises UnreadableError."""
+    decoder: json.Decoder[NodeStep] = json.Decoder(NodeStep)
+    return from_json(data, decoder, bytes_max=MESSAGE_BYTES_MAX)
+
+
+def decode_result(data: bytes | str) -> StepResult:
+    """Decode the result of a step. Raises UnreadableError."""
+    return from_json(data, StepResult, bytes_max=MESSAGE_BYTES_MAX)
 
 
 def compute_key_digest(key: bytes) -> str:

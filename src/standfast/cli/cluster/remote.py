@@ -21,7 +21,7 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.command_line.declaration import Invocation, Option
-from standfast.decoding import UnreadableError, collapse_to_line, from_json
+from standfast.decoding import UnreadableError, collapse_to_line
 from standfast.errors import StandfastError, UnreachableError
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire import node_steps
@@ -191,7 +191,7 @@ class NodeAccess:
         output = self._run_on_route(node, self._routes[node], node_steps.STEP_COMMAND[1:], request, timeout_s)
         line = output.stdout.rstrip().rpartition("\n")[2]  # login scripts may print before it
         try:
-            result = from_json(line, node_steps.StepResult, bytes_max=node_steps.MESSAGE_BYTES_MAX)
+            result = node_steps.decode_result(line)
         except UnreadableError as error:
             is_lost = output.returncode == node_steps.CONNECTION_FAILED
             raise UnreachableError(

@@ -23,6 +23,7 @@ from standfast.wire import ricci
 from standfast.wire.node_steps import CONNECTION_FAILED, PEERS_DIRECTORY
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
+RECORD_BYTES_MAX = 4096
 SILENCE_S_MAX = 3600.0
 
 
@@ -36,7 +37,7 @@ def main(action: str, node: str, *arguments: str) -> int:
         identity = ClientIdentity(directory / "client.pem", hostname)
         stdin = sys.stdin.buffer.read().decode()
         if action == "run":
-            return asyncio.run(_run_command(identity, read_typed_json(record, PairedNode), arguments, stdin))
+            return asyncio.run(_run_command(identity, read_pairing(record), arguments, stdin))
         asyncio.run(_pair_once(identity, node, record, stdin))
     except StandfastError as error:
         print(error, file=sys.stderr)
@@ -47,10 +48,15 @@ def main(action: str, node: str, *arguments: str) -> int:
     return CONNECTION_FAILED
 
 
+def read_pairing(path: Path) -> PairedNode:
+    """Read the record of a paired node. Raises OSError, UnreadableError."""
+    return read_typed_json(path, PairedNode, RECORD_BYTES_MAX)
+
+
 async def _pair_once(identity: ClientIdentity, node: str, record: Path, code: str) -> None:
     """Pair unless already paired, so that a command can be repeated although its code is used up."""
     with suppress(OSError, UnreadableError, StandfastError):
-        known = read_typed_json(record, PairedNode)
+        known = read_pairing(record)
         connection = await connect(identity, known.address, known.fingerprint)
         await connection.close()
         if connection.greeting.paired:

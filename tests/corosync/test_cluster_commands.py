@@ -1,0 +1,221 @@
+"""standfast cluster and standfast node on booted machines with the package, sshd and sudo.
+
+One test follows a cluster through its life, because installing the machines takes as long as most stages.
+"""
+
+import os
+import pty
+import re
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+from tests.corosync.administered import (
+    AS_ADMIN,
+    COMMAND_S_MAX,
+    administered_machines,
+    build_package,
+    install_machine,
+    run_json,
+    run_refused,
+)
+from tests.corosync.booted import CONF, HOSTS, BootedMachine, eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+
+SETUP = "cluster setup shop vapp1 vapp2 vapp3"
+CONF_PATH = "/etc/cluster/cluster.conf"
+SCRIPT = """#!/bin/sh
+name=$(basename "$0")
+case $1 in
+start) touch /run/$name.up ;;
+stop) [ -e /run/$name.up ] || exit 0; [ $name = db ] || sleep 1; rm /run/$name.up ;;
+*) exec test -e /run/$name.up ;;
+esac
+echo "$(date +%s%N) $1 $name" >>/var/log/actions
+"""
+FIREWALL = "table inet test { chain input { type filter hook input priority 0; udp dport 5405 drop; }; }"
+
+
+def test_cluster_life_cycle(tmp_path: Path) -> None:
+    package = build_package(tmp_path)
+    with administered_machines(package, 3) as machines:
+        check_preflight(*machines)
+        check_rollback(*machines)
+        check_setup(*machines)
+        check_full_stop(*machines)
+        check_restore(*machines)
+        check_removal_and_addition(*machines)
+        check_replacement(machines[0], machines[2], package)
+
+
+def assert_unconfigured(*machines: BootedMachine) -> None:
+    for machine in machines:
+        assert not machine.seen(CONF_PATH).exists()
+        assert not machine.seen("/etc/cluster/authkey").exists()
+        assert machine.unit("standfastd", "UnitFileState") == "disabled"
+        assert machine.unit("standfastd", "MainPID") == "0"
+
+
+def take_actions(*machines: BootedMachine) -> list[str]:
+    """Return the starts and stops of all services since the last call, in order."""
+    logs = "".join(
+        one.run("sh", "-c", "cat /var/log/actions; rm /var/log/actions").stdout for one in machines
+    )
+    return [line.partition(" ")[2] for line in sorted(logs.splitlines())]
+
+
+def change_once(machine: BootedMachine, command: str) -> None:
+    assert [run_json(machine, command)["changed"] for _ in range(2)] == [True, False]
+
+
+def interrupt(machine: BootedMachine, command: str, progress: str, number: signal.Signals) -> str:
+    """Signal a command when it prints a line that begins with `progress`, and return the rest of its output."""
+    words = (*machine.within, "sh", "-c", f"echo $$; exec env --default-signal standfast {command} 2>&1")
+    with subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        pid = process.stdout.readline().strip()
+        assert any(line.startswith(progress) for line in process.stdout)
+        machine.must("kill", f"-{number.value}", pid)
+        return process.stdout.read()
+
+
+def run_on_terminal(machine: BootedMachine, command: str, prompt: bytes, answer: bytes) -> str:
+    controller, terminal = pty.openpty()
+    words = (*machine.within, "setsid", "--ctty", "--wait", "standfast", *command.split())
+    with (
+        subprocess.Popen(
+            words, stdin=terminal, stderr=terminal, stdout=subprocess.PIPE, text=True
+        ) as process,
+        open(controller, "r+b", 0) as screen,
+    ):
+        os.close(terminal)
+        shown = b""
+        while prompt not in shown:
+            shown += screen.read(1024)
+        screen.write(answer)
+        return process.communicate(timeout=COMMAND_S_MAX)[0]
+
+
+def check_preflight(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine) -> None:
+    assert "vapp4: cannot run commands there" in run_refused(vapp1, f"{SETUP} vapp4")
+    vapp3.write(CONF_PATH, CONF.format(services=""))
+    assert 'vapp3: it belongs to another cluster, "booted"' in run_refused(vapp1, SETUP)
+    vapp3.must("rm", CONF_PATH)
+
+    vapp2.write("/etc/hosts", HOSTS.replace("10.77.0.2", "127.0.1.1"))
+    vapp3.write("/etc/hosts", HOSTS.replace("10.77.0.1", "10.77.0.9"))
+    error = run_refused(vapp1, SETUP)
+    assert "vapp2: its address 127.0.1.1 is a loopback address" in error
+    assert "vapp1 resolves to 10.77.0.1 on vapp1, but 10.77.0.9 on vapp3" in error
+    vapp2.write("/etc/hosts", HOSTS)
+    vapp3.write("/etc/hosts", HOSTS)
+
+    vapp3.must("nft", FIREWALL)
+    assert "vapp3: no packets arrive from vapp1 on port 5405/udp" in run_refused(vapp1, SETUP)
+    vapp3.must("nft", "delete table inet test")
+
+    vapp2.must("sh", "-c", "echo admin:s3cret | chpasswd")
+    vapp2.write("/etc/sudoers.d/password", "admin ALL=(ALL) PASSWD: ALL\n", 0o440)
+    assert "on a terminal" in run_refused(vapp1, f"{SETUP} --ssh-user admin")
+    plan = run_on_terminal(
+        vapp1, f"{SETUP} --ssh-user admin --dry-run", b"sudo password on vapp2: ", b"s3cret\n"
+    )
+    assert "start vapp1, vapp2, vapp3" in plan
+    vapp2.must("rm", "/etc/sudoers.d/password")
+    assert_unconfigured(vapp1, vapp2, vapp3)
+
+
+def check_rollback(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine) -> None:
+    assert "Rolling back" in interrupt(vapp1, SETUP, "Installing", signal.SIGINT)
+    assert_unconfigured(vapp1, vapp2, vapp3)
+    vapp3.must("systemctl", "mask", "--now", "corosync")
+    assert 'vapp3: "standfast up" failed' in run_refused(vapp1, SETUP)
+    assert_unconfigured(vapp1, vapp2, vapp3)
+    vapp3.must("systemctl", "unmask", "corosync")
+
+
+def check_setup(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine) -> None:
+    """Complete a setup that ended after one node. vapp2 is reached with sudo, and vapp3 through its agent."""
+    vapp2.must("standfast", *SETUP.split(), "-f", "/root/shop.conf")
+    vapp2.must(
+        "sh",
+        "-ec",
+        f"install -D /root/shop.conf {CONF_PATH}; standfast keygen; rm /root/.ssh/authorized_keys",
+    )
+    key = vapp2.seen("/etc/cluster/authkey").read_bytes()
+    vapp3.must("systemctl", "stop", "ssh")
+    code = run_json(vapp3, "pair")["code"]
+    eventually("the agent listens", lambda: ":11111" in vapp3.must("ss", "-ltn"))
+    change_once(vapp1, f"{SETUP} --pair vapp3={code}")
+    for machine in (vapp1, vapp2, vapp3):
+        assert machine.seen("/etc/cluster/authkey").read_bytes() == key
+        assert machine.unit("standfastd", "UnitFileState") == "enabled"
+        for name in ("db", "app"):
+            machine.write(f"/etc/cluster/{name}", SCRIPT, 0o755)
+    assert "standfast node remove" in run_refused(vapp1, "cluster setup shop vapp1 vapp2")
+    run_json(vapp1, "fence device add person fence_manual")
+    run_json(vapp1, "service create db --resource script name=db file=/etc/cluster/db")
+    run_json(
+        vapp1, "service create app depend=service:db --wait --resource script name=app file=/etc/cluster/app"
+    )
+
+
+def check_full_stop(vapp1: BootedMachine, *others: BootedMachine) -> None:
+    vapp1.must("standfast", "move", "app", "vapp2")
+    assert "--yes" in run_refused(vapp1, "node standby vapp2")
+    change_once(vapp1, "node standby vapp2 --yes")
+    assert len(set(run_json(vapp1, "wait")["running"].values())) == 2
+    take_actions(vapp1, *others)
+    assert "confirm with --yes" in run_refused(vapp1, "cluster stop")
+    run_json(vapp1, "cluster backup /root/shop.tar.gz")
+    run_json(vapp1, "service set db max_restarts=7 restart_expire_time=60")
+    assert "standfast cluster stop" in run_refused(vapp1, "cluster restore /root/shop.tar.gz --yes")
+    change_once(vapp1, "cluster stop --yes")
+    assert take_actions(vapp1, *others) == ["stop app", "stop db"]
+    assert {one.unit("corosync", "MainPID") for one in (vapp1, *others)} == {"0"}
+
+
+def check_restore(vapp1: BootedMachine, *others: BootedMachine) -> None:
+    """Restore over a newer configuration on vapp1, after the loss of all other files and of every store."""
+    for machine in others:
+        machine.must(
+            "sh", "-ec", "rm -r /etc/cluster; cd /var/lib/standfast; rm -r store.json epoch versions"
+        )
+    vapp1.must("rm", "/var/lib/standfast/store.json")
+    assert "vapp2: it has no cluster.conf" in run_refused(vapp1, "cluster start")
+    change_once(vapp1, "cluster restore /root/shop.tar.gz --yes")
+    change_once(vapp1, "cluster start --wait")
+    assert take_actions(vapp1, *others) == ["start db", "start app"]
+    conf = vapp1.must("cat", CONF_PATH)
+    assert ("max_restarts" in conf, 'config_version="6"' in conf) == (False, True)
+    assert not run_json(vapp1, "node standby vapp2 --dry-run")["changed"]
+    change_once(vapp1, "node unstandby vapp2 --yes")
+
+
+def check_removal_and_addition(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine) -> None:
+    run_json(vapp1, "node standby vapp3 --yes")
+    run_json(vapp1, "wait")
+    take_actions(vapp1, vapp2, vapp3)
+    change_once(vapp1, "node remove vapp3")
+    assert_unconfigured(vapp3)
+    assert re.search(r"Flags:.*2node", vapp2.must("cman_tool", "status"))
+    change_once(vapp1, "node add vapp3 --fence person")
+    assert run_json(vapp3, "wait")["healthy"]
+    assert take_actions(vapp1, vapp2, vapp3) == []
+
+
+def check_replacement(vapp1: BootedMachine, vapp3: BootedMachine, package: Path) -> None:
+    vapp3.erase_disk()
+    install_machine(vapp3, package)
+    vapp1.must("ip", "neighbour", "flush", "all")
+    eventually(
+        "vapp3 awaits fencing", lambda: "fence_ack_manual vapp3" in vapp1.run("standfast", "status").stdout
+    )
+    assert "it has not been fenced" in run_refused(vapp1, "node replace vapp3")
+    assert_unconfigured(vapp3)
+    vapp1.must(*AS_ADMIN, "sh", "-c", "echo absolutely | sudo fence_ack_manual vapp3")
+    change_once(vapp1, "node replace vapp3")
+    vapp1.must("standfast", "move", "app", "vapp3")
+    assert take_actions(vapp3) == ["start app"]
