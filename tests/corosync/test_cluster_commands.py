@@ -88,7 +88,7 @@ def run_on_terminal(machine: BootedMachine, command: str, prompt: bytes, answer:
         subprocess.Popen(
             words, stdin=terminal, stderr=terminal, stdout=subprocess.PIPE, text=True
         ) as process,
-        open(controller, "r+b", 0) as screen,
+        os.fdopen(controller, "r+b", 0) as screen,
     ):
         os.close(terminal)
         shown = b""
