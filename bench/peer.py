@@ -1,7 +1,7 @@
 """Compare Pacemaker and Standfast on the same machines, with the same agents and default timers.
 
 Requires root. Downloads Debian's packages and installs them only on the lab machines.
-`STANDFAST_BENCH_PARTS=two,three,rest,planning` selects parts; the first two need an idle machine.
+`STANDFAST_BENCH_PARTS=two,three,rest,planning,constraints` selects parts; the first two need an idle machine.
 """
 
 import math
@@ -15,6 +15,7 @@ from pathlib import Path
 from statistics import median
 
 from bench.machines.usage import processes, usage
+from bench.managers.constrained import Scene
 from bench.managers.manager import INTERVAL_S, Command, Manager, Site, must, settle, site_of, start
 from bench.managers.ours import Standfast
 from bench.managers.pacemaker import Pacemaker, download
@@ -32,6 +33,8 @@ IDLE_S = 30
 LOADED = 100  # services in one change
 PLAN_S_MAX = 30
 PLANS = ((3, 1000), (16, 5000))  # nodes and services
+CLONES = (5, 50)  # each with 20 constrained services
+PLAN_RUNS = 3
 
 Figures = Iterator[tuple[str, float]]
 """What was measured, with its unit in its name; infinite where nobody has waited for the end."""
@@ -161,16 +164,43 @@ def planning(manager: Manager, site: Site) -> Figures:
     """The CPU time of the commands that say where services would go; no cluster runs."""
     for is_new, scene in ((False, "a node is lost"), (True, "first placement")):
         for nodes, services in PLANS:
-            command = manager.plan(site, nodes, services, is_new=is_new)
-            counted = f'ulimit -St {PLAN_S_MAX}; ulimit -c 0; TIMEFORMAT="%U %S"; time "$@" >/dev/null'
-            done = site.first.run(("bash", "-c", counted, "-", *command))
-            is_over = done.returncode == 128 + signal.SIGXCPU
-            assert is_over or done.returncode == 0, done.stderr
-            took_s = math.inf if is_over else sum(map(float, done.stderr.split()[-2:]))
+            took_s, _ = _measure_cpu_s(site, manager.plan(site, nodes, services, is_new=is_new))
             yield f"planning, {scene}: {nodes} nodes, {services} services, s", took_s
 
 
-PARTS = {"two": (two_nodes, 2), "three": (three_nodes, 3), "rest": (at_rest, 3), "planning": (planning, 1)}
+def constrained_planning(manager: Manager, site: Site) -> Figures:
+    """The CPU time to plan the loss of one of 16 nodes. Each plan must recover all that was lost."""
+    for scene in map(Scene, CLONES):
+        command = manager.plan_constrained(site, scene)
+        took_s, output = sorted(_measure_cpu_s(site, command) for _ in range(PLAN_RUNS))[PLAN_RUNS // 2]
+        if took_s != math.inf:
+            wrong = {*scene.lost, *scene.promotable} ^ set(manager.list_planned(site, scene, output)) - {
+                "power"
+            }
+            assert not wrong, f"{manager.name} has another plan for {sorted(wrong)}"
+        yield (
+            f"planning, a node is lost: {len(scene.clones)} clones, {len(scene.services)} constrained, s",
+            took_s,
+        )
+
+
+def _measure_cpu_s(site: Site, command: Command) -> tuple[float, str]:
+    """Return a command's CPU time, which is infinite beyond the limit, and its output."""
+    path = site.folder / "output"
+    counted = f'ulimit -St {PLAN_S_MAX}; ulimit -c 0; TIMEFORMAT="%U %S"; time "$@" >"$0"'
+    done = site.first.run(("bash", "-c", counted, str(path), *command), timeout_s=20 * PLAN_S_MAX)
+    is_over = done.returncode == 128 + signal.SIGXCPU
+    assert is_over or done.returncode == 0, done.stderr
+    return math.inf if is_over else sum(map(float, done.stderr.split()[-2:])), path.read_text()
+
+
+PARTS = {
+    "two": (two_nodes, 2),
+    "three": (three_nodes, 3),
+    "rest": (at_rest, 3),
+    "planning": (planning, 1),
+    "constraints": (constrained_planning, 1),
+}
 
 
 def main() -> int:

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Protocol
 
+from bench.managers.constrained import Scene
 from msgspec.structs import replace
 from tests.corosync.storm_lab import configuration
 from tests.corosync.waiting import eventually
@@ -53,6 +54,8 @@ install -m 0400 {folder}/lab/authkey /etc/cluster/
 install -m 0640 {folder}/cluster.conf /etc/cluster/
 install {folder}/web {web}
 install {folder}/Idle /usr/lib/ocf/resource.d/bench/
+sed 's|<actions>|&<action name="promote"/><action name="demote"/>|' {folder}/Idle >{folder}/Role
+install {folder}/Role /usr/lib/ocf/resource.d/bench/
 ln -sf {programs}/fence_lab /usr/sbin/
 hostname >/srv/web/index.html
 """
@@ -102,6 +105,12 @@ class Manager(Protocol):
 
     def plan(self, site: Site, nodes: int, services: int, *, is_new: bool) -> Command:
         """Return the command that says where idle services go: at first, or when the last node is lost."""
+
+    def plan_constrained(self, site: Site, scene: Scene) -> Command:
+        """Return the command that plans the loss of the scene's last node."""
+
+    def list_planned(self, site: Site, scene: Scene, output: str) -> list[str]:
+        """Return the services that this command has decided to start, and the clones that it promotes."""
 
 
 def must(node: Node, command: Command) -> str:

@@ -1,9 +1,10 @@
 """Standfast's commands for the comparison with Pacemaker."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 
+from bench.managers.constrained import NODES, SITES, Scene
 from bench.managers.manager import Command, Site, cluster_conf
 from tests.corosync.storm_lab import configuration
 
@@ -69,6 +70,44 @@ class Standfast:
         running = ",".join(f"{name}={names[number % nodes]}" for number, name in enumerate(idle))
         lost = () if is_new else (f"--online={','.join(names[:-1])}", f"--running={running}")
         return ("standfast", "place", str(path), *lost)
+
+    def plan_constrained(self, site: Site, scene: Scene) -> Command:
+        """`standfast place`."""
+        text = configuration(NODES, "/run/power.sock", service="", more="".join(_render_scene(scene)))
+        for node in NODES:
+            content = f'<attribute name="site" value="{SITES[node]}"/><capacity cpu="{scene.cpus}"/>'
+            text = re.sub(f'<clusternode name="{node}".*?>', rf"\g<0>{content}", text)
+        path = site.folder / "plan.conf"
+        path.write_text(text)
+        running = [f"{service.name}={service.node}" for service in scene.services]
+        running += (f"{clone}={node}" for clone in scene.clones for node in NODES)
+        running += (f"primary:{clone}={NODES[-1]}" for clone in scene.promotable)
+        return (
+            "standfast",
+            "place",
+            str(path),
+            f"--online={','.join(NODES[:-1])}",
+            f"--running={','.join(running)}",
+        )
+
+    def list_planned(self, site: Site, scene: Scene, output: str) -> list[str]:  # noqa: ARG002 - as all managers
+        """Compare the printed nodes with the scene."""
+        before = {service.name: service.node for service in scene.services}
+        after = re.findall(r"^(?:service|primary):((?:idle|clone)\d+): on (\w+)$", output, re.MULTILINE)
+        return [name for name, node in after if node != before.get(name, NODES[-1])]
+
+
+def _render_scene(scene: Scene) -> Iterator[str]:
+    for name in scene.clones:
+        roles = ' primaries="1" notify="0"' if name in scene.promotable else ""
+        service = _elements([name]).replace(".Idle", ".Role" if roles else ".Idle")
+        yield f'<clone copies="all"{roles}>{service}</clone>'
+    for one in scene.services:
+        leader = f'service="{one.leader}"' + (' role="primary"' if one.leader in scene.promotable else "")
+        rules = one.leader and f"<colocate {leader}/><after {leader}/>"
+        rules += one.apart and f'<separate service="{one.apart}"/>'
+        rules += one.site and f'<require attribute="site" equals="{one.site}"/>'
+        yield _elements([one.name]).replace("</service>", f'{rules}<demand cpu="1"/></service>')
 
 
 def _elements(idle: Sequence[str]) -> str:

@@ -8,11 +8,12 @@ host's load, which would throttle Pacemaker. Timers are otherwise the defaults. 
 import re
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime
 from hashlib import md5
 from pathlib import Path
 
+from bench.managers.constrained import NODES, SITES, Scene
 from bench.managers.manager import INTERVAL_S, WEB_SCRIPT, Command, Site, must
 
 from standfast.lab.cluster import Node
@@ -134,12 +135,42 @@ class Pacemaker:
             f"--save-graph={site.folder}/graph.xml",
         )
 
+    def plan_constrained(self, site: Site, scene: Scene) -> Command:
+        """`crm_simulate`, with so much stickiness that only the lost services move."""
+        scores = {f"master-{clone}": "1" for clone in scene.promotable}
+        nodes = "".join(
+            f'<node id="{number}" uname="{name}">{_attributes(name, site=SITES[name], **scores)}'
+            f"{_render_cpus(name, scene.cpus)}</node>"
+            for number, name in enumerate(NODES, 1)
+        )
+        running = dict.fromkeys(scene.clones, NODES) | {one.name: (one.node,) for one in scene.services}
+        status = "".join(_node_states(NODES, running, scene.promotable))
+        text = _CIB.format(
+            more=_PLANNED, nodes=nodes, resources="".join(_render_resources(scene)), status=status
+        )
+        text = text.replace(
+            "<constraints/>", f"<constraints>{''.join(_render_constraints(scene))}</constraints>"
+        )
+        text = text.replace('stickiness" value="1"', 'stickiness" value="1000"')
+        strategy = '<nvpair id="strategy" name="placement-strategy" value="utilization"/>'
+        path = site.folder / "plan.xml"
+        path.write_text(text.replace("</cluster_property_set>", f"{strategy}</cluster_property_set>"))
+        return ("crm_simulate", f"--xml-file={path}", "--quiet", f"--save-graph={site.folder}/graph.xml")
+
+    def list_planned(self, site: Site, scene: Scene, output: str) -> list[str]:  # noqa: ARG002 - as all managers
+        """Read the saved transition graph."""
+        graph = (site.folder / "graph.xml").read_text()
+        return re.findall(
+            r'<action_set>\s*<rsc_op [^>]* operation_key="(\w+)(?::\d+)?_(?:start|promote)_0"', graph
+        )
+
     def _scene(self, site: Site, nodes: int, services: int, *, is_new: bool) -> Command:
         names = [f"vapp{number}" for number in range(1, nodes + 1)]
         idle = [f"idle{number}" for number in range(services)]
         path = site.folder / "plan.xml"
         resources = _POWER.format("") + "".join(map(_idle, idle))
-        status = "".join(_node_states(names, () if is_new else idle))
+        running = {name: [names[number % nodes]] for number, name in enumerate(idle)}
+        status = "".join(_node_states(names, {} if is_new else running))
         path.write_text(_CIB.format(more=_PLANNED, nodes=_nodes(names), resources=resources, status=status))
         return ("crm_simulate", f"--xml-file={path}")
 
@@ -149,6 +180,37 @@ class Pacemaker:
             _CIB.format(more="", nodes=_nodes(site.names), resources=_resources(site, idle), status="")
         )
         return str(path)
+
+
+def _render_cpus(owner: str, cpus: int) -> str:
+    return f'<utilization id="{owner}-use"><nvpair id="{owner}-cpu" name="cpu" value="{cpus}"/></utilization>'
+
+
+def _render_resources(scene: Scene) -> Iterator[str]:
+    yield _POWER.format("")
+    for name in scene.clones:
+        options = _attributes(
+            f"{name}-set", promotable=str(name in scene.promotable).lower(), interleave="true"
+        )
+        yield f'<clone id="{name}-set">{options.replace("instance_", "meta_")}{_idle(name)}</clone>'
+    for one in scene.services:
+        yield _idle(one.name).replace("</primitive>", f"{_render_cpus(one.name, 1)}</primitive>")
+
+
+def _render_constraints(scene: Scene) -> Iterator[str]:
+    for one in scene.services:
+        name, leader = one.name, f"{one.leader}-set" if one.leader in scene.clones else one.leader
+        if leader:
+            role, action = ("Promoted", "promote") if one.leader in scene.promotable else ("Started", "start")
+            yield f'<rsc_colocation id="{name}-w" rsc="{name}" with-rsc="{leader}" with-rsc-role="{role}" score="INFINITY"/>'
+            yield f'<rsc_order id="{name}-o" first="{leader}" first-action="{action}" then="{name}" then-action="start"/>'
+        if one.apart:
+            yield f'<rsc_colocation id="{name}-apart" rsc="{name}" with-rsc="{one.apart}" score="-INFINITY"/>'
+        if one.site:
+            yield (
+                f'<rsc_location id="{name}-at" rsc="{name}"><rule id="{name}-rule" score="-INFINITY">'
+                f'<expression id="{name}-site" attribute="site" operation="ne" value="{one.site}"/></rule></rsc_location>'
+            )
 
 
 def _nodes(names: Sequence[str]) -> str:
@@ -182,7 +244,9 @@ def _checked(owner: str) -> str:
     return f'<operations><op id="{owner}-check" name="monitor" interval="{INTERVAL_S}s"/></operations>'
 
 
-def _node_states(names: Sequence[str], running: Sequence[str]) -> Iterator[str]:
+def _node_states(
+    names: Sequence[str], running: Mapping[str, Sequence[str]], promotable: Collection[str] = ()
+) -> Iterator[str]:
     """Yield what each node has done; where anything runs, it was looked for on all nodes, and the last node is lost."""
     for number, name in enumerate(names, 1):
         is_lost = bool(running) and name == names[-1]
@@ -192,9 +256,11 @@ def _node_states(names: Sequence[str], running: Sequence[str]) -> Iterator[str]:
             else 'in_ccm="true" crmd="online" join="member"'
         )
         yield f'<node_state id="{number}" uname="{name}" {there} expected="member"><lrm id="{number}"><lrm_resources>'
-        for index, service in enumerate(running):
+        for service, hosts in running.items():
             yield f'<lrm_resource id="{service}" class="ocf" provider="bench" type="Idle">'
-            if names[index % len(names)] == name:
+            if is_lost and service in promotable:
+                yield _done(service, "promote", 0, 0)
+            elif name in hosts:
                 yield _done(service, "start", 0, 0) + _done(service, "monitor", INTERVAL_S * 1000, 0)
             else:
                 yield _done(service, "monitor", 0, 7)
