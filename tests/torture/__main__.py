@@ -15,6 +15,7 @@ from threading import Event
 
 from tests.corosync import booted, lone_node
 from tests.simulation.breakages import SOURCE, Breakage, breakages, broken_tree
+from tests.torture.clones.breakages import CLONE_BREAKAGES
 from tests.torture.judge import Violation
 from tests.torture.seeds import open_trial, run_rounds
 from tests.torture.trial import Interrupted
@@ -113,10 +114,10 @@ def _plant_bug(breakage: Breakage) -> None:
 
 
 def _find_breakage(name: str) -> Breakage:
-    for breakage in breakages():
+    for breakage in (*CLONE_BREAKAGES, *breakages()):
         if breakage.name == name:
             return breakage
-    raise argparse.ArgumentTypeError(f'"{name}" is not a name in tests/simulation/breakages.toml')
+    raise argparse.ArgumentTypeError(f'"{name}" is not a name in a breakages.toml below tests/')
 
 
 def _parse_options() -> argparse.Namespace:
