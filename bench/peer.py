@@ -174,9 +174,8 @@ def constrained_planning(manager: Manager, site: Site) -> Figures:
         command = manager.plan_constrained(site, scene)
         took_s, output = sorted(_measure_cpu_s(site, command) for _ in range(PLAN_RUNS))[PLAN_RUNS // 2]
         if took_s != math.inf:
-            wrong = {*scene.lost, *scene.promotable} ^ set(manager.list_planned(site, scene, output)) - {
-                "power"
-            }
+            planned = set(manager.list_planned(site, scene, output)) - {"power"}  # the fence device
+            wrong = planned ^ {*scene.lost, *scene.promotable}
             assert not wrong, f"{manager.name} has another plan for {sorted(wrong)}"
         yield (
             f"planning, a node is lost: {len(scene.clones)} clones, {len(scene.services)} constrained, s",

@@ -5,6 +5,7 @@ An ordinary service is its own only instance. The clone `service:db` has one cop
 """
 
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 
 from msgspec.structs import replace
 
@@ -38,6 +39,7 @@ def get_copy_node(name: str) -> str | None:
     return name.rpartition("@")[2] if is_copy(name) else None
 
 
+@lru_cache(maxsize=16384)
 def get_configured_name(name: ServiceName) -> ServiceName:
     """Return the name of the service in cluster.conf that an instance belongs to."""
     if is_copy(name):

@@ -211,7 +211,8 @@ class Constraints:
                     )
                     if refusal is None:
                         members.append(follower)
-                        fits[nodeid] = replace(fit, displaces=fit.displaces or displaces)
+                        if displaces:
+                            fits[nodeid] = replace(fit, displaces=True)
                         continue
                 if nodeid in allowed or not is_copy(follower):
                     fits[nodeid] = replace(fit, stranded=(*fit.stranded, follower))
@@ -251,6 +252,8 @@ class Constraints:
         if not unit.demand:
             return None, bool(rivals)
         usage = self._counts.claimed.get(nodeid, NO_USAGE)
+        if not beside and self._check_capacity(name, nodeid, usage.amounts) is None:
+            return None, bool(rivals)  # it fits even if nothing leaves
         gone = usage.names & group.union(rivals)
         used = self._add_demands(self._add_demands(usage.amounts, gone, -1), beside, 1)
         if self._check_capacity(name, nodeid, used) is None:

@@ -113,8 +113,8 @@ def _update_index(
     context = replace(context, overview=pending_index)
     if was_probing != context.is_probing:
         affected |= {record.name: record for record in placement.records if record.is_new}
-    for name in pending_index.dependents.keys() & affected.keys():
-        affected |= {other: records[other] for other in pending_index.dependents[name] if other in records}
+    dependents = {other for name in affected for other in pending_index.dependents.get(name, ())}
+    affected |= {other: records[other] for other in dependents if other in records}
     waiting = list(pending_index.open)
     for name, record in affected.items():
         own = pending_index.get_sort_key(name)

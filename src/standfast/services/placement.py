@@ -316,6 +316,8 @@ def get_placement_order(name: ServiceName, services: Mapping[ServiceName, Servic
 
 def describe_verdict(service: Service, verdict: NodeVerdict, get_occupancy: Callable[[], Occupancy]) -> str:
     """Return a verdict's reason as text. `get_occupancy` is called only to name a conflicting service."""
+    if verdict.fit.refusal is not None:
+        return str(verdict.fit.refusal)
     other = (
         get_occupancy().find_conflicting_service(service, verdict.nodeid) if verdict.has_conflict else None
     )
@@ -323,7 +325,6 @@ def describe_verdict(service: Service, verdict: NodeVerdict, get_occupancy: Call
         domain=f'"{service.domain}"',
         other=other,
         exclusive=service.name if service.exclusive else other,
-        refusal=verdict.fit.refusal,
     )
 
 
@@ -332,7 +333,7 @@ def explain_ranking(
 ) -> str:
     """Return the constraint that ranks one eligible node below another, or "" if something else decides."""
     fit, best = worse.fit, better.fit
-    if fit == best or fit.refusal is not None:
+    if fit.refusal is not None or fit == best:
         return ""
     constraints = build_constraints(service.name, context)
     if constraints is None or not worse.score or not better.score or worse.sort_key < better.sort_key:

@@ -51,6 +51,9 @@ class NodeSuitability(Struct, frozen=True):
     because: str
 
 
+_MEETS_REQUIREMENTS = NodeSuitability(Score.BEST, "the node meets all requirements")
+
+
 class Placement(Struct, frozen=True, kw_only=True):
     """The predicted placement of one service: a verdict for each configured node, and the `target` node, if any.
 
@@ -181,10 +184,13 @@ def _build_placement(
         ranking = (
             "" if target is None else explain_ranking(service, verdict, verdicts[target], view.placement)
         )
-        text = ranking or describe_verdict(service, verdict, lambda: view.occupied)
-        if verdict.reason is PlacementReason.NO_DOMAIN and not ranking and (service.rules or service.demand):
-            text = "the node meets all requirements"
-        rows[nodeid] = NodeSuitability(min(verdict.score, Score.BETTER) if ranking else verdict.score, text)
+        if ranking:
+            rows[nodeid] = NodeSuitability(min(verdict.score, Score.BETTER), ranking)
+        elif (service.rules or service.demand) and verdict.reason is PlacementReason.NO_DOMAIN:
+            rows[nodeid] = _MEETS_REQUIREMENTS
+        else:
+            text = describe_verdict(service, verdict, lambda: view.occupied)
+            rows[nodeid] = NodeSuitability(verdict.score, text)
     if after is not None and target is not None and record.pinned_to and after.state is ServiceState.STOPPED:
         rows[target], target = (
             NodeSuitability(
