@@ -24,7 +24,9 @@ MIXTURES = [one for one in product(ALL_RELEASES, repeat=3) if CURRENT in one and
 ORDERS = list(permutations((1, 2, 3)))
 # The other families use features that exclude earlier releases.
 RELEASED_FAMILIES = [
-    family for family in ScenarioFamily if family not in ("watchdog", "qdisk", "locks", "clones")
+    family
+    for family in ScenarioFamily
+    if family not in ("watchdog", "qdisk", "locks", "clones", "maintenance")
 ]
 SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "8"))  # for each kind and set of releases
 SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")

@@ -459,6 +459,29 @@ class RunningServiceListLost(Struct, frozen=True):
     nodeid: NodeId
 
 
+class MaintenanceChanged(Struct, frozen=True):
+    """All nodes have confirmed maintenance mode to an operator, or the operator has asked to end it."""
+
+    at_ms: int
+    is_on: bool
+
+
+class ManagementSwitched(Struct, frozen=True):
+    """A daemon has suspended or resumed the management of its services."""
+
+    at_ms: int
+    nodeid: NodeId
+    is_suspended: bool
+
+
+class StoppedByHand(Struct, frozen=True):
+    """An operator is stopping a resource."""
+
+    at_ms: int
+    nodeid: NodeId
+    resource: str
+
+
 class StateCorrupted(Struct, frozen=True):
     """A node's state was deliberately corrupted."""
 
@@ -530,6 +553,9 @@ Step = (
     | PowerOn
     | PowerOff
     | NodeHoldsNothing
+    | MaintenanceChanged
+    | ManagementSwitched
+    | StoppedByHand
     | NodeCameOnline
     | StorageAccessLost
     | StorageAccessRestored

@@ -8,7 +8,12 @@ from urllib.parse import unquote
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster.participant_effects import MaintenanceTask, TakeInventory
+from standfast.cluster.participant_effects import (
+    MaintenanceTask,
+    ResumeServices,
+    SuspendServices,
+    TakeInventory,
+)
 from standfast.cluster.participant_events import AttributeSubmitted, CheckFailed, Event, WorkEnded
 from standfast.conf.instances import is_primary
 from standfast.conf.model import Cluster, ClusterNode, Recovery
@@ -26,6 +31,7 @@ from standfast.services.tasks import ChangeService, InitializeService, ServiceTa
 from standfast.simulation.agents import KILLED, PROMOTED, SUCCESS, Feed, ServiceAgents
 from standfast.simulation.chronicle import (
     DisablePolicyTriggered,
+    ManagementSwitched,
     Notified,
     ServiceActionBegan,
     ServiceReconfigBegan,
@@ -170,6 +176,9 @@ class DaemonServices:
                 )
             case ChangeService():
                 world.chronicle.append(ServiceReconfigBegan(world.time.now_ms, machine.nodeid, task.service))
+            case SuspendServices() | ResumeServices():
+                is_suspended = isinstance(task, SuspendServices)
+                world.chronicle.append(ManagementSwitched(world.time.now_ms, machine.nodeid, is_suspended))
             case InitializeService() if not is_leaving(self._daemon.participant):
                 world.agents.start_by_hand(machine, self._daemon.participant.session.config, task.service)
             case _:

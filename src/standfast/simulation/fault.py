@@ -239,6 +239,20 @@ class Drain(Struct, frozen=True, tag=True):
     drained: bool
 
 
+class Maintain(Struct, frozen=True, tag=True):
+    """An operator turns maintenance mode on, or off with --force."""
+
+    nodeid: NodeId
+    is_on: bool
+
+
+class MoveByHand(Struct, frozen=True, tag=True):
+    """During maintenance, an operator stops a service and starts it on `target`."""
+
+    service: int
+    target: NodeId
+
+
 class SwapFile(Struct, frozen=True, tag=True):
     """A machine loses its power, and boots `off_ms` later with a file that is `versions` newer (or older) than its own."""
 
@@ -411,6 +425,8 @@ Fault = (
     | PowerCut
     | KillDaemon
     | NotesLost
+    | Maintain
+    | MoveByHand
     | Freeze
     | Cut
     | CutLink

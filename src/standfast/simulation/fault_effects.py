@@ -16,6 +16,7 @@ from standfast.simulation import fault as faults
 from standfast.simulation.configs import apply_config_update, change_fence_disks, service_name
 from standfast.simulation.fault import Aimed, Blow, Fault
 from standfast.simulation.machine import Machine
+from standfast.simulation.maintenance import move_by_hand, switch_maintenance
 from standfast.simulation.policy_configs import HEALTH, edit_policy
 from standfast.simulation.structured_services import apply_random_config_edits
 from standfast.simulation.world import World
@@ -121,6 +122,10 @@ def inject_fault(world: World, fault: Fault) -> None:
             | faults.LeaveOrderly()
         ):
             _send_operator_request(world, fault)
+        case faults.Maintain():
+            switch_maintenance(world, machines[fault.nodeid], is_on=fault.is_on)
+        case faults.MoveByHand():
+            move_by_hand(world, _select_target_service(world, fault.service), machines[fault.target])
         case faults.SwapFile():
             _reboot_with_other_config(world, fault)
         case faults.ClockJumps():

@@ -12,6 +12,7 @@ from standfast.cluster.state import (
     ExpectedRequest,
     KillRequest,
     LeaveRequest,
+    MaintenanceRequest,
     MemberStatus,
     OperatorRequest,
     Outcome,
@@ -27,6 +28,7 @@ from standfast.simulation.fault import Ask, AskVotes, Drain
 from standfast.simulation.machine import Machine
 from standfast.simulation.structured_services import describe_services
 from standfast.simulation.timeline import Timeline
+from standfast.wire.maintenance import MaintenanceAction
 from standfast.wire.operations import Code, Operation
 
 
@@ -38,6 +40,8 @@ class Operators:
         self._chronicle = chronicle
         self._counts = counts
         self._requests: dict[str, OperatorRequest] = {}
+        self._last_maintenance_request = ""
+        self.may_work_by_hand = False  # all nodes have confirmed maintenance mode
         self.asked: set[tuple[str, Operation]] = set()
 
     def service_request(self, machine: Machine, ask: Ask, name: ServiceName) -> OperatorRequest:
@@ -86,6 +90,20 @@ class Operators:
         return self._register_request(
             DrainRequest(id=request_id, asked_by=machine.nodeid, nodeid=drain.target, drained=drain.drained)
         )
+
+    def maintenance_request(self, machine: Machine, *, is_on: bool) -> OperatorRequest:
+        """Turn maintenance mode on or off."""
+        action = MaintenanceAction.ON if is_on else MaintenanceAction.OFF
+        self._last_maintenance_request = request_id = self._next_id(machine, f"maintenance {action}")
+        if not is_on:
+            self._set_maintenance(is_on=False)
+        return self._register_request(
+            MaintenanceRequest(id=request_id, asked_by=machine.nodeid, action=action, force=True)
+        )
+
+    def _set_maintenance(self, *, is_on: bool) -> None:
+        self.may_work_by_hand = is_on
+        self._chronicle.append(steps.MaintenanceChanged(self._time.now_ms, is_on))
 
     def leave_request(self, machine: Machine) -> OperatorRequest:
         """Request that the node leave the cluster."""
@@ -147,6 +165,13 @@ class Operators:
         self._counts[f"answers: {outcome.code.name.lower().replace('_', ' ')}"] += 1
         self._time.log_line(f"answer to {outcome.request}: {outcome.code.name} {outcome.text}")
         request = self._requests.get(outcome.request)
+        if (
+            isinstance(request, MaintenanceRequest)
+            and (request.id, request.action) == (self._last_maintenance_request, MaintenanceAction.ON)
+            and _is_durable_success(machine, outcome)
+            and len(_list_active_members(machine)) == len(machine.disk.nodes)
+        ):
+            self._set_maintenance(is_on=True)
         if isinstance(request, ServiceRequest | DrainRequest) and _is_durable_success(machine, outcome):
             is_permanent = isinstance(request, DrainRequest) or request.permanent
             self._chronicle.append(

@@ -17,6 +17,7 @@ from standfast.simulation import fault_effects
 from standfast.simulation.chronicle import FreezesAndDrainsObserved, RecoveryPeriodEnded
 from standfast.simulation.fault import Ask, Drain
 from standfast.simulation.machine import Machine
+from standfast.simulation.maintenance import end_remaining_maintenance
 from standfast.simulation.rules.convergence import (
     FinalNodeState,
     ServiceExemptions,
@@ -29,6 +30,7 @@ from standfast.simulation.scenario import Scenario, Scheduled, draw_scenario
 from standfast.simulation.scenarios import variants
 from standfast.simulation.scenarios.clones import draw_clone_scenario
 from standfast.simulation.scenarios.faulty_fence_devices import draw_with_faulty_fence_devices
+from standfast.simulation.scenarios.maintenance import draw_maintenance_scenario
 from standfast.simulation.scenarios.quorum_disk import draw_quorum_disk_scenario
 from standfast.simulation.scenarios.self_fencing import draw_self_fencing_scenario
 from standfast.simulation.scenarios.structural import draw_config_edit_scenario, draw_failovers
@@ -63,6 +65,7 @@ class ScenarioFamily(StrEnum):
     PARTS = "parts"  # all faults, and machines that lack an agent of a service
     STRUCTURE = "structure"  # services of several resources, structural edits and operators' decisions
     FAILOVERS = "failovers"  # the same clusters, which lose one node after the other
+    MAINTENANCE = "maintenance"  # faults and manual moves in and around maintenance mode
     CLONES = "clones"  # clones, primaries, constraints, attributes and capacity
 
 
@@ -105,6 +108,8 @@ def generate_scenario(seed: int, kind: ScenarioFamily = ScenarioFamily.ANY) -> S
             return draw_failovers(seed)
         case ScenarioFamily.CLONES:
             return draw_clone_scenario(seed)
+        case ScenarioFamily.MAINTENANCE:
+            return draw_maintenance_scenario(seed)
         case ScenarioFamily.PARTS:
             return variants.draw_with_missing_agents(seed)
 
@@ -171,6 +176,7 @@ def _recover_unattended(world: World) -> list[str]:
     while world.time.now_ms < until_ms:
         if not _advance_until(world, world.time.now_ms + LOOK_MS):
             return [_describe_livelock(world)]
+        end_remaining_maintenance(world)
         state = _find_quorate_state(world)
         if state is None and _has_vote_majority(world):
             continue
@@ -206,6 +212,8 @@ def _recover_with_operator(world: World) -> list[str]:
         if not _advance_until(world, world.time.now_ms + LOOK_MS):
             return [_describe_livelock(world), *still]
         still = find_convergence_violations(collect_final_states(world), _collect_exemptions(world))
+        if end_remaining_maintenance(world):
+            still.append("L1 maintenance mode does not end")
         if world.policy is not None and not still and (state := _find_quorate_state(world)) is not None:
             still = world.policy.list_convergence_violations(state, world.machines.values())
         if world.quorum_disk is not None:

@@ -45,6 +45,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
     quorum_disk: QuorumDisk | None = None
     devices: tuple[Device, ...] = ()  # for fencing; empty: a socket of its own for each machine
     wires: NetworkTopology | None = None  # client network of a two-node cluster; None: not simulated
+    maintenance: bool = False  # operators use maintenance mode
     locks: bool = False  # applications take locks
     fence_disks: tuple[int, ...] | None = None  # for self-fencing; empty: a watchdog lease alone
     guests: bool = False  # the services are virtual machines

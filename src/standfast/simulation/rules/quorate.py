@@ -59,6 +59,7 @@ class _InquorateNodes:
         self._quorate: dict[NodeId, bool] = {}
         self._up: set[NodeId] = set()
         self._frozen: set[NodeId] = set()
+        self._in_maintenance: set[NodeId] = set()
         self._since_ms: dict[NodeId, int] = {}
         self._running: dict[NodeId, set[ServiceName]] = {}
 
@@ -71,7 +72,11 @@ class _InquorateNodes:
 
     def find_overdue_stop(self, at_ms: int) -> tuple[NodeId, ServiceName] | None:
         for nodeid, since_ms in self._since_ms.items():
-            if at_ms - since_ms > STOP_BOUND_MS and self._running.get(nodeid):
+            if (
+                at_ms - since_ms > STOP_BOUND_MS
+                and self._running.get(nodeid)
+                and nodeid not in self._in_maintenance
+            ):
                 return nodeid, min(self._running[nodeid])
         return None
 
@@ -90,6 +95,9 @@ class _InquorateNodes:
                 self._quorate[step.nodeid] = step.quorate
             case steps.DaemonUp():
                 self._up.add(step.nodeid)
+                self._in_maintenance.discard(step.nodeid)
+            case steps.ManagementSwitched():
+                (self._in_maintenance.add if step.is_suspended else self._in_maintenance.discard)(step.nodeid)
             case steps.DaemonDown():
                 self._up.discard(step.nodeid)
             case steps.MachineSuspended():

@@ -90,6 +90,8 @@ def not_stopped_under_a_user(history: Sequence[Step]) -> Verdict:
                     )
             case steps.AgentCalled(operation=AgentOperation.STOP | AgentOperation.MIGRATE):
                 users[step.nodeid, step.resource].discard(step.service)
+            case steps.StoppedByHand():
+                users[step.nodeid, step.resource].clear()
             case steps.ResourceStateChanged(truth=None) if using := users[step.nodeid, step.resource]:
                 return make_broken_verdict(
                     "H1",

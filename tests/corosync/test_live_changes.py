@@ -1,0 +1,91 @@
+"""Maintenance mode and the live changes on booted machines with corosync and the package, while a client polls."""
+
+import json
+
+import pytest
+from tests.corosync.administered import (
+    COMMAND_S_MAX,
+    administered_machines,
+    build_package,
+    run_json,
+    run_refused,
+)
+from tests.corosync.booted import CONF, KEY, BootedMachine, eventually
+
+WEB_UNIT = "[Service]\nExecStart=/usr/bin/python3 -m http.server --directory /srv 8080\nStandardError=null\n"
+SERVICE = '<service name="web"><ip address="10.77.0.100/24"/><systemd name="web"/></service>'
+CLIENT = """
+import time, urllib.request
+with open("/run/polls", "w", buffering=1) as log:
+    while True:
+        try:
+            print(urllib.request.urlopen("http://10.77.0.100:8080/", timeout=60).status, file=log)
+        except OSError as error:
+            print(error, file=log)
+        time.sleep(0.1)
+"""
+
+
+def read_status(machine: BootedMachine) -> dict:
+    return json.loads(machine.must("standfast", "status", "--json"))
+
+
+@pytest.mark.timeout(1800)
+def test_live_changes_interrupt_no_service(tmp_path):
+    with administered_machines(build_package(tmp_path), 3) as (first, second, third):
+        for node in (first, second):
+            node.write("/etc/systemd/system/web.service", WEB_UNIT)
+            node.write(
+                "/etc/cluster/cluster.conf", CONF.format(services=SERVICE).replace('"3000"', '"15000"'), 0o640
+            )
+            node.write("/etc/cluster/authkey", KEY, 0o400)
+        third.write("/etc/systemd/system/web.service", WEB_UNIT)
+        second.must("sh", "-ec", "ip address add 10.77.0.100/24 dev eth0; systemctl start web")
+        eventually("the server listens", lambda: ":8080" in second.must("ss", "-ltn"))
+        third.must("systemd-run", "python3", "-c", CLIENT)
+        pid, polls = second.unit("web", "MainPID"), third.seen("/run/polls")
+        eventually("the client polls", polls.exists)
+
+        def assert_uninterrupted(step: str) -> None:
+            count = len(polls.read_text())
+            eventually("the client polls again", lambda: len(polls.read_text()) > count)
+            assert set(polls.read_text().splitlines()) == {"200"}, step
+            assert second.unit("web", "MainPID") == pid, step
+            status = read_status(first)
+            assert status["maintenance"] is None, step
+            assert [(one["state"], one["owner"]) for one in status["services"]] == [("started", "vapp2")], (
+                step
+            )
+            print(f"{step}: {count // 4} requests")
+
+        for node in (first, second):
+            node.must("standfast", "up", "--maintenance", timeout_s=COMMAND_S_MAX)
+        assert [one["kind"] for one in run_json(first, "maintenance off --yes")["differences"]] == ["started"]
+        assert_uninterrupted("taking over a running server")
+
+        corosync = first.unit("corosync", "MainPID")
+        run_json(first, "cluster rotate-key")
+        (key,) = {node.seen("/etc/cluster/authkey").read_bytes() for node in (first, second)}
+        assert key != KEY
+        run_json(first, "maintenance on")
+        second.must("systemctl", "stop", "corosync", timeout_s=COMMAND_S_MAX)
+        assert "vapp2 could not be probed" in run_refused(first, "maintenance off --yes")
+        second.must("standfast", "up", timeout_s=COMMAND_S_MAX)  # it can join only if vapp1 has switched keys
+        assert run_json(first, "maintenance off")["differences"] == []
+        assert first.unit("corosync", "MainPID") == corosync
+        assert_uninterrupted("rotating the key and restarting one stack")
+
+        second.must("systemctl", "mask", "--runtime", "corosync-qdevice")
+        assert "repeat this command" in run_refused(first, "quorum device add vapp3")
+        second.must("systemctl", "unmask", "--runtime", "corosync-qdevice")
+        assert run_json(first, "quorum device add vapp3")["changed"]
+        assert "client certificate verified" in third.must("corosync-qnetd-tool", "-lv")
+        assert not run_json(first, "quorum device add vapp3")["changed"]
+        assert_uninterrupted("adding a quorum device, after a failure")
+
+        for command, votes in (("quorum device remove", 2), ("node add vapp3", 3), ("node remove vapp3", 2)):
+            run_json(first, f"{command} --yes")
+            quorum = second.must("corosync-quorumtool", "-s")
+            assert f"Total votes:      {votes}" in quorum
+            assert ("2Node" in quorum) == (votes == 2)
+            assert_uninterrupted(command)
