@@ -137,6 +137,14 @@ groups:
           summary: "{{ $labels.service }} of cluster {{ $labels.cluster }} has been frozen for hours"
           description: "The service will not be recovered if it fails. After maintenance, run: clusvcadm -U {{ $labels.service }}."
 
+      - alert: StandfastLeftInMaintenance
+        expr: max by (cluster) (standfast_cluster_maintenance) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has been in maintenance mode for an hour"
+          description: "No service is recovered and no node is fenced. End it with: standfast maintenance off."
+
       - alert: StandfastServicesLeftLocked
         expr: max by (cluster) (standfast_cluster_locked) == 1
         for: 1h

@@ -1,16 +1,16 @@
-"""Maintenance mode and the live changes on booted machines with corosync and the package, while a client polls."""
+"""Maintenance mode and the live changes on booted machines with corosync, while a client polls."""
 
 import json
 
 import pytest
 from tests.corosync.administered import (
     COMMAND_S_MAX,
-    administered_machines,
-    build_package,
+    boot_with_ssh,
+    get_ssh_key,
     run_json,
     run_refused,
 )
-from tests.corosync.booted import CONF, KEY, BootedMachine, eventually
+from tests.corosync.booted import CONF, KEY, BootedMachine, eventually, some_machines
 
 WEB_UNIT = "[Service]\nExecStart=/usr/bin/python3 -m http.server --directory /srv 8080\nStandardError=null\n"
 SERVICE = '<service name="web"><ip address="10.77.0.100/24"/><systemd name="web"/></service>'
@@ -32,8 +32,12 @@ def read_status(machine: BootedMachine) -> dict:
 
 @pytest.mark.timeout(1800)
 def test_live_changes_interrupt_no_service(tmp_path):
-    with administered_machines(build_package(tmp_path), 3) as (first, second, third):
+    with some_machines(3) as (first, second, third):
+        for node in (first, second, third):
+            node.install_free()
+            boot_with_ssh(node, get_ssh_key(tmp_path / "key"))
         for node in (first, second):
+            node.must("mkdir", "-p", "/etc/cluster")
             node.write("/etc/systemd/system/web.service", WEB_UNIT)
             node.write(
                 "/etc/cluster/cluster.conf", CONF.format(services=SERVICE).replace('"3000"', '"15000"'), 0o640

@@ -94,6 +94,7 @@ FAULTS = {
     "a service flaps": ({f'standfast_service_interruptions{{{WEB},window="1h"}}': "3"}, 2, 0, ["ServiceFlaps"]),
     "a service is frozen": ({f"standfast_service_frozen{{{WEB}}}": "1"}, 2, 240, ["ServiceLeftFrozen"]),
     "services are locked": ({"standfast_cluster_locked{}": "1"}, 2, 60, ["ServicesLeftLocked"]),
+    "maintenance mode is on": ({"standfast_cluster_maintenance{}": "1"}, 2, 60, ["LeftInMaintenance"]),
     "a link is down": ({f'standfast_link_connected{{{LINK}"1"}}': "0"}, 2, 2, ["LinkDown"]),
     "both links are down": ({f'standfast_link_connected{{{LINK}"{n}"}}': "0" for n in "01"}, 2, 9, []),
     "the quorum device is down": ({"standfast_quorum_device_votes{}": "0"}, 1, 2, ["QuorumDeviceDown"]),

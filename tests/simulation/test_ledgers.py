@@ -25,6 +25,8 @@ OTHER_SEEDS = range(1, 3)  # of each other kind
 def worlds() -> list[World]:
     found = []
     for kind in ScenarioFamily:
+        if kind is ScenarioFamily.MAINTENANCE:  # outages go undetected there by design
+            continue
         for seed in SEEDS.get(kind, OTHER_SEEDS):
             world = World(generate_scenario(seed, kind))
             world.ledgers.is_kept = True

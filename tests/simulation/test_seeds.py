@@ -117,3 +117,10 @@ def test_service_that_is_removed_while_it_waits_for_a_handover_blocks_nothing() 
 
 def test_disable_outlasts_a_removal_that_is_lost_in_a_crash() -> None:
     assert run_seed(3376, ScenarioFamily.STRUCTURE).violations == ()
+
+
+def test_maintenance_seeds_break_no_rule() -> None:
+    results = [run_seed(seed, ScenarioFamily.MAINTENANCE) for seed in range(1, 25)]
+
+    assert [(result.seed, result.violations) for result in results if result.violations] == []
+    assert sum(result.counts.get("moves: by hand", 0) for result in results) > 0

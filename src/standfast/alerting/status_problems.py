@@ -12,7 +12,7 @@ from standfast.wire.boot_receipt import RAM_ONLY
 from standfast.wire.control import CloneStatus, NodeState, NodeStatus, ServiceStatus, Status
 from standfast.wire.fencing import FenceReport, Proof
 from standfast.wire.health import ADVISORY, Check, get_warning_subject
-from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.wire.maintenance import MAINTENANCE_NOTE, NOT_FENCED
 from standfast.wire.status_rows import list_notable_rows
 from standfast.wire.storage import DATA_KINDS, find_warning_item
 from standfast.wire.storage_overview import describe_locks
@@ -50,7 +50,7 @@ def select_worst_problems(found: Iterable[Problem]) -> tuple[Problem, ...]:
 def describe_node_state(node: NodeStatus, *, quorate: bool) -> str:
     """Return a short, human-readable name for a node's state."""
     if node.victim:
-        return "being fenced"
+        return "absent" if NOT_FENCED in node.note else "being fenced"
     if not node.online:
         return "leaving" if node.membership.state is NodeState.LEAVING else "down"
     if node.drained:

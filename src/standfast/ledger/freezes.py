@@ -51,3 +51,15 @@ def find_freezes(lines: Iterable[LedgerLine]) -> list[FreezePeriod]:
 def list_active_freezes(lines: Iterable[LedgerLine]) -> list[LedgerLine]:
     """Return the `service.frozen` lines that are still in effect after the ordered lines."""
     return [period.line for period in find_freezes(lines) if period.until_ms is None]
+
+
+def find_maintenance_periods(lines: Iterable[LedgerLine]) -> list[FreezePeriod]:
+    """Return the periods of maintenance mode, in which all services are as if frozen."""
+    periods: list[FreezePeriod] = []
+    for line in lines:
+        is_on = bool(periods) and periods[-1].until_ms is None
+        if line.event == "maintenance.on" and not is_on:
+            periods.append(FreezePeriod(line, line.at_ms))
+        elif is_on and line.event in ("maintenance.off", "service.starting"):  # a start shows a missed end
+            periods[-1] = FreezePeriod(periods[-1].line, periods[-1].from_ms, line.at_ms)
+    return periods

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from standfast.ledger.freezes import list_active_freezes
+from standfast.ledger.freezes import find_maintenance_periods, list_active_freezes
 from standfast.ledger.service_state import STATES
 from standfast.wire.ledger import LedgerLine, merge_log_lines, read_lines
 
@@ -15,9 +15,13 @@ def find_last_states(before: Sequence[LedgerLine], data: bytes, until_ms: int) -
     """Return the state-defining events among `before` and the events in `data` that are older than `until_ms`.
 
     For each service or node, that is its last start or online event, plus the first and last state change since. A
-    freeze that is still in effect is kept too.
+    freeze or maintenance that is still in effect is kept too.
     """
-    texts = (text for text in data.split(b"\n") if b'"service.' in text or b'"member.' in text)
+    texts = (
+        text
+        for text in data.split(b"\n")
+        if b'"service.' in text or b'"member.' in text or b'"maintenance.' in text
+    )
     older = (line for line in read_lines(b"\n".join(texts)) if line.at_ms < until_ms)
     kept: dict[str, tuple[LedgerLine, ...]] = {}
     ordered = merge_log_lines((*before, *older))
@@ -28,4 +32,7 @@ def find_last_states(before: Sequence[LedgerLine], data: bytes, until_ms: int) -
             kept[line.subject] = (line,)
         elif line.event in _STATE_CHANGE_EVENTS:
             kept[line.subject] = (*kept.get(line.subject, ())[:2], line)
-    return merge_log_lines(line for lines in (*kept.values(), list_active_freezes(ordered)) for line in lines)
+    maintenance = [one.line for one in find_maintenance_periods(ordered) if one.until_ms is None]
+    return merge_log_lines(
+        line for lines in (*kept.values(), list_active_freezes(ordered), maintenance) for line in lines
+    )

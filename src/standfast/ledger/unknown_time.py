@@ -14,12 +14,13 @@ from standfast.ledger.absences import (
     find_services_on_absent_node,
     index_running_events,
 )
-from standfast.ledger.freezes import find_freezes
+from standfast.ledger.freezes import find_freezes, find_maintenance_periods
 from standfast.ledger.service_state import Interruption
 from standfast.wire.ledger import LedgerLine
 
 UNSURE_MS = 300  # the precision of reported times
 FROZEN = "frozen, so not monitored"
+MAINTENANCE = "maintenance mode, so not monitored"
 UNDETECTED = "it may already have been down; the interruption was detected later"
 
 
@@ -66,6 +67,9 @@ def _list_candidate_periods(
     """Yield periods that may overlap, those with the most specific reason first."""
     for freeze in find_freezes(lines):
         yield UnknownPeriod(freeze.line.subject, freeze.from_ms, freeze.until_ms or until_ms, FROZEN)
+    for period in find_maintenance_periods(lines):
+        for service in _list_started_services(lines, period.from_ms):
+            yield UnknownPeriod(service, period.from_ms, period.until_ms or until_ms, MAINTENANCE)
     runs = index_running_events(lines)
     for absence in away:
         if absence.until_ms is None or absence.until_ms - absence.from_ms >= UNWATCHED_MS:
@@ -80,6 +84,12 @@ def _list_candidate_periods(
             UNDETECTED,
             precedes_outage=True,
         )
+
+
+def _list_started_services(lines: Sequence[LedgerLine], at_ms: int) -> list[str]:
+    events = ("service.started", "service.stopped", "service.disabled", "service.forgotten")
+    last = {line.subject: line.event for line in lines if line.event in events and line.at_ms <= at_ms}
+    return [service for service, event in last.items() if event == "service.started"]
 
 
 def _add_span_and_get_new_parts(

@@ -31,7 +31,7 @@ def check_key(paths: NodePaths) -> None:
     read_cluster(paths.cluster_conf)
     if Path(paths.prefix or "/", RECEIPT_PATH).exists():
         raise RefusedError(
-            "a diskless node gets its key from the boot server; replace it there, and reboot all nodes together",
+            "a diskless node gets its key from the boot server; replace the key manually, as running.md describes",
             code="step-failed",
         )
 

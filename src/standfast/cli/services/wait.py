@@ -14,6 +14,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import StandfastError, UnreachableError
 from standfast.wire.control import GetStatus, ServiceStatus, Status
+from standfast.wire.maintenance import MAINTENANCE_NOTE
 
 DEFAULT_TIMEOUT_S = 300
 QUIET_S = (
@@ -119,6 +120,8 @@ def print_wait_outcome(args: Invocation, outcome: WaitOutcome) -> None:
 
 def assess_status(status: Status, services: Collection[str] | None, *, needs_all_nodes: bool) -> WaitOutcome:
     """Return what is in progress and what is wrong in one status."""
+    if status.maintenance is not None and status.services is not None:
+        return WaitOutcome(settled=True, healthy=False, pending=(), problems=(MAINTENANCE_NOTE,), running={})
     pending, problems = list(_list_cluster_transitions(status, needs_all_nodes=needs_all_nodes)), []
     selected = _select_services(status, services)
     active = [one for one in status.services or () if _is_in_transition(one)]

@@ -51,6 +51,10 @@ def _describe_role_wait(record: ServiceRecord, state: ClusterState, context: Sch
 
 def explain_service_state(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> str:
     """Return why a service is in its current state. `context` and `occupied` must be derived from the same `state`."""
+    if state.maintenance is not None and (
+        record.state is ServiceState.STOPPED or record.owner in context.victims
+    ):
+        return "it is not managed during maintenance"
     if record.owner is not None and (wait := describe_handover_wait(record, state)):
         return f"it {wait}"
     if record.owner in context.victims and record.state is not ServiceState.FAILED:

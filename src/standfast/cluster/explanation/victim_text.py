@@ -6,6 +6,7 @@ from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import Victim
 from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import NodeId
+from standfast.wire.maintenance import NOT_FENCED
 
 SERVICES_MAX = 4  # more waiting services are counted instead of named
 
@@ -16,7 +17,7 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
     waits = _describe_waiting_services(state, victim.nodeid)
     why = f"{victim.reason}{waits}"
     if state.maintenance is not None:
-        return f"{name} is absent and may be running services; it is not fenced during maintenance; run on it: standfast up"
+        return f"{name} is absent and may be running services; {NOT_FENCED}; run on it: standfast up"
     if not is_decided:
         return f"{name} cannot be fenced until the cluster has quorum: {why}"
     cut = find_running_fence_request(state.fence.cuts, victim.nodeid, victim.incarnation)

@@ -4,6 +4,7 @@ from msgspec import Struct
 
 from standfast.conf.policy_model import Role
 from standfast.node.services.running_tree import RunningTree
+from standfast.node.services.trees import TreePhase
 from standfast.node.services.walker import ResourceTreeWalker, WalkContext
 from standfast.resources.agent_call import PROMOTED, UNPROMOTED, AgentOperation, is_wrong_role
 from standfast.resources.checks import build_probe_schedule
@@ -40,5 +41,7 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
     if not codes:
         return ProbeResult(is_running=tree.root is not None, is_promoted=tree.primary is not None)
     passed = [code in PROMOTED or code in UNPROMOTED for code in codes]
+    if tree.phase is TreePhase.CHANGING:  # a status check can pass after an interrupted start
+        passed.append(False)
     is_partial = not all(passed) and (any(passed) or None in codes or is_promoted)
     return ProbeResult(is_running=all(passed), is_partial=is_partial, is_promoted=is_promoted)
