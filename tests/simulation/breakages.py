@@ -36,6 +36,7 @@ class Breakage(Struct, frozen=True, kw_only=True):
     guarded: str = ""  # which other guard holds, where this alone shows nothing
     scenes: tuple[str, ...] = ()  # where to look first
     kind: ScenarioFamily = ScenarioFamily.ANY  # of the seeds that show it
+    rule: str = ""  # that must detect it; empty: any
     together: tuple[str, ...] = ()  # the breakages that this one consists of
 
 
@@ -49,6 +50,7 @@ def breakages() -> tuple[Breakage, ...]:
             guarded=b.guarded,
             scenes=b.scenes,
             kind=b.kind,
+            rule=b.rule,
             together=b.together,
             edits=(*b.edits, *(edit for name in b.together for edit in edits[name])),
         )

@@ -26,6 +26,7 @@ class Order(Struct, frozen=True, kw_only=True):
     scenes: tuple[str, ...] = ()  # only seeds that draw one of these; empty: any scene
     at_random: bool = False  # also the seeds that draw no scene
     kind: ScenarioFamily = ScenarioFamily.ANY
+    rule: str = ""  # only its violations count; empty: all
     shorten_s: float = 0  # how long a shorter schedule is looked for
 
 
@@ -45,7 +46,7 @@ def main() -> None:
 
 def _find(order: Order) -> Found:
     for scenario in order.scenarios:
-        violations = run_scenario(scenario).violations
+        violations = _list_violations(scenario, order)
         if violations:
             return Found(scenario=scenario, violations=violations)
     for seed in range(order.first, order.first + order.count):
@@ -53,18 +54,22 @@ def _find(order: Order) -> Found:
         scene = scenario.scene
         if not (order.at_random or (scene in order.scenes if order.scenes else scene)):
             continue
-        violations = run_scenario(scenario).violations
+        violations = _list_violations(scenario, order)
         if violations:
-            return _shortened(scenario, order.shorten_s, violations)
+            return _shortened(scenario, order, violations)
     return Found()
 
 
-def _shortened(scenario: Scenario, seconds: float, violations: tuple[str, ...]) -> Found:
-    if not seconds:
+def _list_violations(scenario: Scenario, order: Order) -> tuple[str, ...]:
+    return tuple(line for line in run_scenario(scenario).violations if line.startswith(order.rule))
+
+
+def _shortened(scenario: Scenario, order: Order, violations: tuple[str, ...]) -> Found:
+    if not order.shorten_s:
         return Found(scenario=scenario, violations=violations)
-    until = time.monotonic() + seconds
-    scenario = minimize_failing_scenario(scenario, lambda: time.monotonic() > until)
-    return Found(scenario=scenario, violations=run_scenario(scenario).violations)
+    until = time.monotonic() + order.shorten_s
+    scenario = minimize_failing_scenario(scenario, lambda: time.monotonic() > until, order.rule)
+    return Found(scenario=scenario, violations=_list_violations(scenario, order))
 
 
 if __name__ == "__main__":

@@ -74,7 +74,9 @@ def _try(
         others = [stack.enter_context(broken_tree(without(breakage, part, parts))) for part in parts]
         others.append(stack.enter_context(broken_tree(Breakage(name="the core as it is"))))
         variants = _vary_stored_schedule(breakage)
-        while (found := run_broken(tree, Order(tree=str(tree), scenarios=variants))).scenario is not None:
+        while (
+            found := run_broken(tree, Order(tree=str(tree), scenarios=variants, rule=breakage.rule))
+        ).scenario is not None:
             if not any(_run(other, found.scenario).violations for other in others):
                 return found
             variants = variants[variants.index(found.scenario) + 1 :]
@@ -84,7 +86,8 @@ def _try(
                 first=seeds.start,
                 count=len(seeds),
                 scenes=breakage.scenes,
-                at_random=at_random or breakage.kind is ScenarioFamily.STRUCTURE,
+                at_random=at_random or breakage.kind in (ScenarioFamily.STRUCTURE, ScenarioFamily.CLONES),
+                rule=breakage.rule,
                 kind=breakage.kind,
                 shorten_s=0 if parts else shorten_s,
             )

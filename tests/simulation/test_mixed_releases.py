@@ -11,14 +11,17 @@ from random import Random
 
 import pytest
 from tests.releases import ALL_RELEASES, COMMITS, CURRENT, extract_release, has_history
-from tests.simulation.mixed_releases import Cores, MixedWorld, StoryMachine, draw_mixed
+from tests.simulation.mixed_releases import Cores, Install, MixedWorld, StoryMachine, draw_mixed
 from tests.simulation.released_core import ReleasedCore
 
 from standfast.cluster import participant
 from standfast.cluster.participant_events import ManagerSwitched
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_world import state_of
+from standfast.simulation.chronicle import AgentCalled
+from standfast.simulation.fault import Crash, Fault, KillDaemon, PowerCut
 from standfast.simulation.run import ScenarioFamily, run_world
+from standfast.simulation.scenario import Scenario, Scheduled
 
 MIXTURES = [one for one in product(ALL_RELEASES, repeat=3) if CURRENT in one and len(set(one)) > 1]
 ORDERS = list(permutations((1, 2, 3)))
@@ -138,6 +141,28 @@ def test_no_seed_with_mixed_releases_breaks_a_rule(
         run_world(MixedWorld(*draw_mixed(seed, kind, earlier), cores)) for seed in range(first, first + SEEDS)
     ]
     assert [(r.seed, line) for r in results for line in r.violations if not line.startswith(exempt)] == []
+
+
+@pytest.mark.parametrize("old", COMMITS)
+@pytest.mark.parametrize(
+    "fault",
+    [Crash(1, 50), KillDaemon(1, 50), PowerCut((50, 5_000, 9_000))],
+    ids=["reboot", "restart", "cold-start"],
+)
+def test_earlier_release_cannot_join_a_cluster_with_clones(cores: Cores, old: int, fault: Fault) -> None:
+    schedule = (Scheduled(10_000, fault), Scheduled(40_000, Crash(1, 50)))
+    scenario = Scenario(
+        seed=old, nodes=3, services=4, structural=True, policy=4, schedule=schedule, faults_end_ms=41_000
+    )
+    world = MixedWorld(scenario, [Install(9_000, 1, old), Install(39_000, 1, CURRENT)], cores)
+
+    violations = run_world(world).violations
+
+    assert world.counts["roles: promote done"]
+    assert [line[:2] for line in violations] == (["N1"] if cores else [])  # the refusal
+    assert all("protocol" in line for line in violations)
+    calls = [step for step in world.chronicle if isinstance(step, AgentCalled) and step.nodeid == 1]
+    assert not cores or not [call for call in calls if call.starts and 10_000 < call.at_ms < 39_000]
 
 
 def switch_manager(cluster: Cluster, *nodeids: int, stopped: bool) -> None:

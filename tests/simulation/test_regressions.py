@@ -42,7 +42,7 @@ def test_schedule_still_shows_the_breakage(breakage: Breakage) -> None:
     scenario = regression_of(breakage).scenario
     scenarios = (scenario, *(replace(scenario, seed=seed) for seed in range(1, SEEDS)))
     with broken_tree(breakage) as tree:
-        found = run_broken(tree, Order(tree=str(tree), scenarios=scenarios))
+        found = run_broken(tree, Order(tree=str(tree), scenarios=scenarios, rule=breakage.rule))
 
     assert found.violations, f'renew it: python -m tests.simulation.prove --keep "{breakage.name}"'
 

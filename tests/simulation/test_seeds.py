@@ -23,6 +23,8 @@ ARBITER_SEEDS = 20
 DISKLESS_SEEDS = 20
 DISKLESS_TESTS = 4
 APART_SEEDS = 60
+CLONE_SEEDS = 4
+CLONE_TESTS = 3
 
 
 @pytest.mark.parametrize("first", range(1, SEEDS * TESTS, SEEDS))
@@ -95,6 +97,14 @@ def test_no_seed_with_structural_edits_breaks_a_rule(first: int) -> None:
     results = [run_seed(seed, ScenarioFamily.STRUCTURE) for seed in range(first, first + STRUCTURE_SEEDS)]
 
     assert {r.seed: r.violations for r in results if r.violations} == {}
+
+
+@pytest.mark.parametrize("first", range(1, CLONE_SEEDS * CLONE_TESTS, CLONE_SEEDS))
+def test_no_seed_with_clones_and_constraints_breaks_a_rule(first: int) -> None:
+    results = [run_seed(seed, ScenarioFamily.CLONES) for seed in range(first, first + CLONE_SEEDS)]
+
+    assert {r.seed: r.violations for r in results if r.violations} == {}
+    assert any(r.counts.get("roles: promote done") for r in results)
 
 
 @pytest.mark.parametrize("seed", [157, 337, 576, 727, 1233])

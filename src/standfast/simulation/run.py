@@ -273,9 +273,11 @@ def collect_final_states(world: World) -> tuple[FinalNodeState, ...]:
     )
 
 
-def minimize_failing_scenario(scenario: Scenario, is_enough: Callable[[], bool] = lambda: False) -> Scenario:
-    """Return the shortest schedule found that still breaks one of the same rules; stops looking when `is_enough`."""
-    rules = list_violated_rules(run_scenario(scenario).violations)
+def minimize_failing_scenario(
+    scenario: Scenario, is_enough: Callable[[], bool] = lambda: False, rule: str = ""
+) -> Scenario:
+    """Return the shortest schedule found that still breaks `rule` or one of the same rules; stop when `is_enough`."""
+    rules = {rule} if rule else list_violated_rules(run_scenario(scenario).violations)
 
     def shows(schedule: tuple[Scheduled, ...]) -> bool:
         return bool(

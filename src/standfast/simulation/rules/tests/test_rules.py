@@ -62,7 +62,7 @@ from standfast.simulation.rules.ownership import (
     check_one_owner,
 )
 from standfast.simulation.rules.quorate import check_evicted_node_is_idle, check_inquorate_node_stops
-from standfast.simulation.rules.rules import RULES, evaluate_rules
+from standfast.simulation.rules.rules import INSTANCE_RULES, RULES, evaluate_rules
 from standfast.simulation.rules.tests.histories import (
     A_HAS_IT,
     A_HAS_NOTHING,
@@ -398,7 +398,7 @@ def test_another_node_tries(history: tuple[Step, ...], judgement: RuleOutcome) -
 def test_every_rule_is_asked() -> None:
     assert [v.rule for v in evaluate_rules((THREE, RecoveryPeriodEnded(LATER)))] == [
         rule((THREE,)).rule for rule in RULES
-    ]
+    ] + [rule.name for rule in INSTANCE_RULES]
 
 
 def test_unknown_is_told_like_broken() -> None:
