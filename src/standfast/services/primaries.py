@@ -29,6 +29,7 @@ from standfast.services.proposal import (
 from standfast.services.record import Goal, ServiceRecord, ServiceState
 from standfast.services.requests import START_OPERATIONS
 from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.sorted_records import select_by_prefix
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
@@ -64,7 +65,7 @@ def decide_primary(
         case FinishOperation(state=ServiceState.STOPPED, code=Code.FAIL | Code.DEPEND) if (
             record.intent is not None
         ):
-            if obstacle.code is ReasonCode.PROMOTION_AWAITS_COPY:
+            if obstacle.code in (ReasonCode.PROMOTION_AWAITS_COPY, ReasonCode.PROMOTION_AWAITS_DEMOTION):
                 return None
             return replace(
                 proposal, retry_at_ms=context.now_ms + RETRY_PROMOTION_MS if record.intent.tried else None
@@ -91,7 +92,16 @@ def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -
                 return ReasonCode.PROMOTION_BLOCKED(service=copy.name)
             if nodeid not in reachable or copy.state not in (ServiceState.STARTED, ServiceState.STOPPING):
                 obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)
-    return obstacle
+    return obstacle or _find_surplus_primary(primary, context.placement)
+
+
+def _find_surplus_primary(primary: ServiceRecord, placement: PlacementContext) -> Reason:
+    """Return the reason to wait for a role that a lower `primaries` has removed but a copy may still hold."""
+    clone = get_configured_name(primary.name)
+    for other in select_by_prefix(placement.records, "primary"):
+        if other.removed and other.may_run_on and get_configured_name(other.name) == clone:
+            return ReasonCode.PROMOTION_AWAITS_DEMOTION(service=other.name)
+    return NO_REASON
 
 
 def _asks_for_promotion(request: ServiceRequest, record: ServiceRecord) -> bool:

@@ -196,6 +196,7 @@ LEGACY_TEXTS = {
     "LAST_LINK_OR_MOUNT": "it had told that a link or a mount had changed",
     "PROMOTION_AWAITS_FENCING": "no copy is promoted until {node} is fenced",
     "PROMOTION_AWAITS_COPY": "no copy is promoted until the copy on {node} is known to have started or stopped",
+    "PROMOTION_AWAITS_DEMOTION": "no copy is promoted until the surplus {service} is demoted",
     "PROMOTION_BLOCKED": "no copy is promoted while {service} cannot be stopped",
     "NOT_PROMOTABLE": "the copy on {node} cannot be promoted: {text}",
     "PRIMARY_CONFLICT": "{nodes} were both found as primary; compare their data, then run: {command}",
