@@ -27,7 +27,7 @@ ALL = ("node1", "node2", "node3")
 class Database:
     """A cluster with the clone `db`, and a virtual IP on its primary."""
 
-    def __init__(self, *scores, primaries=1, ordered=False, before=()):
+    def __init__(self, *scores, primaries=1, ordered=False, notify=True, before=()):
         self.story = ClusterStory()
         self.world = self.story.world
         self.run("nodes 1 2 3")
@@ -35,7 +35,7 @@ class Database:
         db = Service(
             name="service:db",
             element=ResourceElement(type="service", attributes=(("name", "db"),), children=(server,)),
-            clone=Clone(copies=3, primaries=primaries, notify=True, ordered=ordered),
+            clone=Clone(copies=3, primaries=primaries, notify=notify, ordered=ordered),
         )
         vip = Service(
             name="service:vip",
@@ -75,9 +75,13 @@ class Database:
         return self.run("settle")
 
     def change_server(self):
-        db, vip = self.world.cluster.rm.services
+        db, _ = self.world.cluster.rm.services
         server = replace(db.element.children[0], attributes=(("name", "pg"), ("port", "1")))
-        db = replace(db, element=replace(db.element, children=(server,)))
+        return self.reconfigure(element=replace(db.element, children=(server,)))
+
+    def reconfigure(self, **changes):
+        db, vip = self.world.cluster.rm.services
+        db = replace(db, **changes)
         cluster = replace(with_services(self.world.cluster, (db, vip)), config_version=2)
         self.world.open_requests["change"] = 1
         request = ConfigRequest(id="change", asked_by=1, document="version 2", cluster=cluster)
@@ -302,6 +306,16 @@ def test_several_primaries():
     assert db.locate() == [1, 2]
     db.run("dies 1")
     assert db.locate() == [2, 3]
+
+
+def test_promotion_waits_for_the_demotion_of_a_surplus_primary():
+    db = Database(10, 10, primaries=2, notify=False)
+    db.set_score(db.state.service("primary:db").owner, -1)
+    db.run("ask -d service:vip by=2", "agents by hand")
+    assert db.reconfigure(clone=Clone(copies=3, primaries=1, notify=False)) == "demote 1"
+    assert db.set_score(3, 100) == ""
+    assert "surplus primary2:db" in db.explain()
+    assert db.run("ended 1 primary2:db ok") == "promote 3"
 
 
 def test_barrier_survives_the_loss_of_the_coordinator():
