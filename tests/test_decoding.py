@@ -1,6 +1,8 @@
 """What others wrote is read in one place, and whatever it is, only one error comes of it."""
 
 import ast
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -62,3 +64,26 @@ def test_nobody_else_decodes() -> None:
     modules = (path for path in SOURCE.rglob("*.py") if "tests" not in path.parts)
     found = {str(path.relative_to(SOURCE)) for path in modules if decoding_calls(path)}
     assert found == set(OWN_READERS)
+
+
+FIRST_USE_IN_THREADS = """
+import sys, threading
+from concurrent.futures import ThreadPoolExecutor
+from msgspec import defstruct
+from standfast.decoding import from_json
+
+def decode(kind):
+    barrier.wait()
+    return from_json(b'{"last": 1}', kind, bytes_max=100).last
+
+sys.setswitchinterval(1e-6)
+barrier = threading.Barrier(4)
+with ThreadPoolExecutor(4) as pool:
+    for _ in range(20):
+        fields = [(f"f{n}", defstruct("Inner", [("x", "list[int]")]) | None, None) for n in range(50)]
+        assert list(pool.map(decode, [defstruct("Outer", [*fields, ("last", int, 0)])] * 4)) == [1] * 4
+"""
+
+
+def test_threads_can_decode_a_type_for_the_first_time_together() -> None:
+    assert subprocess.run((sys.executable, "-c", FIRST_USE_IN_THREADS), check=False).returncode == 0

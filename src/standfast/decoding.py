@@ -4,11 +4,15 @@ Besides its own errors, msgspec raises RecursionError beyond 1000 levels of nest
 and UnicodeDecodeError for invalid UTF-8. All become UnreadableError.
 """
 
+from _thread import allocate_lock
 from typing import TypeVar
 
 from msgspec import DecodeError, json, msgpack
 
 T = TypeVar("T")
+
+# msgspec caches a type's description before it is complete. Another thread that decodes with it crashes the process.
+_DECODER_LOCK = allocate_lock()
 
 
 class UnreadableError(DecodeError):
@@ -18,7 +22,10 @@ class UnreadableError(DecodeError):
 def from_json(data: bytes | str, kind: type[T] | json.Decoder[T], *, bytes_max: int) -> T:
     """Decode one JSON record. `kind` is its class, or a decoder for a union or a frequently used type."""
     text = data.encode(errors="replace") if isinstance(data, str) else data
-    return _decode_bounded(text, kind if isinstance(kind, json.Decoder) else json.Decoder(kind), bytes_max)
+    if not isinstance(kind, json.Decoder):
+        with _DECODER_LOCK:
+            kind = json.Decoder(kind)
+    return _decode_bounded(text, kind, bytes_max)
 
 
 def from_msgpack(data: bytes | memoryview, decoder: msgpack.Decoder[T], *, bytes_max: int) -> T:
