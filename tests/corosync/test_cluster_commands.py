@@ -31,7 +31,8 @@ name=$(basename "$0")
 case $1 in
 start) touch /run/$name.up ;;
 stop) [ -e /run/$name.up ] || exit 0; [ $name = db ] || sleep 1; rm /run/$name.up ;;
-*) exec test -e /run/$name.up ;;
+status) exec test -e /run/$name.up ;;
+*) exit 0 ;;
 esac
 echo "$(date +%s%N) $1 $name" >>/var/log/actions
 """
@@ -40,14 +41,14 @@ FIREWALL = "table inet test { chain input { type filter hook input priority 0; u
 
 def test_cluster_life_cycle(tmp_path: Path) -> None:
     package = build_package(tmp_path)
-    with administered_machines(package, 3) as machines:
+    with administered_machines(package, 4) as (*machines, vapp4):
         check_preflight(*machines)
         check_rollback(*machines)
         check_setup(*machines)
         check_full_stop(*machines)
         check_restore(*machines)
+        check_fourth_node(machines[0], vapp4, package)
         check_removal_and_addition(*machines)
-        check_replacement(machines[0], machines[2], package)
 
 
 def assert_unconfigured(*machines: BootedMachine) -> None:
@@ -99,7 +100,7 @@ def run_on_terminal(machine: BootedMachine, command: str, prompt: bytes, answer:
 
 
 def check_preflight(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine) -> None:
-    assert "vapp4: cannot run commands there" in run_refused(vapp1, f"{SETUP} vapp4")
+    assert "10.77.0.9: cannot run commands there" in run_refused(vapp1, f"{SETUP} 10.77.0.9")
     vapp3.write(CONF_PATH, CONF.format(services=""))
     assert 'vapp3: it belongs to another cluster, "booted"' in run_refused(vapp1, SETUP)
     vapp3.must("rm", CONF_PATH)
@@ -206,16 +207,27 @@ def check_removal_and_addition(vapp1: BootedMachine, vapp2: BootedMachine, vapp3
     assert take_actions(vapp1, vapp2, vapp3) == []
 
 
-def check_replacement(vapp1: BootedMachine, vapp3: BootedMachine, package: Path) -> None:
-    vapp3.erase_disk()
-    install_machine(vapp3, package)
-    vapp1.must("ip", "neighbour", "flush", "all")
+def check_fourth_node(vapp1: BootedMachine, vapp4: BootedMachine, package: Path) -> None:
+    vapp4.must("systemctl", "mask", "--now", "corosync")
+    assert 'vapp4: "standfast up" failed' in run_refused(vapp1, "node add vapp4 --fence person")
+    assert "vapp4" not in vapp1.must("cat", CONF_PATH)
+    assert_unconfigured(vapp4)
+    vapp4.must("systemctl", "unmask", "corosync")
+    change_once(vapp1, "node add vapp4 --fence person")
+
+    vapp4.erase_disk()
+    install_machine(vapp4, package)
     eventually(
-        "vapp3 awaits fencing", lambda: "fence_ack_manual vapp3" in vapp1.run("standfast", "status").stdout
+        "vapp4 awaits fencing", lambda: "fence_ack_manual vapp4" in vapp1.run("standfast", "status").stdout
     )
-    assert "it has not been fenced" in run_refused(vapp1, "node replace vapp3")
-    assert_unconfigured(vapp3)
-    vapp1.must(*AS_ADMIN, "sh", "-c", "echo absolutely | sudo fence_ack_manual vapp3")
-    change_once(vapp1, "node replace vapp3")
-    vapp1.must("standfast", "move", "app", "vapp3")
-    assert take_actions(vapp3) == ["start app"]
+    assert "it has not been fenced" in run_refused(vapp1, "node replace vapp4")
+    assert_unconfigured(vapp4)
+    vapp1.must(*AS_ADMIN, "sh", "-c", "echo absolutely | sudo fence_ack_manual vapp4")
+    change_once(vapp1, "node replace vapp4")
+    vapp1.must("standfast", "move", "app", "vapp4")
+    assert take_actions(vapp4) == ["start app"]
+
+    assert "interrupts service:app" in run_refused(vapp1, "node remove vapp4")
+    change_once(vapp1, "node remove vapp4 --yes")
+    assert take_actions(vapp4) == ["stop app"]
+    assert_unconfigured(vapp4)

@@ -17,7 +17,7 @@ _EVENT_TEMPLATES = {
     "member.away": "the daemon of {subject} is down, but the node is reachable",
     "node.manager-started": "rgmanager was started on {subject}",
     "node.manager-stopped": "rgmanager is stopped on {subject}: it runs no services",
-    "cluster.halting": "all nodes were asked to stop for a new configuration",
+    "cluster.halting": "all nodes were asked to stop",
     "node.drained": "{subject} was drained: its services move to other nodes",
     "node.undrained": "{subject} is no longer drained",
     "fence.awaited": "{subject} has to be fenced: {text}",

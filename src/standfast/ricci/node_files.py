@@ -85,9 +85,8 @@ def install_files(paths: NodePaths, step: node_steps.InstallFiles) -> bool:
         _write_site_files(paths, files.site_files)
         if not has_conf and not step.overwrite:
             _archive_state(paths)
-        if files.decisions and not paths.store.exists():
-            paths.state_dir.mkdir(parents=True, exist_ok=True)
-            replace_file_durably(paths.store, files.decisions)
+        if not paths.store.exists() or key not in (b"", files.key):
+            _replace_decisions(paths, files.decisions)
         if has_conf:
             _overwrite_conf_and_key(paths, files, cluster)
         else:
@@ -104,11 +103,17 @@ def revert_files(paths: NodePaths, step: node_steps.RevertFiles) -> bool:
     if conf != previous.conf and compute_key_digest(key) != step.key_digest:
         return False
     if not previous.conf:
-        remove_files(paths)
+        if previous.decisions:  # the state is older than the installation
+            remove_cluster_files(paths)
+            _set_start_at_boot(paths, enabled=False)
+        else:
+            remove_files(paths)
         if previous.key and read_conf_and_key(paths)[2] != previous.key:
             replace_file_durably(find_key_path(paths, None), previous.key, mode=0o400)
     elif (conf, key) != (previous.conf, previous.key):
         with _exclude_daemon(paths):
+            if previous.key not in (b"", key):
+                _replace_decisions(paths, previous.decisions)
             _overwrite_conf_and_key(paths, previous, load("cluster.conf", previous.conf.encode()).cluster)
     for path in set(step.paths) - {file.path for file in previous.site_files}:
         remove_file(Path(f"{paths.prefix}/{path}"))
@@ -147,6 +152,15 @@ def _overwrite_conf_and_key(paths: NodePaths, files: NodeFiles, cluster: Cluster
     version = cluster.config_version if cluster else 0
     if error := write_config(paths.cluster_conf, files.conf, version, os.uname().nodename):
         raise RefusedError(error, code="conf-not-written")
+
+
+def _replace_decisions(paths: NodePaths, decisions: bytes) -> None:
+    remove_file(paths.decisions)
+    if decisions:
+        paths.state_dir.mkdir(parents=True, exist_ok=True)
+        replace_file_durably(paths.store, decisions)
+    else:
+        remove_file(paths.store)
 
 
 def _archive_state(paths: NodePaths) -> None:

@@ -95,7 +95,7 @@ def run_operation(args: Invocation, work: Callable[[Operation], str]) -> int:
         with operation.access:
             summary = work(operation)
         if not result.changed:
-            summary = f"{summary} (unchanged)"
+            summary = f"{summary}\nNothing was changed"
         operation.report("Dry run: nothing was changed" if args.dry_run and result.changed else summary)
     except (StandfastError, KeyboardInterrupt) as error:
         if isinstance(error, StandfastError):

@@ -142,7 +142,7 @@ def _describe_cluster_proposal(
         case cluster_proposal.FinishDistribution(version=version):
             return f"version {version} of the configuration has reached the disks"
         case cluster_proposal.BeginHalt():
-            return "stop the cluster for a new configuration"
+            return "stop the whole cluster"
         case cluster_proposal.SetExpected(votes=votes):
             return f"{votes} votes are expected"
         case cluster_proposal.AcceptFencing():

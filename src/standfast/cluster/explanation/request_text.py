@@ -60,7 +60,7 @@ def describe_request(request: OperatorRequest, state: ClusterState) -> str:
             how = ", with which its node started" if brought else ""
             return f"use version {cluster.config_version} of cluster.conf{how}"
         case HaltRequest(cluster=cluster):
-            return f"stop the cluster, and start it with version {cluster.config_version} of cluster.conf"
+            return f"stop the cluster; its next start uses version {cluster.config_version} of cluster.conf"
         case LeaveRequest(remove=remove):
             return f"let {name} leave{' permanently' if remove else ''}"
         case OverrideRequest():

@@ -80,6 +80,15 @@ def test_overwritten_files_are_reverted(tmp_path: Path) -> None:
     assert run_step(tmp_path, steps.ExportFiles()).files == OTHER
 
 
+@pytest.mark.parametrize(
+    ("key", "expected"), [(FILES.key, b"own"), (OTHER.key, b"saved")], ids=["same", "new"]
+)
+def test_decisions_are_restored_if_the_key_differs(tmp_path: Path, key: bytes, expected: bytes) -> None:
+    run_step(tmp_path, steps.InstallFiles(replace(OTHER, key=key, decisions=b"own")))
+    run_step(tmp_path, steps.InstallFiles(replace(FILES, decisions=b"saved"), overwrite=True))
+    assert (tmp_path / "var/lib/standfast/store.json").read_bytes() == expected
+
+
 def test_backup_is_private_and_does_not_claim_that_nodes_are_off(tmp_path: Path) -> None:
     records = [
         StoredRecord(ABSENT, "b", permanent=YES),
