@@ -12,8 +12,9 @@ from standfast.conf.instances import get_configured_name, is_primary, make_copy_
 from standfast.conf.model import Cluster
 from standfast.conf.policy_model import Clone
 from standfast.ids import NodeId, ServiceName
+from standfast.services.clone_plan import CloneAction
 from standfast.services.identity_cache import cache_by_identity
-from standfast.services.notify_barrier import CloneSnapshot, NotifyBarrier, advance_barrier
+from standfast.services.notify_barrier import CloneSnapshot, NotifyBarrier, advance_barrier, get_due_action
 from standfast.services.operator_advice import format_clusvcadm_command
 from standfast.services.proposal import Stop
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
@@ -113,6 +114,23 @@ def disable_conflicting_primaries(
 def find_copy(state: ClusterState, instance: ServiceName, nodeid: NodeId) -> ServiceRecord | None:
     """Return the record of the copy that an instance's clone has on a node."""
     return state.service(make_copy_name(get_configured_name(instance), state.name_of(nodeid)))
+
+
+def is_check_suspended(state: ClusterState | None, instance: ServiceName) -> bool:
+    """Return True for a copy whose demotion is being announced, and for a secondary that is about to stop.
+
+    Agents give up the role in the pre-demote notification, and enter their node in an election in `monitor`.
+    """
+    copy = None if state is None else state.service(instance)
+    if state is None or copy is None or copy.pinned_to is None:
+        return False
+    primaries = _list_primaries(state, get_configured_name(instance))
+    primary = next((record for record in primaries if record.owner == copy.pinned_to), None)
+    if primary is None:
+        return bool(primaries) and get_due_action(copy) is CloneAction.STOP
+    barrier = find_barrier(state, instance)
+    is_announced = barrier is not None and (primary.name, primary.generation) in barrier.steps
+    return is_announced and get_due_action(primary) is CloneAction.DEMOTE
 
 
 def _demote_failed_copies(state: ClusterState, clone: ServiceName) -> ClusterState:

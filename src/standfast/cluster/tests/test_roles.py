@@ -9,6 +9,7 @@ from standfast.cluster.explanation.service_reason import explain_service_state
 from standfast.cluster.fence_race_history import has_fence_priority
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.participant_events import AttributeSubmitted, NotifyEnded, RequestSubmitted
+from standfast.cluster.roles.role_state import is_check_suspended
 from standfast.cluster.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ConfigRequest, DrainRequest
 from standfast.cluster.tests.cluster_story import ClusterStory
@@ -260,6 +261,26 @@ def test_vacating_a_node_switches_over(command):
     assert db.run(command).startswith("pre-demote 123, demote 1, post-demote 123, pre-stop 123, stop 1")
     assert db.plans["pre-demote"].promote == ("node3",)
     assert db.locate() == db.locate("service:vip") == [3]
+
+
+@pytest.mark.parametrize(
+    ("command", "stops"), [("drain 1 by=2", True), ("leave 1", True), ("ask -d primary:db by=2", False)]
+)
+def test_copy_is_not_checked_between_the_announced_demotion_and_its_stop(command, stops):
+    db = Database(100)
+
+    def list_suspended():
+        return [node for node in ALL if is_check_suspended(db.state, f"copy:db@{node}")]
+
+    db.run("agents by hand", command)
+    assert list_suspended() == []  # it still serves the virtual IP
+    db.world.agents.slow_notify.add(3)
+    assert db.run("ended 1 service:vip ok") == "pre-demote 123"
+    assert list_suspended() == ["node1"]
+    db.finish_notification(3)
+    db.world.agents.slow_notify.add(3)
+    assert db.run("ended 1 primary:db ok") == "post-demote 123"
+    assert list_suspended() == ["node1"] * stops
 
 
 def test_undrain_does_not_fail_back():

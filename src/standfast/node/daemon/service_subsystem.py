@@ -18,6 +18,7 @@ from standfast.cluster.participant_effects import (
     TakeInventory,
 )
 from standfast.cluster.participant_events import Event
+from standfast.cluster.roles.role_state import is_check_suspended
 from standfast.cluster.start_permission import may_start_resources
 from standfast.node.agents.discovery import AgentDiscovery
 from standfast.node.agents.executor import AgentExecutorProtocol
@@ -85,6 +86,7 @@ class ServiceSubsystem:
             dispatch=dispatch,
             note=note,
             is_frozen=lambda service: is_service_frozen(get_participant(), service),
+            is_check_suspended=lambda service: is_check_suspended(get_participant().session.state, service),
         )
         self.links = LinkWatch(
             lambda gone: self.service_manager.check_now(lambda node: is_affected_by_link_change(gone, node))

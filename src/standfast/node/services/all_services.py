@@ -55,10 +55,12 @@ class LocalServiceManager:
         dispatch: Callable[[Event], None],
         note: RecordEventCallback,
         is_frozen: Callable[[ServiceName], bool],
+        is_check_suspended: Callable[[ServiceName], bool] = lambda _: False,
     ) -> None:
         """`boot_marker` is the file that records the initialization done during this boot.
 
         `prefix` is the node's path prefix, and `is_frozen` returns whether a service is frozen.
+        `is_check_suspended` returns whether a change of its clone holds back its status checks.
         """
         self.tasks = tasks
         self.walker = walker
@@ -73,6 +75,7 @@ class LocalServiceManager:
         self.round_ms = 10_000
         self.names: Mapping[NodeId, str] = {}  # of current and former nodes
         self._is_frozen = is_frozen
+        self._is_check_suspended = is_check_suspended
         self._rounds_max: int | None = None
         self._is_suspended = False
         self._runners: dict[ServiceName, ServiceRunner] = {}
@@ -131,8 +134,8 @@ class LocalServiceManager:
         return (CopyRunner if is_copy(service) else ServiceRunner)(service, self, stored)
 
     def may_check(self, service: ServiceName) -> bool:
-        """Return True if a round of status checks may begin: the service is not frozen, and status_child_max allows it."""
-        if self._is_suspended or self._is_frozen(service):
+        """Return True if a round of status checks may begin: nothing suspends them, and status_child_max allows it."""
+        if self._is_suspended or self._is_frozen(service) or self._is_check_suspended(service):
             return False
         limit = self._rounds_max
         return limit is None or sum(runner.is_checking for runner in self._runners.values()) < limit
