@@ -67,9 +67,9 @@ class Database:
         """Wait until the start of a node's copy has failed, and the cluster has given up."""
         log, cluster = self.cluster.lab.place.log(node), self.cluster
         cluster.wait_for(lambda: "start on ocf.heartbeat" in log.read_text(), "a failed start")
-        idle = {(f"copy:db@{node}", state) for state in ("stopped", "failed")}
+        idle = (f"copy:db@{node}", "stopped")
         cluster.wait_for(
-            lambda: idle & {(one.name, one.state) for one in cluster.list_services()}, "the stop"
+            lambda: idle in {(one.name, one.state) for one in cluster.list_services()}, "the stop"
         )
 
     def wait_for_candidate(self, primary: str) -> str:
@@ -154,8 +154,9 @@ def test_node_loss_and_rebuild(agent: str, request: pytest.FixtureRequest) -> No
     database.start(lost)  # with its old data, which the agent rejects
     database.wait_until_rejected(lost)
     database.verify(primary, without=lost)
+    cluster.run(lost, f"clusvcadm -d copy:db@{lost}")
     database.copy_data(lost, primary)
-    cluster.run(lost, UNLOCK, f"clusvcadm -d copy:db@{lost}", f"clusvcadm -e copy:db@{lost}")
+    cluster.run(lost, UNLOCK, f"clusvcadm -e copy:db@{lost}")
     database.verify(primary)
 
 
@@ -177,9 +178,13 @@ def test_paf_primary_survives_a_daemon_restart(paf: Database) -> None:
 def test_paf_after_a_power_failure(paf: Database) -> None:
     paf.wait_for_candidate("node1")
     paf.cluster.power_cycle()
-    for node in paf.cluster.nodes:
-        paf.cluster.run(node, BOOT, "pg_ctlcluster 15 main start", "pg_ctlcluster 15 main stop")
     paf.start()
+    for node in paf.cluster.nodes:
+        paf.wait_until_rejected(node)
+    paf.cluster.run("node1", "clusvcadm -d db")
+    for node in paf.cluster.nodes:
+        paf.cluster.run(node, "pg_ctlcluster 15 main start", "pg_ctlcluster 15 main stop")
+    paf.cluster.run("node1", "clusvcadm -e db")
     paf.verify("node1")
 
 

@@ -16,15 +16,17 @@ from standfast.node.services.runner_context import RunnerContext
 from standfast.node.services.status_monitor import ROUND_GRACE_S
 from standfast.node.services.trees import LoadTree, StoredTree, TreePhase
 from standfast.node.services.walker import WalkResult
-from standfast.resources.agent_call import FAILED_PROMOTED, PROMOTED, AgentOperation
+from standfast.resources.agent_call import FAILED_PROMOTED, PROMOTED, STILL_HERE, UNPROMOTED, AgentOperation
 from standfast.resources.identity import Identifier
-from standfast.resources.resource import ResourceNode
+from standfast.resources.resource import ResourceKey, ResourceNode
 from standfast.resources.roles import begin_clone_walk, list_promotable
-from standfast.resources.walk import Walk, WalkKind, WalkTransition
+from standfast.resources.walk import Walk, WalkKind, WalkTransition, make_step
 from standfast.services.clone_plan import CloneAction, ClonePlan
 from standfast.services.tasks import NotifyCopy
 
 CHECK_GRACE_S = 20.0  # how long a promotion or notification waits for a round of status checks
+
+_StopFailures = dict[ResourceKey, tuple[int, int]]  # the exit codes of a stop and of the probe after it
 
 
 class CopyRunner(ServiceRunner):
@@ -39,6 +41,8 @@ class CopyRunner(ServiceRunner):
         self._is_role_known = False  # otherwise a probe precedes the next stop
         self._was_seen_promoted = False  # by a probe, and neither demoted nor stopped since
         self._has_demote_failed = False  # the next stop does not try again
+        self._initial_failures: _StopFailures = {}  # of the initial stop, until a start or stop succeeds
+        self._is_initializing = False
 
     async def promote(
         self, primary: ServiceName, plan: ClonePlan | None, cancel: asyncio.Future[None]
@@ -120,9 +124,13 @@ class CopyRunner(ServiceRunner):
     async def run_initial_stop(self) -> tuple[bool | None, str]:
         """Demote and stop a copy that no daemon has started during this boot."""
         async with self._lock:
+            self._is_initializing = True
             runs, text = await super().run_initial_stop()
+            self._is_initializing = False
             if runs is None:
                 self._clear_role()
+            else:
+                self._initial_failures = {}
             return runs, text
 
     async def walk(
@@ -157,6 +165,7 @@ class CopyRunner(ServiceRunner):
     async def _start_resources(self, root: ResourceNode, stepped: WalkTransition) -> tuple[bool, str]:
         ok, text = await super()._start_resources(root, stepped)
         if ok:
+            self._initial_failures = {}
             self._check_unless_notified(self._plan)
         return ok, text
 
@@ -193,13 +202,48 @@ class CopyRunner(ServiceRunner):
         lost = self.tree.primary if self.tree.role is Role.PRIMARY else None
         if not self._has_demote_failed and (self.tree.primary or await self._probe_promoted(root, cancel)):
             await self._demote_resources(root, self._plan, cancel)
-        walked = await super().walk(root, stop, cancel)
+        walked = await self._tolerate_initial_failures(root, await super().walk(root, stop, cancel), cancel)
         self._has_demote_failed = False
         if walked.ok and _count_promotable_stops(root, stop[0]) == len(list_promotable(root)):
             self._clear_role()
         if lost is not None:
             self._context.dispatch(CheckFailed(lost, "it was demoted because its resource had to stop"))
         return walked
+
+    async def _tolerate_initial_failures(
+        self, root: ResourceNode, stopped: WalkResult, cancel: asyncio.Future[None]
+    ) -> WalkResult:
+        """Accept a stop that fails exactly as the initial stop did, if the copy has not started since.
+
+        Some agents cannot stop a server that has crashed. Fencing would reboot its node into the same state forever.
+        """
+        if stopped.ok:
+            self._initial_failures = {}
+        elif self._is_initializing:
+            self._initial_failures = await self._probe_stop_failures(root, stopped, cancel)
+        elif self._initial_failures and self._initial_failures == await self._probe_stop_failures(
+            root, stopped, cancel
+        ):
+            warning = f"{stopped.text}; the copy has not started since boot, so it counts as stopped"
+            return WalkResult(walk=stopped.walk, ok=True, warnings=(warning,))
+        return stopped
+
+    async def _probe_stop_failures(
+        self, root: ResourceNode, stopped: WalkResult, cancel: asyncio.Future[None]
+    ) -> _StopFailures:
+        """Return the exit codes of the failed resources, or nothing if one runs, hangs or is not promotable."""
+        context = structs.replace(self._make_walk_context(root, cancel), is_search=True)
+        probes = {node.key: make_step(node, AgentOperation.STATUS) for node in list_promotable(root)}
+        found = {}
+        for failure in stopped.failures:
+            if failure.key not in probes or failure.exit_code is None or failure.exit_code == STILL_HERE:
+                return {}
+            outcome = await self._context.walker.query(context, probes[failure.key].call)
+            code = None if outcome is None or outcome.timed_out else outcome.exit_code
+            if code is None or code in PROMOTED | UNPROMOTED:
+                return {}
+            found[failure.key] = (failure.exit_code, code)
+        return found
 
     async def _demote_resources(
         self, root: ResourceNode, plan: ClonePlan | None, cancel: asyncio.Future[None]

@@ -223,6 +223,30 @@ def test_primary_that_cannot_be_stopped_blocks_every_primary_role(run_daemon, tm
     run_daemon(scenario)
 
 
+@pytest.mark.parametrize(
+    ("at_boot", "start", "later", "is_stopped"),
+    [
+        (9, 1, 9, True),
+        (1, 1, 1, True),
+        (9, 1, 8, False),
+        (1, 1, 9, False),
+        (9, 0, 9, False),
+        (0, 1, 0, False),
+    ],
+)
+def test_stop_may_fail_as_it_did_at_boot_until_the_copy_starts(
+    run_daemon, tmp_path, *, at_boot, start, later, is_stopped
+):
+    async def scenario(node):
+        await node.run(COPY, "start")
+        node.write("monitor.exit", later)
+        assert (await node.run(COPY, "stop")).ok == is_stopped
+
+    for action, code in {"monitor": at_boot, "start": start, "demote": 1, "stop": 1}.items():
+        (tmp_path / f"r.{action}.exit").write_text(str(code))
+    run_daemon(scenario)
+
+
 def test_notification_describes_the_change_and_yields_to_a_stop(run_daemon):
     async def scenario(node):
         await node.start(COPY)
