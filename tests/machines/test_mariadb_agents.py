@@ -1,0 +1,167 @@
+"""The examples of docs/mariadb.md, with the unmodified `mariadb` and `galera` OCF agents and real servers."""
+
+import itertools
+import re
+import shlex
+import textwrap
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
+
+PAGE = Path(__file__).parents[2] / "docs/mariadb.md"
+VIRTUAL_IP = "10.1.4.150"
+NODES = {"node1", "node2", "node3"}
+SMALL_FILES = "innodb_log_file_size = 8M\nwsrep_provider_options = gcache.size=8M\n"
+APPLICATION = """CREATE DATABASE app;
+CREATE TABLE app.entries (id INT PRIMARY KEY);
+CREATE USER app IDENTIFIED BY 'app';
+GRANT SELECT, INSERT ON app.* TO app;
+"""
+
+pytestmark = MARKS
+
+
+class Client:
+    """An application that inserts rows through the virtual IP, and remembers which were acknowledged."""
+
+    def __init__(self, cluster: OcfCluster) -> None:
+        self.cluster = cluster
+        self._ids = map(str, itertools.count())
+        self._acknowledged: set[str] = set()
+
+    def query(self, host: str, statement: str) -> str:
+        """Return the result of a statement, or "" if it fails."""
+        command = f"timeout 20 mariadb --connect-timeout=3 -h {host} -uapp -papp -Ne '{statement}' app"
+        return self.cluster.try_run("core", command) or ""
+
+    def insert_row(self) -> str:
+        """Return the node that has acknowledged a new row, or "" if none has."""
+        row = next(self._ids)
+        if node := self.query(VIRTUAL_IP, f"INSERT INTO entries VALUES ({row}); SELECT @@hostname"):
+            self._acknowledged.add(row)
+        return node
+
+    def write_and_verify(self, nodes: set[str]) -> str:
+        """Insert a row, wait until all `nodes` have every acknowledged row, and return the node that took it."""
+        self.cluster.wait_for(lambda: self.cluster.find_copies("db") == nodes, "the copies")
+        writer = self.cluster.wait_for(self.insert_row, "a write")
+        rows = self._acknowledged.copy()
+        for node in nodes:
+            self.cluster.wait_for(
+                lambda n=node: rows.issubset(self.query(n, "SELECT id FROM entries").split()),
+                f"all acknowledged rows on {node}",
+            )
+        return writer
+
+
+@contextmanager
+def open_example(heading: str) -> Iterator[OcfCluster]:
+    """Start the cluster that a section of the page describes."""
+    section = PAGE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    blocks = {kind: textwrap.dedent(text) for kind, text in re.findall(r"(?s)```(\w+)\n(.*?)```", section)}
+    with open_ocf_cluster(blocks["xml"]) as cluster:
+        setup = cluster.directory / "setup.sql"
+        setup.write_text(f"{APPLICATION}{blocks.get('sql', '')}SHUTDOWN;\n")
+        for number, node in enumerate(cluster.nodes, 1):
+            settings = re.sub(r"(?m)^(server_id.*|wsrep_node_address.*)1$", rf"\g<1>{number}", blocks["ini"])
+            cluster.run(
+                node,
+                "rm -rf /var/lib/mysql/*",
+                "install -d -o mysql /run/mysqld",
+                "mariadb-install-db --user=mysql --skip-test-db --innodb-log-file-size=8M",
+                "mariadbd --user=mysql --innodb-log-file-size=8M &",
+                "until mariadb-admin ping; do sleep 0.3; done",
+                f"mariadb < {setup}",
+                "wait",
+                f"echo {shlex.quote(settings + SMALL_FILES)} > /etc/mysql/mariadb.conf.d/70-cluster.cnf",
+            )
+        cluster.start()
+        yield cluster
+
+
+def cold_start(cluster: OcfCluster, *, late: str) -> None:
+    """Cut the power of all nodes, and check that the agent elects no primary until the `late` node has started."""
+    early = NODES - {late}
+    cluster.power_cycle()
+    cluster.start(*early)
+    cluster.wait_for(lambda: cluster.find_copies("db") == early, f"copies after the fencing of {late}")
+    attributes = cluster.run(min(early), "standfast attribute list")  # `start` has attempted an election
+    assert "sql-" in attributes
+    assert "master-sql" not in attributes
+    cluster.start(late)
+
+
+def test_mariadb_keeps_its_data_through_switchover_node_loss_and_cold_start() -> None:
+    with open_example("One primary with replicas") as cluster:
+        client = Client(cluster)
+        first = client.write_and_verify(NODES)
+
+        assert "score" in cluster.run(first, "! standfast move db 2>&1")
+        assert client.write_and_verify(NODES) == first
+        cluster.run(first, f"standfast drain {first}")
+        second = client.write_and_verify(NODES - {first})
+        cluster.run(first, f"standfast undrain {first}")
+        assert client.write_and_verify(NODES) == second
+
+        cluster.crash(second)
+        third = client.write_and_verify(NODES - {second})
+        cluster.start(second)
+        assert client.write_and_verify(NODES) == third
+
+        # node1 wins a tie in the election, so it is the one to leave with outdated data.
+        cluster.crash("node1")
+        client.write_and_verify(NODES - {"node1"})
+        cold_start(cluster, late="node2")
+        last = client.write_and_verify(NODES)
+        assert last != "node1"
+        assert {node for node in NODES if client.query(node, "SELECT @@read_only") == "0"} == {last}
+
+
+def test_galera_keeps_its_data_through_switchover_node_loss_and_cold_start() -> None:
+    with open_example("Galera") as cluster:
+        client = Client(cluster)
+
+        def verify(nodes: set[str]) -> str:
+            cluster.wait_for(lambda: cluster.find_primaries("db") == nodes, f"primaries on {nodes}")
+            return client.write_and_verify(nodes)
+
+        first = verify(NODES)
+
+        cluster.run(first, f"standfast drain {first}")
+        verify(NODES - {first})
+        cluster.run(first, f"standfast undrain {first}")
+        verify(NODES)
+
+        # node3 wins a tie in the election, so it is the one to leave with outdated data.
+        cluster.run(first, "standfast move vip node3")
+        assert verify(NODES) == "node3"
+        cluster.crash("node3")
+        verify(NODES - {"node3"})
+
+        cold_start(cluster, late="node2")
+        verify(NODES)
+
+
+@pytest.mark.parametrize(
+    ("heading", "primaries"), [("One primary with replicas", 1), ("Galera", 3)], ids=["replicas", "galera"]
+)
+def test_server_crash_and_clean_shutdown(heading: str, primaries: int) -> None:
+    with open_example(heading) as cluster:
+        client = Client(cluster)
+
+        def verify() -> str:
+            cluster.wait_for(lambda: len(cluster.find_primaries("db")) == primaries, "the primaries")
+            return client.write_and_verify(NODES)
+
+        node = verify()
+        cluster.run(node, "kill -KILL $(cat /run/mysqld/mysqld.pid)")
+        cluster.wait_for(lambda: node not in cluster.find_primaries("db"), "the failure")
+        verify()
+
+        cluster.run(node, "clusvcadm -d db")
+        assert not any(client.query(one, "SELECT 1") for one in NODES)
+        cluster.run(node, "clusvcadm -e db")
+        verify()
