@@ -17,7 +17,7 @@ from standfast.lab import channel
 from standfast.lab.layout import LabLayout, LabPaths
 from standfast.lab.supervisor import FAILED, PROGRESS, READY, RELEASE
 
-REMOVE_S_MAX = 30.0  # shutdown timeout
+REMOVE_S_MAX = 180.0  # shutdown timeout; includes deleting the private disks of the nodes
 _POLL_S = 0.005
 _LOG_LINES_SHOWN = 5
 
