@@ -44,6 +44,7 @@ from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.replication.releases import (
     CONTENT_SINCE,
     EXCLUSION_SINCE,
+    FULL_STOP_SINCE,
     HEALTH_SINCE,
     LOCKS_SINCE,
     MANAGER_SINCE,
@@ -71,7 +72,7 @@ from standfast.services.instance_index import (
 )
 from standfast.services.placement import get_placement_order
 from standfast.services.proposal import PartiallyStopped, ServiceFact
-from standfast.services.record import ServiceRecord, get_migration_target
+from standfast.services.record import ServiceRecord, ServiceState, get_migration_target
 from standfast.services.tasks import (
     ChangeService,
     InitializeService,
@@ -284,7 +285,26 @@ def _is_leaving(state: ClusterState | None, me: Identity) -> bool:
 
 def _may_leave_without_waiting(state: ClusterState | None, me: Identity, allowed: Permission) -> bool:
     """Return True if this node need not wait for others. The node on which a full stop was requested leaves last."""
-    return state is None or state.halt is None or state.halt.asked_by != me.nodeid or allowed.is_last
+    if state is None or state.halt is None:
+        return True
+    if allowed.may_act and _has_ordered_stops_pending(state):
+        return False
+    return state.halt.asked_by != me.nodeid or allowed.is_last
+
+
+def _has_ordered_stops_pending(state: ClusterState) -> bool:
+    """Return True while a full stop needs quorum, without which services stop regardless of remote dependents."""
+    if state.protocol < FULL_STOP_SINCE or state.maintenance is not None:
+        return False
+    needed = get_dependency_graph(state).dependents
+    leaving = {m.nodeid for m in state.members if m.leaving and m.status is MemberStatus.ONLINE}
+    return any(
+        (record.name in needed or record.pinned_to)  # the copies of a clone may await notifications
+        and record.owner in leaving
+        and not record.frozen
+        and record.state is not ServiceState.FAILED
+        for record in state.services
+    )
 
 
 def _reconcile_joining(
