@@ -13,6 +13,7 @@ NEEDS_PACKAGES = (
     "src/*/test_config.py::test_example_is_complete",
     "src/*/test_clone_agent_checks.py",
     "src/*/test_cpio.py",
+    "src/*/test_editing_commands.py::test_installed",
     "src/*/test_fact_gathering.py",
     "src/*/test_facts.py",
     "src/*/test_first_stage_drivers.py",

@@ -90,6 +90,21 @@ def test_second_link_is_added_live() -> None:
         )
 
 
+def test_link_and_token_are_changed_with_one_command_each() -> None:
+    with town_by_hand(2) as town:
+        one, two = pair = town.start(town.conf(2), 2)
+        for number, machine in enumerate(pair, 1):
+            machine.must("sh", "-c", f"ip address add 10.77.0.{number}/24 dev eth0")
+        one.must("standfast", "link", "add", "vapp1=10.77.0.1", "vapp2=10.77.0.2")
+        two.must("standfast", "config", "set", f"token={2 * TOKEN_MS}")
+        for machine in pair:
+            machine.wait_value("nodelist.node.1.ring1_addr", "10.77.0.2")
+            machine.wait_value(TOKEN, str(2 * TOKEN_MS))
+        two.must("standfast", "link", "remove", "1")
+        one.wait_value("nodelist.node.1.ring1_addr", "")
+        town.wait_members(pair)
+
+
 def test_name_without_an_address_is_refused_and_named() -> None:
     with town_by_hand(3) as town:
         trio = town.start(town.conf(3), 3)
@@ -107,6 +122,7 @@ def test_update_that_a_node_cannot_write_for_corosync_is_taken_nowhere() -> None
         done = town.update(trio[0], new, check=False)
         assert done.returncode != 0
         assert "vapp2: /etc/corosync/corosync.conf: cannot be written: Read-only file system" in done.stderr
+        assert "applied" not in done.stdout
         assert [machine.value(TOKEN) for machine in trio] == [str(TOKEN_MS)] * 3
         assert [machine.conf.read_text() for machine in trio] == [town.conf(3)] * 3
         trio[1].must("umount", "/etc/corosync")

@@ -21,6 +21,7 @@ from tests.fuzz.replication_readers import REPLICATION_READERS
 from tests.fuzz.ricci_readers import RICCI_READERS
 from tests.fuzz.self_fencing_readers import SELF_FENCING_READERS
 from tests.fuzz.server_readers import SERVER_READERS
+from tests.fuzz.setting_readers import SETTING_READERS
 
 from standfast.agents.adopt import adoption
 from standfast.agents.contract import OperationError
@@ -428,6 +429,7 @@ READERS = (
     *SELF_FENCING_READERS,
     *DAEMON_FILE_READERS,
     *ATTRIBUTE_READERS,
+    *SETTING_READERS,
     *RICCI_READERS,
     *BOOT_READERS,
     *GFS2_READERS,

@@ -105,7 +105,7 @@ def test_plan_of_a_file_that_cannot_be_taken_says_why() -> None:
     with town() as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
-        same = run(first, "plan", written(cluster, cluster.conf()))
+        same = run(first, "plan", written(cluster, cluster.conf(cluster.service("web"))))
         assert (same.returncode, "raise config_version to 2 or more" in same.stderr) == (1, True)
         broken = run(
             first, "plan", written(cluster, cluster.conf(version=2).replace('nodeid="2"', 'nodeid="1"'))

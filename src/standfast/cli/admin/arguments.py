@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec import json
 
 from standfast.cli.admin.change import CHANGE_OPTIONS, FILE_OPTION, FORCE, change_config
+from standfast.cli.admin.preferred_move import PreferredMove
 from standfast.cli.config.conf_file import read_file
 from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.command_line.declaration import JSON, Argument, Invocation, UsageError
@@ -38,7 +39,9 @@ _SETTING = re.compile(r"([^=@]+)([=@])(.*)", re.DOTALL)
 _ATTRIBUTE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 
 
-def run_edit(args: Invocation, edit: Callable[[Document], Document]) -> int:
+def run_edit(
+    args: Invocation, edit: Callable[[Document], Document], move: PreferredMove | None = None
+) -> int:
     """Apply an edit, refusing likely mistakes unless --force is given, and return the exit status."""
     service = parse_dependency(args.values.get("service", ""))
     return change_config(
@@ -46,6 +49,7 @@ def run_edit(args: Invocation, edit: Callable[[Document], Document]) -> int:
         lambda document: edit(document).text,
         services=[service] if service else [],
         refused_codes=_MISTAKE_CODES,
+        move=move,
     )
 
 

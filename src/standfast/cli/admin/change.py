@@ -13,6 +13,7 @@ from time import monotonic, sleep
 from msgspec import Struct, json
 from msgspec.structs import replace
 
+from standfast.cli.admin.preferred_move import PreferredMove
 from standfast.cli.client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.cli.config.conf_file import lock_for_edit, read_file, replace_file
 from standfast.cli.config.plan import ANSWER_S_MAX, describe_refusal, render_plan
@@ -36,11 +37,12 @@ from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
-from standfast.wire.config_plan import Plan
+from standfast.wire.config_plan import Plan, ServicePlan
 from standfast.wire.control import Answer, GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.reasons import ReasonCode
 
-RETRY_S_MAX = 120.0  # how long to repeat an edit that loses against other changes
+RETRY_S_MAX = 300.0  # how long to repeat an edit that loses against other changes
 STORE_S_MAX = 5.0  # how long a node may take to store a version that has just become active
 
 FILE_OPTION = Option("-f, --file <file>", "Use this file instead of the running cluster", key="conf_file")
@@ -76,10 +78,11 @@ def change_config(
     *,
     services: Collection[str] | None = (),
     refused_codes: Collection[str] = (),
+    move: PreferredMove | None = None,
 ) -> int:
     """Make a change, print its result and return the exit status. Options that `args` lacks count as not given."""
     try:
-        return report_change(args, make_change(args, edit, refused_codes=refused_codes), services)
+        return report_change(args, make_change(args, edit, refused_codes=refused_codes, move=move), services)
     except StandfastError as error:
         if args.values.get("json"):
             failure = {"changed": False, "diff": "", "code": error.code, "error": str(error)}
@@ -90,14 +93,17 @@ def change_config(
         return INTERRUPTED
 
 
-def make_change(args: Invocation, edit: Edit, *, refused_codes: Collection[str] = ()) -> ChangeResult:
+def make_change(
+    args: Invocation, edit: Edit, *, refused_codes: Collection[str] = (), move: PreferredMove | None = None
+) -> ChangeResult:
     """Apply an edit to the cluster or to --file, and print its plan but not its result. Raises StandfastError.
 
     New validation warnings with one of `refused_codes` are errors unless --force is given.
+    `move` is confirmed with the plan, and made after the activation.
     """
     file = args.values.get("conf_file")
     if file is None:
-        return _change_cluster(args, edit, refused_codes)
+        return _change_cluster(args, edit, refused_codes, move)
     if args.values.get("wait"):
         raise UsageError("--wait cannot be combined with --file")
     with lock_for_edit(file):
@@ -234,7 +240,9 @@ def _list_new_findings(args: Invocation, old: Document, new: Document) -> list[F
     return [one for one in findings if strip_line_citations(one.text) not in known]
 
 
-def _change_cluster(args: Invocation, edit: Edit, refused_codes: Collection[str]) -> ChangeResult:
+def _change_cluster(
+    args: Invocation, edit: Edit, refused_codes: Collection[str], move: PreferredMove | None
+) -> ChangeResult:
     ask, deadline = make_daemon_client(args.environ), monotonic() + RETRY_S_MAX
     accepted: object = None
     while True:
@@ -244,8 +252,9 @@ def _change_cluster(args: Invocation, edit: Edit, refused_codes: Collection[str]
         if not result.changed:
             return result
         answer = ask(GetPlan(text), timeout_s=ANSWER_S_MAX)
-        if isinstance(answer, Plan) and answer.old == result.old:
-            plan, result = answer, replace(result, plan=answer)
+        if isinstance(answer, Plan) and not _is_overtaken(args, answer, result.old):
+            plan = _add_steps(answer, move.plan() if move else ())
+            result = replace(result, plan=plan)
             if plan.refusals:
                 raise make_edit_error("\n".join((*plan.refusals, "nothing was changed")))
             effects = (result.changes, _list_interruptions(plan))
@@ -257,8 +266,9 @@ def _change_cluster(args: Invocation, edit: Edit, refused_codes: Collection[str]
                 return result
             answer = _propose_config(ask, text, plan)
         if isinstance(answer, Updated):
-            _print_warnings(args, answer.warning.splitlines())
-            return replace(result, warnings=(*result.warnings, *answer.warning.splitlines()))
+            warnings = [*answer.warning.splitlines(), *(move.run().splitlines() if move else ())]
+            _print_warnings(args, warnings)
+            return replace(result, warnings=(*result.warnings, *warnings))
         is_outdated = isinstance(answer, UpdateRejected) and answer.reason in _RETRIED_REASONS
         if not is_outdated and not isinstance(answer, Plan):
             raise make_edit_error("\n".join(describe_refusal(_NAME, answer)))
@@ -267,6 +277,23 @@ def _change_cluster(args: Invocation, edit: Edit, refused_codes: Collection[str]
                 "the cluster keeps changing, so nothing was changed; retry after: standfast wait"
             )
         sleep(uniform(0.05, 0.5))
+
+
+def _is_overtaken(args: Invocation, plan: Plan, base: int) -> bool:
+    """Return True if another update has replaced version `base`, or is queued ahead of this one."""
+    not_newer = str(ReasonCode.CONFIG_NOT_NEWER(version=plan.new, current=0)).removesuffix("0")
+    if plan.old != base or any(text.startswith(not_newer) for text in plan.refusals):
+        return True
+    return bool(plan.refusals) and get_config_version(read_config(args)) != base
+
+
+def _add_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
+    names = {step.service for step in steps}
+    return replace(
+        plan,
+        services=plan.services + steps,
+        untouched=tuple(name for name in plan.untouched if name not in names),
+    )
 
 
 def _is_applying_local_file(args: Invocation) -> bool:

@@ -20,6 +20,7 @@ DEFAULT_TIMEOUT_S = 300
 QUIET_S = (
     2.0  # covers the gap between two steps of the scheduler, and programs that exit right after their start
 )
+RESTARTS_MAX = 2  # this many restarts during one wait are a crash loop
 TIMED_OUT = 3
 
 
@@ -87,6 +88,7 @@ def wait_until_settled(
     previous: object = None
     quiet_since = monotonic()
     shown: set[str] = set()
+    lowest_restarts: dict[str, int] = {}
     while True:
         try:
             status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
@@ -97,6 +99,8 @@ def wait_until_settled(
         else:
             _require_services(status, must_exist)
             outcome = assess_status(status, services, needs_all_nodes=needs_all_nodes)
+            if loops := tuple(_detect_crash_loops(_select_services(status, services), lowest_restarts)):
+                return WaitOutcome(settled=False, healthy=False, problems=outcome.problems + loops)
             states = [(one.state, one.owner, one.transition_s) for one in _select_services(status, services)]
         if states != previous or not outcome.settled:
             previous, quiet_since = states, monotonic()
@@ -107,6 +111,14 @@ def wait_until_settled(
                 print(f"Waiting: {replace_unprintable(line)}", file=args.err, flush=True)
         shown.update(outcome.pending)
         sleep(PAUSE_S)
+
+
+def _detect_crash_loops(services: list[ServiceStatus], lowest_restarts: dict[str, int]) -> Iterator[str]:
+    """Describe the services that keep restarting. `lowest_restarts` holds the counts from earlier calls."""
+    for one in services:
+        lowest_restarts[one.name] = min(one.restarts, lowest_restarts.get(one.name, one.restarts))
+        if one.restarts - lowest_restarts[one.name] >= RESTARTS_MAX:
+            yield f"{one.name} keeps failing ({one.restarts} restarts): {one.because}"
 
 
 def print_wait_outcome(args: Invocation, outcome: WaitOutcome) -> None:
@@ -125,10 +137,13 @@ def assess_status(status: Status, services: Collection[str] | None, *, needs_all
     pending, problems = list(_list_cluster_transitions(status, needs_all_nodes=needs_all_nodes)), []
     selected = _select_services(status, services)
     active = [one for one in status.services or () if _is_in_transition(one)]
+    # If all copies of a clone are idle, no node is eligible for it.
+    placed = {one.service for one in status.services or () if one.is_copy and not one.idle}
     for one in selected:
+        is_spare = one.idle and one.service in placed
         if _is_in_transition(one):
             pending.append(f"{one.name} is {'being changed' if one.state in SETTLED else one.state}")
-        elif one.state == "stopped" and (one.idle or one.frozen or one.waits_for == "operator"):
+        elif one.state == "stopped" and (is_spare or one.frozen or one.waits_for == "operator"):
             continue
         elif one.state == "stopped" and active and not one.waits_for:
             pending.append(f"{one.name} has not started yet")  # it may depend on one of the active services

@@ -3,8 +3,8 @@
 Paths use names rather than positions, so a page opened before another edit still refers to the same element. Pure.
 """
 
+import re
 from collections.abc import Iterator
-from urllib.parse import quote
 
 from msgspec import Struct
 
@@ -13,6 +13,7 @@ from standfast.conf.service_elements import CLONE, RULE_ELEMENTS
 from standfast.errors import ConfError
 
 _NAMES = ("name", "ref", "address", "addr", "linknumber", "subsys")
+_RESERVED = re.compile(r"[^A-Za-z0-9_.~-]+")
 
 
 class EditConflictError(ConfError):
@@ -45,10 +46,15 @@ def iter_located_children(element: Element, place: str) -> Iterator[LocatedEleme
     """Yield the elements within one, with their places; `place` is that of `element`, "" for the root."""
     seen: dict[str, int] = {}
     for child in element.elements():
-        own = f"{quote(child.name, safe='')}:{quote(get_display_name(child), safe='')}"
+        own = f"{_percent_encode(child.name)}:{_percent_encode(get_display_name(child))}"
         seen[own] = seen.get(own, 0) + 1
         word = own if seen[own] == 1 else f"{own};{seen[own]}"
         yield LocatedElement(f"{place}/{word}" if place else word, child, element)
+
+
+def _percent_encode(name: str) -> str:
+    """Encode a name as a URL path segment. The pure packages may not import urllib."""
+    return _RESERVED.sub(lambda found: "%" + found[0].encode().hex("%").upper(), name)
 
 
 def get_service_path(place: str) -> str:

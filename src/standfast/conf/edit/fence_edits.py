@@ -118,5 +118,6 @@ def _attach_node(
 def _match_spelling(element: Element, settings: Settings, spec: FenceDeviceSpec) -> dict[str, str]:
     """Use the element's own parameter names, so that no old value remains under a synonym or as a password file."""
     written = {spec.synonyms.get(key, key): key for key, _ in element.attributes}
-    replaced = dict.fromkeys(_PASSWORD_KEYS, "") if any(map(settings.get, _PASSWORD_KEYS)) else {}
-    return replaced | {written.get(key, key): value for key, value in settings.items()}
+    replaced = _PASSWORD_KEYS if any(map(settings.get, _PASSWORD_KEYS)) else ()
+    values = {written.get(key, key): value for key, value in settings.items()}
+    return values | {key: "" for key in replaced if key not in values}

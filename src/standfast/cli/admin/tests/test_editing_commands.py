@@ -1,0 +1,209 @@
+"""The editing commands on a file: results, idempotence, preserved comments and invalid input."""
+
+import io
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from standfast.command_line.dispatch import dispatch_command
+from standfast.conf.parse import parse
+
+CONF = """\
+<cluster name="shop" config_version="1">
+  <clusternodes>
+    <clusternode name="127.0.0.1" nodeid="1"/>
+    <clusternode name="127.0.0.2" nodeid="2"/>
+    <clusternode name="127.0.0.3" nodeid="3"/>
+  </clusternodes>
+  <fencedevices/>
+  <rm>
+    <failoverdomains>
+      <failoverdomain name="db" restricted="1">
+        <failoverdomainnode name="127.0.0.1"/>
+        <failoverdomainnode name="127.0.0.2"/>
+      </failoverdomain>
+    </failoverdomains>
+    <resources>
+      <ip address="192.0.2.1/24"/>
+    </resources>
+    <!-- the shop -->
+    <service name="web" depend="service:db">
+      <systemd name="nginx" unit="nginx"/>
+    </service>
+    <service name="db" domain="db">
+      <ip ref="192.0.2.1/24">
+        <systemd name="sql" unit="sql"/>
+      </ip>
+    </service>
+  </rm>
+</cluster>
+"""
+A, B, C = "127.0.0.1", "127.0.0.2", "127.0.0.3"
+LINK = f"link add {A}=127.0.1.1 {B}=127.0.1.2 {C}=127.0.1.3"
+BMC = f"fence device add bmc ipmilan username=admin passwd@- --node {A} ip=127.0.2.1 --node {B} ip=127.0.2.2"
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    path = tmp_path / "cluster.conf"
+    path.write_text(CONF)
+    return path
+
+
+def run(file: Path | None, line: str, *, stdin: str = "", fails: bool = False) -> str:
+    out, err = io.StringIO(), io.StringIO()
+    argv = [*shlex.split(line), *(("-f", str(file)) if file else ())]
+    status = dispatch_command("standfast", argv, out, err, stdin=io.StringIO(stdin))
+    assert bool(status) == fails, err.getvalue()
+    return err.getvalue() if fails else out.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("line", "expected", "undo"),
+    [
+        (
+            "service create app --resource ip address=192.0.2.2 --resource systemd name=a",
+            '<systemd name="a" unit="a"/>',
+            "service delete app",
+        ),
+        (
+            "service create vm:guest xmlfile=/g.xml",
+            '<vm name="guest" xmlfile="/g.xml"/>',
+            "service delete vm:guest",
+        ),
+        ("service set web max_restarts=3", 'max_restarts="3"', "service set web max_restarts="),
+        ("service clone web copies=2", '<clone copies="2">\n      <!-- the shop -->', "service unclone web"),
+        (
+            "resource add web script file=/x --parent nginx",
+            'file="/x"/>\n      </systemd>',
+            "resource remove web script",
+        ),
+        (
+            "resource set db 192.0.2.1 sleeptime=1",
+            '"192.0.2.1/24" sleeptime="1"/>',
+            "resource set db ip sleeptime=",
+        ),
+        (
+            "resource set web nginx monitor.interval=1m",
+            '"status" interval="1m"',
+            "resource set web nginx status.interval=",
+        ),
+        (f"constraint add web prefer {C} {A}", f'name="{A}" priority="2"', "constraint remove web prefer"),
+        (
+            f"constraint add web require {C}",
+            '"web-nodes" restricted="1"',
+            f"constraint remove web require {C}",
+        ),
+        ("constraint add web colocate db", '<colocate service="db"/>', "constraint remove web colocate db"),
+        (
+            "constraint add db prefer attribute=a min=1",
+            '<prefer attribute="a" min="1"/>',
+            "constraint remove db prefer attribute=a",
+        ),
+        (f"domain add east {A}:5 {B}:7", '"east" ordered="1"', "domain remove east"),
+        (f"domain set db {A} {B} {C}", f'<failoverdomainnode name="{C}"/>', f"domain set db {A} {B}"),
+        ("config set token=5000", '<totem token="5000"/>', "config set totem.token="),
+        (LINK, '<altname name="127.0.1.3"/>', "link remove 1"),
+    ],
+)
+def test_edit_is_idempotent_and_reversible(file: Path, line: str, expected: str, undo: str) -> None:
+    assert [json.loads(run(file, f"{line} --json"))["changed"] for _ in range(2)] == [True, False]
+    assert expected in file.read_text()
+    assert [json.loads(run(file, f"{undo} --json"))["changed"] for _ in range(2)] == [True, False]
+    assert file.read_text() == CONF.replace('config_version="1"', 'config_version="3"')
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("service create a --resource sytemd name=a", 'did you mean "systemd"'),
+        ("service create a --resource ip adress=192.0.2.9", 'did you mean "address"'),
+        ("service create a --resource script file=/a --resource script file=/b", "need different names"),
+        ("service create web recovery=relocate", "already exists with different settings"),
+        ("service set wep autostart=0", 'did you mean "web"'),
+        ("service set web max_restart=3", 'did you mean "max_restarts"'),
+        ("service set web autostart", "use KEY=VALUE"),
+        ("service set web 'a b=1'", "invalid setting name"),
+        ("service set web domain=\x01", "not allowed in XML"),
+        ("service set web domain@/dev/zero", "expected one line"),
+        ("service set web domain@-", "expected one line"),
+        ("service set web autostart=0 --wait", "cannot be combined"),
+        ("service delete db", "--cascade"),
+        ("service clone db", "only one node"),
+        ("resource remove db ip", "contains systemd:sql"),
+        ("resource set web nginx monitor.intervall=1", 'did you mean "monitor.interval"'),
+        ("resource set web nginx start.timeout=soon", "use a duration"),
+        (f"constraint add db prefer {C}", "may run only on"),
+        ("constraint add db after web", "nothing was changed"),
+        ("constraint add db colocate", "one other service"),
+        ("domain remove db", "still used by service db"),
+        (f"domain add d {A}:0", "invalid priority"),
+        ("config set tokn=1", 'did you mean "token"'),
+        (f"link add {A}=127.0.1.1", f"add {B}=ADDRESS"),
+        ("link remove 0", "cannot be removed"),
+    ],
+)
+def test_invalid_input_changes_nothing(file: Path, line: str, message: str) -> None:
+    assert message in run(file, line, fails=True)
+    assert file.read_text() == CONF
+
+
+def test_preference_keeps_the_restriction_and_the_shared_domain(file: Path) -> None:
+    run(file, f"constraint add db prefer {B}")
+    assert run(file, "constraint list db") == f"db  require  {A} {B}\ndb  prefer   {B}\n"
+    assert json.loads(run(file, "domain list --json"))[0]["nodes"] == {A: None, B: None}
+    assert 'depend="service:db"' in file.read_text()  # the old domain had the service's name
+
+
+def test_references_follow_a_rename_and_a_cascading_delete(file: Path) -> None:
+    run(file, "constraint add web separate db")
+    run(file, "constraint set web separate db required=0")
+    run(file, "service set db name=data")
+    assert run(file, "constraint list web") == "web  after     data\nweb  separate  data required=0\n"
+    run(file, "service delete data --cascade")
+    assert run(file, "service show web") == "service name=web\n  systemd name=nginx unit=nginx\n"
+
+
+def test_dry_run_shows_a_diff_and_force_accepts_an_unknown_agent(file: Path) -> None:
+    assert '+      <ocf.acme.App name="a"/>' in run(file, "resource add web ocf:acme:App name=a --force -n")
+    assert file.read_text() == CONF
+
+
+@settings(max_examples=20, derandomize=True, deadline=None)
+@given(value=st.text("a<>&\"'=@ \t\né-", min_size=1))
+def test_values_are_stored_verbatim(tmp_path_factory: pytest.TempPathFactory, value: str) -> None:
+    file = tmp_path_factory.mktemp("value") / "cluster.conf"
+    file.write_bytes(CONF.replace("\n", "\r\n").encode("utf-8-sig"))
+    run(file, f"service set web --force note={shlex.quote(value)}")
+    assert parse("file", file.read_bytes()).root.find_all("rm", "service")[0].get("note") == value
+
+
+def test_installed_fence_agent_gets_one_bmc_per_node_and_hides_passwords(file: Path) -> None:
+    secret = file.with_name("secret")
+    secret.write_text("second-secret\r\n", encoding="utf-8-sig")
+    shown = run(file, f"{BMC} --json", stdin="first-secret\n")
+    assert "unchanged" in run(file, BMC, stdin="first-secret\n")
+    shown += run(file, f"fence device set bmc password@{secret}") + run(file, "fence device list")
+    assert "-secret" not in shown
+    assert 'username="admin" passwd="second-secret"/>' in file.read_text()
+    assert '<device name="bmc" ip="127.0.2.2"/>' in file.read_text()
+    assert "wrong node" in run(file, f"fence device set bmc --node {C} ip=127.0.2.2", fails=True)
+    assert "--force" in run(file, "fence device remove bmc", fails=True)
+    run(file, "fence device remove bmc --force")
+    assert file.read_text() == CONF.replace('config_version="1"', 'config_version="4"')
+
+
+def test_installed_fabric_agent_gets_unfencing(file: Path) -> None:
+    run(file, "fence device add disks fence_scsi devices=/dev/shared key_value=hash")
+    assert file.read_text().count('<device name="disks" action="on"/>') == 3
+
+
+def test_installed_agents_are_listed_and_described() -> None:
+    assert "Fence agent for IPMI" in run(None, "agent list ipmilan")
+    assert "fence_ack_manual" not in run(None, "agent list fence --names")
+    assert "cidr_netmask" in run(None, "agent describe ocf:heartbeat:IPaddr2")
+    assert '"ocf.heartbeat.IPaddr2"' in run(None, "agent describe IPadr2", fails=True)

@@ -1,0 +1,36 @@
+"""The reader of the KEY=VALUE arguments of the editing commands."""
+
+import io
+
+from hypothesis import strategies as st
+from tests.fuzz.reader import Reader
+from tests.fuzz.reading import plain
+
+from standfast.cli.admin.arguments import parse_settings
+from standfast.command_line.declaration import Invocation, UsageError, load_command
+from standfast.conf.edit.named_edits import parse_edited
+from standfast.conf.edit.service_edits import set_service
+from standfast.errors import ConfError
+
+ARGUMENT_BYTES_MAX = 128 * 1024  # Linux's limit for one argument
+CONF = '<cluster><rm><service name="a"/></rm></cluster>'
+
+
+def _apply_settings(data):
+    args = Invocation(load_command("standfast service set"), io.StringIO(), io.StringIO(), None, {})
+    words = data.decode(errors="surrogateescape").replace("@", "=").split(" ")  # never open a random file
+    return set_service(parse_edited(CONF), "a", parse_settings(args, words))
+
+
+SETTING_READERS = (
+    Reader(
+        name="the settings of an editing command",
+        writer="the administrator",
+        bytes_max=ARGUMENT_BYTES_MAX,
+        depth="1",
+        sound=st.sampled_from((b"name=b domain=", b"copies=2 monitor.primary.10.interval=5s", b"a=<&'>")),
+        read=plain(_apply_settings),
+        refuses=(UsageError, ConfError),
+        is_cut_before=True,
+    ),
+)

@@ -1,0 +1,159 @@
+"""The editing commands on real daemons: plans, confirmation, waiting, concurrent and interrupted commands."""
+
+import json
+import shlex
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.processes.daemon.town import Node, Town, eventually, town
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+
+
+@pytest.fixture
+def cluster() -> Iterator[Town]:
+    with town() as started:
+        started.start(started.conf("<!-- the shop -->\n" + started.service("web")))
+        started.owner("web")
+        yield started
+
+
+def start(node: Node, line: str) -> subprocess.Popen[str]:
+    return subprocess.Popen(
+        ["env", "--default-signal=INT", Path(sys.executable).with_name("standfast"), *shlex.split(line)],
+        env=node.environment,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    )
+
+
+def finish(process: subprocess.Popen[str], status: int = 0, answer: str = "") -> str:
+    """Check the exit status; return the output of a success or the error of a failure."""
+    out, err = process.communicate(answer)
+    assert process.returncode == status, out + err
+    assert "Traceback" not in err
+    return err if status else out
+
+
+def run(node: Node, line: str, status: int = 0) -> str:
+    return finish(start(node, line), status)
+
+
+def start_until_prompt(node: Node, line: str) -> subprocess.Popen[str]:
+    process, shown = start(node, line), ""
+    while not shown.endswith("[yes/no] "):
+        character = process.stdout.read(1)
+        assert character, shown + process.stderr.read()
+        shown += character
+    return process
+
+
+def test_service_is_created_placed_cloned_and_deleted(cluster: Town) -> None:
+    node = cluster.nodes[0]
+    create = f"service create app --resource script file={cluster.script('app')} --json"
+    assert json.loads(run(node, f"{create} --dry-run"))["changed"]
+    assert node.service("app") is None
+    assert json.loads(run(node, f"{create} --wait"))["wait"]["healthy"]
+    assert not json.loads(run(node, create))["changed"]
+    owner = cluster.owner("app")
+    other, pid = cluster.other(owner), owner.pid_of("app")
+
+    run(node, "service set app max_restarts=3 restart_expire_time=600")
+    run(node, "resource set app script monitor.interval=15s --wait")
+    assert "add --yes" in run(node, f"constraint add app prefer {other.name}", 1)
+    assert owner.pid_of("app") == pid
+    run(node, f"constraint add app prefer {other.name} --yes --wait")
+    assert (owner.runs("app"), other.runs("app")) == (False, True)
+
+    run(node, "constraint add web separate app --yes --wait")
+    assert (owner.runs("web"), other.runs("web")) == (True, False)
+    run(node, "constraint remove web separate app")
+    run(node, "service clone app --yes --wait")
+    assert all(one.runs("app") for one in cluster.nodes)
+    run(node, "service set app copies=1 --yes --wait")
+    assert sum(one.runs("app") for one in cluster.nodes) == 1
+    run(node, "service delete app --yes --wait")
+    assert not any(one.runs("app") for one in cluster.nodes)
+    assert "<!-- the shop -->" in other.conf.read_text()
+
+
+def test_wait_reports_slow_and_failed_starts(cluster: Town) -> None:
+    node, gate = cluster.nodes[0], cluster.folder / "gate"
+    slow = cluster.script("slow", f'while [ "$1" = start ] && [ ! -e {gate} ]; do sleep 0.1; done')
+    assert "timed out" in run(
+        node, f"resource add web script name=slow file={slow} --yes --wait --timeout 3", 3
+    )
+    gate.touch()
+    run(node, "wait")
+    assert cluster.owner("web").runs("slow")
+
+    broken = cluster.script("broken", '[ "$1" != start ] || exit 1')
+    error = run(node, f"service create broken --resource script file={broken} --wait", 1)
+    assert "service:broken is stopped" in error
+    assert "standfast config rollback 2" in error
+    run(node, "wait --timeout 0", 1)
+    run(node, "wait web --timeout 0")
+    assert 'did you mean "web"' in run(node, "wait wep", 1)
+
+
+def test_concurrent_changes_are_all_kept(cluster: Town) -> None:
+    names = [f"job{number}" for number in range(6)]
+    processes = [
+        start(
+            cluster.nodes[number % 2],
+            f"service create {name} --json --resource script file={cluster.script(name)}",
+        )
+        for number, name in enumerate(names)
+    ]
+    assert sorted(json.loads(finish(one))["new"] for one in processes) == list(range(2, 8))
+    for node in cluster.nodes:
+        assert [name for name in names if f'<service name="{name}"' in node.conf.read_text()] == names
+
+
+def test_changes_during_a_prompt_survive_and_an_interrupt_changes_nothing(cluster: Town) -> None:
+    first, second = cluster.nodes[:2]
+    before, template = first.conf.read_text(), cluster.folder / "template.conf"
+    interrupted = start_until_prompt(first, "service delete web")
+    interrupted.send_signal(signal.SIGINT)
+    interrupted.wait()
+    assert "safe to repeat" in finish(interrupted, 130)
+    assert first.conf.read_text() == before
+
+    template.write_text(cluster.conf())
+    replacing = start_until_prompt(first, f"apply --auto-version {template}")
+    deleting = start_until_prompt(first, "service delete web")
+    run(second, "config set post_fail_delay=7")
+    assert "would undo a concurrent change" in finish(replacing, 1, "yes\n")
+    finish(deleting, 0, "yes\n")
+    assert 'post_fail_delay="7"' in first.conf.read_text()
+    assert "<service" not in first.conf.read_text()
+
+
+def test_command_that_is_killed_while_it_activates_can_be_repeated(cluster: Town) -> None:
+    first, second = cluster.nodes[:2]
+    line = f"service create app --resource script file={cluster.script('app')} --wait"
+    killed = start(first, line)
+    assert "becomes version 2" in killed.stdout.readline()
+    killed.kill()
+    killed.communicate()
+    assert json.loads(run(second, f"{line} --json"))["new"] == 2
+    eventually(lambda: first.conf.read_text() == second.conf.read_text())
+
+
+def test_apply_is_idempotent(cluster: Town) -> None:
+    node, template = cluster.nodes[0], cluster.folder / "template.conf"
+    assert "unchanged" in run(node, f"plan {node.conf}")
+    assert not json.loads(run(node, f"apply --yes --json {node.conf}"))["changed"]
+    text = cluster.conf(cluster.service("web") + cluster.service("app"))
+    template.write_text(text.replace(' config_version="1"', ""))
+    result = json.loads(run(node, f"apply --auto-version --json --wait {template}"))
+    assert (result["new"], sorted(result["wait"]["running"])) == (2, ["service:app", "service:web"])
+    assert "unchanged" in run(node, f"apply --auto-version {template}")
+    template.write_text(cluster.conf(cluster.service("bad", '[ "$1" != start ] || exit 1'), version=3))
+    assert "service:bad is stopped" in run(node, f"apply --yes --wait {template}", 1)
