@@ -30,6 +30,8 @@ def test_core_passes_the_schedule_and_its_ledger_tells_each_interruption(breakag
     world = World(regression_of(breakage).scenario)
     world.ledgers.is_kept = True
     assert run_world(world).violations == ()
+    if world.scenario.maintenance:  # outages go undetected there by design
+        return
     if world.scenario.structural:  # the rule knows no interruptions of single resources
         return
     assert (

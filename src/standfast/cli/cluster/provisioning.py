@@ -123,7 +123,7 @@ def _wait_for_cluster(operation: Operation, nodes: list[str], *, with_services: 
                 if not ((one := find_node_status(status, n)) and one.manager)
             ]
             pending += [] if status.quorate else ["the cluster has no quorum"]
-            if not pending and not with_services:
+            if not pending and (status.maintenance or not with_services):
                 return
             if not pending:
                 outcome = assess_status(status, None, needs_all_nodes=False)

@@ -22,6 +22,7 @@ def draw_maintenance_scenario(seed: int) -> Scenario:
         seed=seed,
         nodes=nodes,
         services=3,
+        post_fail_delay_s=rng.choice((0, 5)),
         two_node=nodes == 2,
         structural=seed % 4 == 1,
         schedule=(),
@@ -34,6 +35,9 @@ def draw_maintenance_scenario(seed: int) -> Scenario:
     for _ in range(rng.randint(1, 3)):
         for is_on in (True, False):
             at_ms += rng.randint(10_000, 50_000) if is_on else rng.choice(_GAPS_MS)
+            if not is_on and scenario.policy is None and rng.random() < 0.4:
+                schedule += _hide_services(at_ms, rng.choice(ids), scenario.services)
+                at_ms += rng.choice((5, 50, 3_000))
             schedule.append(Scheduled(at_ms, faults.Maintain(rng.choice(ids), is_on)))
             if rng.random() < 0.3:
                 schedule.append(Scheduled(at_ms + rng.randint(0, 150), _draw_fault(rng, scenario, ids)))
@@ -42,6 +46,12 @@ def draw_maintenance_scenario(seed: int) -> Scenario:
                 at_ms += rng.choice(_GAPS_MS)
                 schedule.append(Scheduled(at_ms, _draw_fault(rng, scenario, ids)))
     return replace(scenario, maintenance=True, schedule=tuple(schedule), faults_end_ms=at_ms + QUIET_MS)
+
+
+def _hide_services(at_ms: int, node: NodeId, services: int) -> list[Scheduled]:
+    """Move all services to a node, and isolate it."""
+    moves = [Scheduled(at_ms, faults.MoveByHand(service, node)) for service in range(services)]
+    return [*moves, Scheduled(at_ms, faults.Cut((node,), max(_DURATIONS_MS)))]
 
 
 def _draw_fault(rng: Random, scenario: Scenario, ids: list[NodeId]) -> Fault:
