@@ -60,7 +60,6 @@ def test_live_changes_interrupt_no_service(tmp_path):
             assert [(one["state"], one["owner"]) for one in status["services"]] == [("started", "vapp2")], (
                 step
             )
-            print(f"{step}: {count // 4} requests")
 
         for node in (first, second):
             node.must("standfast", "up", "--maintenance", timeout_s=COMMAND_S_MAX)
