@@ -351,7 +351,17 @@ SHAPES = {
     "healthchecks/healthcheck": ElementSchema(
         dict.fromkeys(("attribute", "ping", "link", "script", "interval", "timeout", "damping"), OWN)
     ),
-    "rm/clone": ElementSchema({"copies": OWN, "primaries": OWN, "notify": FLAG, "ordered": FLAG}),
+    "rm/clone": ElementSchema(
+        {
+            "copies": OWN,
+            "primaries": OWN,
+            "notify": FLAG,
+            "ordered": FLAG,
+            "replication": OWN,
+            "sync_standbys": OWN,
+            "max_lag": OWN,
+        }
+    ),
     "service/colocate": ElementSchema(_CONSTRAINT),
     "service/separate": ElementSchema(_CONSTRAINT),
     "service/after": ElementSchema({**_CONSTRAINT, "local": FLAG}),

@@ -14,6 +14,8 @@ from standfast.conf.policy_model import (
     NodeCheck,
     OnFail,
     Relation,
+    Replication,
+    ReplicationPolicy,
     Role,
 )
 from standfast.conf.service_attributes import parse_dependency
@@ -48,11 +50,26 @@ def build_clone(element: Element, node_count: int) -> Clone:
     copies = read_integer(element.get("copies") or "") or node_count
     text = read_keyword(element, "primaries")
     primaries = copies if text == ALL else read_integer(text) or 0
+    replication = _build_replication(element)
     return Clone(
         copies=min(copies, node_count),
         primaries=min(primaries, node_count),
-        notify=_read_flag(element, "notify", default=primaries > 0),
+        notify=_read_flag(element, "notify", default=primaries > 0 and replication is None),
         ordered=_read_flag(element, "ordered", default=False),
+        replication=replication,
+    )
+
+
+def _build_replication(clone: Element) -> Replication | None:
+    policy = read_keyword(clone, "replication")
+    if policy not in tuple(ReplicationPolicy):
+        return None
+    numbers = {
+        "sync_standbys": read_integer(clone.get("sync_standbys") or ""),
+        "max_lag": parse_amount(clone.get("max_lag") or ""),
+    }
+    return Replication(
+        policy=ReplicationPolicy(policy), **{name: n for name, n in numbers.items() if n is not None}
     )
 
 

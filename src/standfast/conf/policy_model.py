@@ -26,6 +26,22 @@ ACTION_ROLES = {
 """The values of `role` in an <action>, in lower case, including Pacemaker's."""
 
 
+class ReplicationPolicy(StrEnum):
+    """When the primary of a replicated clone acknowledges a write."""
+
+    DEGRADE = "degrade"  # after its standbys have it; at once if there are none
+    STRICT = "strict"  # after its standbys have it; never if there are too few
+    ASYNC = "async"  # at once
+
+
+class Replication(Struct, frozen=True, kw_only=True, gc=False):
+    """The settings of a clone whose promotions follow the cluster's replication record."""
+
+    policy: ReplicationPolicy
+    sync_standbys: int = 1  # how many standbys a write waits for
+    max_lag: int = 16 << 20  # bytes; a standby that is further behind has not caught up
+
+
 class Clone(Struct, frozen=True, kw_only=True, gc=False):
     """The <clone> around a service. The word `all` in the file is resolved to a number."""
 
@@ -33,6 +49,7 @@ class Clone(Struct, frozen=True, kw_only=True, gc=False):
     primaries: int = 0
     notify: bool = False  # agents are notified before and after each start, stop, promotion and demotion
     ordered: bool = False  # copies start and stop one at a time
+    replication: Replication | None = None
 
 
 class Relation(StrEnum):

@@ -52,6 +52,7 @@ class AgentOperation(StrEnum):
     PROMOTE = "promote"
     DEMOTE = "demote"
     NOTIFY = "notify"
+    REPLICATE = "replicate"  # see wire/replica_agent.py
     CAN_SPARE = "can-spare"  # optional and read-only: may this node be shut down now?
 
 

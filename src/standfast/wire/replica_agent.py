@@ -1,0 +1,100 @@
+"""What the agent of a replicated clone is told, and what it reports. Source: docs/decisions/0058-replicated-data.md.
+
+Every action gets a ReplicaOrder as JSON in ORDER_VARIABLE. The action `replicate` takes a step towards that order and
+prints one line: REPORT_PREFIX and a ReplicaReport as JSON.
+"""
+
+from enum import StrEnum
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+ORDER_VARIABLE = "STANDFAST_REPLICA_ORDER"
+REPORT_PREFIX = "replica-report: "
+BRANCHES_MAX = 32
+
+Position = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+"""An offset in the log of writes, in bytes."""
+
+
+class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The state that one copy should reach. Nodes are given by their names in cluster.conf."""
+
+    node: str  # this node
+    nodes: tuple[str, ...] = ()  # all nodes that may hold a copy, including this one
+    identity: str = ""  # of the cluster's data; "" until it is recorded
+    term: int = 0  # grows with each promotion
+    revision: int = 0  # grows with each change of the record; a barrier belongs to one revision
+
+    # For a standby.
+    source: str = ""  # the node to replicate from; "": detach
+    may_rebuild: bool = (
+        False  # `source` is the primary: seed if empty, and rewind or reseed data of `identity`
+    )
+    discard: str = ""  # an operator's reseed: replace the data with this `data_id`, whatever its identity
+
+    # For the primary, from `promote` on. Commits block if `wait_for` has fewer than `wait_count` nodes.
+    is_primary: bool = False
+    wait_for: tuple[str, ...] = ()
+    wait_count: int = 0  # a commit waits for any this many of `wait_for`
+    is_relied_on: bool = (
+        False  # a failover relies on the setting: report `has_drifted`, but do not repair it yet
+    )
+
+
+class ReplicaState(StrEnum):
+    """What a running copy is doing."""
+
+    UNKNOWN = "unknown"  # the server does not answer
+    EMPTY = "empty"  # no data, or only what an interrupted seed or rewind has left
+    SEEDING = "seeding"
+    REWINDING = "rewinding"
+    RECOVERING = "recovering"  # read-only, and the end of its log is not known yet
+    STANDBY = "standby"  # read-only, and not receiving
+    STREAMING = "streaming"  # read-only, and receiving from `source`
+    PRIMARY = "primary"
+
+
+class Branch(Struct, frozen=True, array_like=True):
+    """A part of the history that one primary wrote, such as a PostgreSQL timeline."""
+
+    name: str
+    start: Position
+
+
+class StandbyLink(Struct, frozen=True):
+    """A standby that streams from the primary, and the number of bytes that it has not flushed yet."""
+
+    node: str
+    lag: Position = 0
+
+
+class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The state of one copy, measured during the call that reports it.
+
+    In the states STANDBY and STREAMING, `position` must cover everything that the copy has ever confirmed to a primary,
+    and a promotion must preserve all of it. Copies with the same log must report the same position.
+    """
+
+    state: ReplicaState = ReplicaState.UNKNOWN
+    identity: str = ""  # common to all copies of one database
+    data_id: str = (
+        ""  # of this copy's data; it survives reboots, and changes with a wipe, restore, seed or rewind
+    )
+    history: Annotated[
+        tuple[Branch, ...], Meta(max_length=BRANCHES_MAX)
+    ] = ()  # the latest ones, oldest first
+    position: Position = 0  # the end of the flushed log
+    replay_lag: Position = 0  # bytes that are flushed but not applied
+
+    # Of the primary.
+    links: tuple[StandbyLink, ...] = ()
+    # The order's setting is in effect, and `wait_count` of `wait_for` have flushed up to a position that was read
+    # afterwards, under this revision.
+    has_passed_barrier: bool = False
+    has_drifted: bool = False  # the server's setting is not the one that the agent made last
+
+    # For display.
+    progress: Annotated[int, Meta(ge=0, le=100)] | None = None  # of a seed or rewind, in percent
+    pending_restart: tuple[str, ...] = ()  # settings that need a restart
+    problem: str = ""
