@@ -1,6 +1,6 @@
 """Reads the cluster membership from the local daemon, for agents that tag a resource with its owner.
 
-Source: wire.control.NodeStatus.
+Source: wire.control.NodeStatus and ServiceStatus.
 """
 
 from collections.abc import Mapping
@@ -17,6 +17,15 @@ class _Membership(Struct, frozen=True):
     incarnation: int = 0
     addresses: tuple[str, ...] = ()
     fenced_s: int = 0
+    unfenced: bool = False
+
+
+class _Service(Struct, frozen=True):
+    name: str
+    state: str
+    last_owner: str | None = None
+    frozen: bool = False
+    unconfirmed_on: tuple[str, ...] = ()
 
 
 class Peer(Struct, frozen=True, kw_only=True):
@@ -36,10 +45,11 @@ class Peer(Struct, frozen=True, kw_only=True):
 
 
 class Members(Struct, frozen=True):
-    """All nodes, and whether this one has quorum."""
+    """All nodes and services, and whether this node has quorum."""
 
     nodes: tuple[Peer, ...] = ()
     quorate: bool = False
+    services: tuple[_Service, ...] | None = None
 
     @property
     def addresses(self) -> dict[str, tuple[str, ...]]:

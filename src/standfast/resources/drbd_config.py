@@ -13,6 +13,8 @@ from msgspec import Struct
 from standfast.decoding import UnreadableError
 
 HANDLER_SUBCOMMAND = "drbd-fence-peer"
+LINBIT_AGENT = "ocf.linbit.drbd"
+RESOURCE_PARAMETERS = {"drbd": "resource", LINBIT_AGENT: "drbd_resource"}  # names the DRBD resource, by agent
 CONFIG_BYTES_MAX = 4 * 1024 * 1024
 
 

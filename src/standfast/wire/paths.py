@@ -10,6 +10,7 @@ FILE_NAME_MAX = 200  # longest file name that is made from another name
 
 _PLAIN = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-~")
 
+RUNNING_TREES = "running"  # in the run directory: the resource trees of services that may be running
 VERSION_SUFFIX = ".conf"  # archived versions of cluster.conf are named by version number
 
 

@@ -3,6 +3,7 @@
 With `fencing resource-and-stonith`, DRBD calls it before this host writes without a peer: when a primary loses the
 connection, and when a disconnected secondary is promoted. Exit status 7 lets it write. After its reboot, the fenced peer's
 disk is only Consistent, and this handler refuses such a caller. So a copy that has missed writes is never promoted.
+A disk is also only Consistent after `drbdadm down`, so a promotion need not fence a peer whose clone copy has stopped.
 """
 
 import os
@@ -14,8 +15,16 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.cluster_members import Peer, read_members
-from standfast.agents.contract import MANUAL_RUN_S_MAX, PROGRAM_PATH, Exit, OperationError, log_line
+from standfast.agents.contract import (
+    MANUAL_RUN_S_MAX,
+    PROGRAM_PATH,
+    Exit,
+    OperationError,
+    get_run_directory,
+    log_line,
+)
 from standfast.agents.programs import run_program, summarize_failure
+from standfast.agents.storage.drbd_clone import is_peer_copy_stopped
 from standfast.agents.storage.drbd_state import UP_TO_DATE, DrbdState, read_state, validate_name
 from standfast.command_line import dispatch
 from standfast.command_line.declaration import Argument, Command, Invocation, UsageError
@@ -49,9 +58,11 @@ def main(args: Invocation) -> int:
         name, host = _read_resource_and_peer(environ)
         while True:
             state = _require_fencing_allowed(name, environ.get("DRBD_PEER_NODE_ID", ""))
-            obstacle = _ensure_host_fenced_since(host, aliases, environ, since_s, is_primary=state.is_primary)
+            obstacle = _ensure_host_fenced_since(
+                name, host, aliases, environ, since_s, is_primary=state.is_primary
+            )
             if not obstacle:
-                _log(err, f"{name}: {host.label} is fenced")
+                _log(err, f"{name}: {host.label} is fenced or has stopped DRBD")
                 return FENCED
             if not state.is_primary:
                 raise OperationError(Exit.GENERIC, f"{name} is not promoted: {obstacle}")
@@ -90,6 +101,7 @@ def _require_fencing_allowed(name: str, peer_id: str) -> DrbdState:
 
 
 def _ensure_host_fenced_since(
+    resource: str,
     host: DrbdHost,
     aliases: Mapping[str, str],
     environ: Mapping[str, str],
@@ -97,7 +109,7 @@ def _ensure_host_fenced_since(
     *,
     is_primary: bool,
 ) -> str:
-    """Make sure that the host was fenced after `since_s`. Returns why it was not, or "" on success."""
+    """Make sure that the host was fenced after `since_s` or has stopped DRBD. Returns why not, or "" on success."""
     members = read_members(environ)
     if not members.quorate:
         return "this node is not in a quorate cluster; see: standfast status"
@@ -109,6 +121,8 @@ def _ensure_host_fenced_since(
     if peer.victim:
         return f"the cluster has not fenced {peer.name} yet"
     if not peer.online and peer.membership.fenced_s >= since_s:
+        return ""
+    if not is_primary and is_peer_copy_stopped(resource, peer, members, get_run_directory(environ)):
         return ""
     if peer.online and not is_primary:
         return f"{peer.name} is online and may be primary; restore DRBD's connection"

@@ -1,6 +1,7 @@
 """Checks that DRBD's hosts can be matched to cluster nodes, and that DRBD fences a peer before it writes alone."""
 
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -10,9 +11,16 @@ from standfast.cli.subcommand_process import run_tool
 from standfast.conf.document import Element
 from standfast.decoding import UnreadableError
 from standfast.resources.agent_call import AGENT_PATH
-from standfast.resources.drbd_config import HANDLER_SUBCOMMAND, DrbdConfig, match_node, parse_config
+from standfast.resources.drbd_config import (
+    HANDLER_SUBCOMMAND,
+    RESOURCE_PARAMETERS,
+    DrbdConfig,
+    match_node,
+    parse_config,
+)
 
 ANSWER_S_MAX = 10.0
+_PACEMAKER_HANDLER = re.compile(r"\b(crm|stonith_admin)-fence-peer(\.9)?\.sh\b")
 _SETUP = f'set fencing resource-and-stonith and fence-peer "/usr/bin/standfast {HANDLER_SUBCOMMAND}" (docs/drbd.md)'
 
 
@@ -20,7 +28,11 @@ def check_drbd(
     resources: Sequence[Element], nodes: Mapping[str, Collection[str]], path: str
 ) -> Iterator[Finding]:
     """Yield findings for the DRBD resources in cluster.conf. `nodes` has each node's addresses; `path` is a search path."""
-    names = {name for one in resources if one.name.lower() == "drbd" and (name := one.get("resource"))}
+    names = {
+        name
+        for one in resources
+        if (parameter := RESOURCE_PARAMETERS.get(one.name.lower())) and (name := one.get(parameter))
+    }
     if not names:
         return
     try:
@@ -44,7 +56,10 @@ def _check_resource(name: str, config: DrbdConfig, nodes: Mapping[str, Collectio
                 f"{name}: host {host.label} matches no node by name or address, so it cannot be fenced for DRBD",
                 f"add {host.label}=NODE to the arguments of the handler standfast {HANDLER_SUBCOMMAND}",
             )
-    if config.fencing != "resource-and-stonith" or not config.handler:
+    if script := _PACEMAKER_HANDLER.search(" ".join(config.handler)):
+        what = f"{name}: the fence-peer handler {script[0]} needs Pacemaker, so DRBD cannot fail over"
+        yield Finding(Grade.ERROR, "drbd", what, _SETUP)
+    elif config.fencing != "resource-and-stonith" or not config.handler:
         what = f"{name}: a failover while DRBD is disconnected can promote stale data"
         yield Finding(Grade.WARNING, "drbd", what, _SETUP)
     elif not shutil.which(config.handler[0], path=AGENT_PATH):

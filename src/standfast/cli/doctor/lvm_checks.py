@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.subcommand_process import run_tool
 from standfast.conf.document import Element
+from standfast.resources.drbd_config import RESOURCE_PARAMETERS
 from standfast.this_machine.volume_groups import (
     NO_SYSTEM_ID_REMEDY,
     format_lvm_devices_file_hint,
@@ -38,7 +39,7 @@ def check_lvm(resources: Sequence[Element], path: str) -> Iterator[Finding]:
     except (OSError, subprocess.TimeoutExpired):
         yield Finding(Grade.WARNING, "lvm", "the volume groups cannot be listed", "see: vgs --foreign")
         return
-    has_drbd = any(element.name.lower() == "drbd" for element in resources)
+    has_drbd = any(element.name.lower() in RESOURCE_PARAMETERS for element in resources)
     for group, names in sorted(wanted.items()):
         if group not in groups:
             yield _report_missing_volume_group(group, has_drbd=has_drbd)

@@ -35,6 +35,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
 from standfast.conf.redact import collect_secrets
 from standfast.resources.builtin import DECLARATIONS
+from standfast.resources.drbd_config import LINBIT_AGENT
 from standfast.this_machine.facts import build_search_path, list_local_networks
 from standfast.this_machine.node_settings import (
     find_name_override,
@@ -183,7 +184,8 @@ def _get_unit_patterns(element: Element) -> tuple[str, tuple[str, ...]]:
     if element.get("ref") is not None:
         return "", ()  # its definition is checked instead
     agent = DECLARATIONS.get(element.name)
-    return f"{element.name} {element.get('name') or ''}".rstrip(), agent.units if agent else ()
+    units = ("drbd",) if element.name == LINBIT_AGENT else agent.units if agent else ()
+    return f"{element.name} {element.get('name') or ''}".rstrip(), units
 
 
 def _find_fstab_conflicts(point: str, table: Path) -> Iterator[AutostartConflict]:

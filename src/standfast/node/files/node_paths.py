@@ -7,7 +7,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.wire.paths import paths_under
+from standfast.wire.paths import RUNNING_TREES, paths_under
 
 OUTPUT_MODE = 0o1755
 
@@ -91,7 +91,7 @@ class NodePaths(Struct, frozen=True, kw_only=True):
 
         It is under /run, so that a start needs no disk space.
         """
-        return self.run_dir / "running"
+        return self.run_dir / RUNNING_TREES
 
     @property
     def legacy_running_trees(self) -> Path:

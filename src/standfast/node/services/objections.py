@@ -1,6 +1,7 @@
 """Runs the agent action `can-spare` for the resources of all configured services, wherever those services run."""
 
 import asyncio
+from collections.abc import Iterator
 from functools import partial
 
 from standfast.ids import ServiceName
@@ -8,6 +9,8 @@ from standfast.node.agents.output import extract_last_line
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.node.services.walker import WalkContext
 from standfast.resources import agent_call
+from standfast.resources.builtin_storage import DRBD
+from standfast.resources.drbd_config import LINBIT_AGENT, RESOURCE_PARAMETERS
 from standfast.resources.resource import ResourceNode, iter_subtree
 from standfast.resources.walk import RunAgent
 from standfast.wire.objections import AGENTS_S_MAX, Objection
@@ -36,14 +39,26 @@ async def collect_shutdown_blockers(service_manager: LocalServiceManager) -> tup
         return Objection(service, extract_last_line(outcome.output) or describe_exit(outcome.exit_code))
 
     questions = [
-        ask_resource(tree.service, tree.root, node)
+        ask_resource(tree.service, root, node)
         for tree in map(service_manager.definitions.get_tree, service_manager.definitions.services)
         if tree is not None and tree.root is not None
-        for node in iter_subtree(tree.root)
-        if agent_call.find_action(node, _ACTION) is not None
+        for root, node in _list_resources_to_ask(tree.root)
     ]
     timer = loop.call_later(AGENTS_S_MAX, cancel.set_result, None)
     try:
         return tuple(filter(None, await asyncio.gather(*questions)))[:OBJECTIONS_MAX]
     finally:
         timer.cancel()
+
+
+def _list_resources_to_ask(root: ResourceNode) -> Iterator[tuple[ResourceNode, ResourceNode]]:
+    """Yield (root, resource) for each call. The built-in DRBD agent answers for LINBIT's, which lacks the action."""
+    for node in iter_subtree(root):
+        if agent_call.find_action(node, _ACTION) is not None:
+            yield root, node
+        elif node.type == LINBIT_AGENT and (name := node.get(RESOURCE_PARAMETERS[LINBIT_AGENT])):
+            parameters = ((RESOURCE_PARAMETERS[DRBD.type], name),)
+            builtin = ResourceNode(
+                key=node.key, type=DRBD.type, name=node.name, parameters=parameters, actions=DRBD.actions
+            )
+            yield builtin, builtin

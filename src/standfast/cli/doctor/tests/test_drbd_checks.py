@@ -15,6 +15,7 @@ echo '<config><common><section name="net"><option name="fencing" value="{}"/></s
 """
 
 
+@pytest.mark.parametrize("element", [b'<drbd resource="r0"/>', b'<ocf.linbit.drbd drbd_resource="r0"/>'])
 @pytest.mark.parametrize(
     ("fencing", "handler", "expected"),
     [
@@ -22,13 +23,20 @@ echo '<config><common><section name="net"><option name="fencing" value="{}"/></s
         ("resource-and-stonith", "/bin/true drbd-fence-peer", [("error", "host b matches no node")]),
         ("resource-and-stonith", "/no/rhcs_fence", [("warning", "host b"), ("error", "is not installed")]),
         ("resource-only", "/bin/true drbd-fence-peer b=b-priv", [("warning", "stale data")]),
+        (
+            "resource-only",
+            "/x/crm-fence-peer.9.sh -t 9",
+            [("warning", "host b"), ("error", "needs Pacemaker")],
+        ),
         ("<", "", [("warning", "cannot be read")]),
     ],
 )
-def test_findings(tmp_path: Path, fencing: str, handler: str, expected: list[tuple[str, str]]) -> None:
+def test_findings(
+    tmp_path: Path, element: bytes, fencing: str, handler: str, expected: list[tuple[str, str]]
+) -> None:
     (tmp_path / "drbdadm").write_text(DRBDADM.format(fencing, handler))
     (tmp_path / "drbdadm").chmod(0o755)
-    resources = list(parse("c", b'<cluster><drbd resource="r0"/></cluster>').root.elements("drbd"))
+    resources = list(parse("c", b"<cluster>%s</cluster>" % element).root.elements())
     findings = check_drbd(resources, {"a-priv": ["10.0.0.1"], "b-priv": []}, str(tmp_path))
     for finding, (grade, text) in zip(findings, expected, strict=True):
         assert (finding.grade, text in finding.what) == (grade, True)

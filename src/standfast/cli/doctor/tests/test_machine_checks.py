@@ -90,13 +90,15 @@ def test_service_that_starts_at_boot_by_itself_is_found(tmp_path: Path) -> None:
 def test_server_of_our_own_agent_that_also_starts_at_boot_is_found(tmp_path: Path) -> None:
     wants = tmp_path / "etc/systemd/system/multi-user.target.wants"
     wants.mkdir(parents=True)
-    for unit in ("apache2", "nfs-ganesha", "postgresql@15-main", "cron"):
+    for unit in ("apache2", "nfs-ganesha", "postgresql@15-main", "cron", "drbd"):
         (wants / f"{unit}.service").touch()
     servers = (
         Element(name="apache", attributes=(("name", "web"),)),
         Element(name="apache", attributes=(("ref", "web"),)),
         Element(name="nfsserver", attributes=(("name", "files"),)),
         Element(name="postgres-8", attributes=(("name", "db"),)),
+        Element(name="drbd", attributes=(("name", "r0"),)),
+        Element(name="ocf.linbit.drbd", attributes=(("name", "r1"),)),
     )
     found = [
         (one.resource, one.remedy) for server in servers for one in find_autostart_conflicts(server, tmp_path)
@@ -105,6 +107,7 @@ def test_server_of_our_own_agent_that_also_starts_at_boot_is_found(tmp_path: Pat
         ("apache web", "systemctl disable apache2"),
         ("nfsserver files", "systemctl disable nfs-ganesha"),
         ("postgres-8 db", "systemctl disable postgresql@15-main"),
+        ("ocf.linbit.drbd r1", "systemctl disable drbd"),
     ]
 
 
