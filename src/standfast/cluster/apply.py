@@ -318,7 +318,7 @@ def _apply_service_proposal(state: ClusterState, proposal: ServiceProposal) -> C
     if isinstance(proposal, service_proposal.FinishOperation) and proposal.request is not None:
         owner = None if changed is None else changed.owner
         state = finish_request(state, proposal.request, proposal.code, owner=owner, text=proposal.text)
-    if isinstance(proposal, service_proposal.Freeze):
+    if isinstance(proposal, service_proposal.Freeze | service_proposal.ResetFailures):
         state = finish_request(state, proposal.request, Code.SUCCESS)
     return state
 
@@ -333,7 +333,9 @@ def _update_fail_count(state: ClusterState, record: ServiceRecord, proposal: Ser
         isinstance(proposal, service_proposal.Start | service_proposal.Stop)
         and proposal.intent.request is not None
     )
-    if isinstance(proposal, service_proposal.ForgetService) or (is_order and record.intent is None):
+    if isinstance(proposal, service_proposal.ForgetService | service_proposal.ResetFailures) or (
+        is_order and record.intent is None
+    ):
         fail_counts = clear_fail_count(fail_counts, record.name)
     elif isinstance(proposal, service_proposal.Start | service_proposal.FinishOperation):
         fail_counts = increment_fail_count(fail_counts, record, state.wall_s)

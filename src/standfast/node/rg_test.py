@@ -34,7 +34,8 @@ from standfast.resources.rg_test_delta import Resources, render_changes
 from standfast.resources.rg_test_operation import begin_test_operation, list_planned_calls
 from standfast.resources.tree import build_trees, load_resources
 from standfast.this_machine.node_settings import find_node_name
-from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.control import Status
+from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
 
 PROGRAM = "rg_test"
 FAILED = 255
@@ -62,8 +63,15 @@ class _ConfigWithTrees(Struct, frozen=True, kw_only=True):
     forest: ServiceTrees
 
 
-def main(argv: Sequence[str], environ: Mapping[str, str], out: TextIO, err: TextIO) -> int:
-    """Run the command and return its exit status; `argv` is without the program's name."""
+def main(
+    argv: Sequence[str],
+    environ: Mapping[str, str],
+    out: TextIO,
+    err: TextIO,
+    *,
+    guarded: Sequence[str] = ("start", "migrate"),
+) -> int:
+    """Run the command and return its exit status. The `guarded` operations are refused for managed resources."""
     arguments = [word for word in argv if word != "--force"]
     directory: Path | None = None
     if arguments and Path(arguments[0]).is_dir():
@@ -100,12 +108,25 @@ def main(argv: Sequence[str], environ: Mapping[str, str], out: TextIO, err: Text
             )
         err.write(f"Loaded {len(agents.metadata)} resource rules\n")
         configurations = tuple(_load_configuration(file, data, agents, err) for file, data in files)
-        if arguments[0] == "test" and arguments[2:3] in (["start"], ["migrate"]) and "--force" not in argv:
+        if (
+            arguments[0] == "test"
+            and len(arguments) > 2
+            and arguments[2] in guarded
+            and "--force" not in argv
+        ):
             _refuse_duplicate_start(arguments[2:], configurations[0], agents, environ)
         return _run_subcommand(arguments, configurations, agents, environ, out)
     except _CommandError as failure:
         err.write(str(failure))
         return 1
+
+
+def fetch_status_if_running(paths: Paths) -> Status | None:
+    """Return the daemon's status, or None if it does not respond."""
+    try:
+        return fetch_daemon_status(Path(paths.control_socket))
+    except (UnreachableError, OSError):
+        return None
 
 
 def _refuse_duplicate_start(
@@ -117,10 +138,7 @@ def _refuse_duplicate_start(
     """Raise _Failure if the cluster may be running the resource that `arguments` (operation, type, name) would start."""
     operation, kind, name, *_ = arguments
     paths = paths_under(environ.get(PREFIX_VARIABLE, ""))
-    try:
-        status = fetch_daemon_status(Path(paths.control_socket))
-    except (UnreachableError, OSError):
-        status = None
+    status = fetch_status_if_running(paths)
     subtrees = [node for _, node in _find_resources(configuration, kind, name)]
     if conflict := find_conflict(
         subtrees, agents.metadata, paths, status, is_migration=operation == "migrate"

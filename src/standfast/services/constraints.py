@@ -13,6 +13,7 @@ from standfast.conf.instances import is_copy, is_primary
 from standfast.conf.policy_model import AttributeRule, Constraint, Relation, Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.attribute_rules import Rank, describe_condition, rank_value
+from standfast.services.bans import find_ban, has_ban
 from standfast.services.claims import NO_USAGE, get_active_node
 from standfast.services.occupancy import PlacementCounts
 from standfast.services.record import ServiceRecord, ServiceState
@@ -82,7 +83,7 @@ class Constraints:
             hosts = self._find_leader_nodes(rule, name)
             if others := [n for n in nodes if n not in hosts and n not in refusals]:
                 refusals |= dict.fromkeys(others, ReasonCode.NEEDS_COLOCATION(service=describe_target(rule)))
-        for nodeid in nodes if unit.attributes else ():
+        for nodeid in nodes if unit.attributes or has_ban(name, self._attributes) else ():
             if nodeid not in refusals and (reason := self._check_attributes(name, nodeid)) is not None:
                 refusals[nodeid] = reason
         return refusals
@@ -286,6 +287,8 @@ class Constraints:
         return None
 
     def _check_attributes(self, name: ServiceName, nodeid: NodeId, *, runs: bool = False) -> Reason | None:
+        if not runs and (ban := find_ban(name, nodeid, self._attributes)):
+            return ban
         for rule in self._units[name].attributes:
             value = self._get_value(rule, nodeid)
             if rank_value(rule, value)[0] and not (runs and self.is_unmeasured(rule, nodeid)):

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
+from standfast.services.bans import find_ban
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.planner import decide_copy
 from standfast.services.clones.requests import decide_clone_requests, enable_without_start, is_clone_request
@@ -310,6 +311,9 @@ def _reason_to_stop(
         return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.OWNER_MANAGER_STOPPED()
     if owner in context.drained and not context.locked:  # a lock prevents starting it elsewhere
         return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.OWNER_DRAINED()
+    if not context.locked and (ban := find_ban(service.name, owner, context.placement.attributes)):
+        node = context.placement.names.get(owner, owner)
+        return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.MUST_LEAVE(node=node, reason=ban)
     if unmet := find_unmet_dependency(service, context.placement, hard_only=True):
         return Intent(goal=Goal.RECONFIGURE, origin=owner), ReasonCode.DEPENDENCY_DOWN(service=str(unmet))
     if because := explain_eviction(service.name, owner, context.placement):

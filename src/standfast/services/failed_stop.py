@@ -29,11 +29,19 @@ def is_failed_stop_resolved(record: ServiceRecord) -> bool:
     return record.state is ServiceState.FAILED and record.failed_stop is not None and not record.may_run_on
 
 
+def get_goal_after_failure(record: ServiceRecord, service: Service) -> Goal:
+    """Return what follows once a failed service has stopped: DISABLE, STOP or RESTART."""
+    goal = Goal.RECOVER if record.failed_stop is None else record.failed_stop.goal
+    if goal is Goal.RECOVER and service.recovery is Recovery.DISABLE:
+        return Goal.DISABLE
+    return goal if goal in (Goal.DISABLE, Goal.STOP) else Goal.RESTART
+
+
 def recover_failed_stop(record: ServiceRecord, service: Service) -> FinishOperation:
     """Return the decision that puts a recoverable service into the state that its stop was meant to reach."""
     assert record.failed_stop is not None
-    goal = record.failed_stop.goal
-    is_disabled = goal is Goal.DISABLE or (goal is Goal.RECOVER and service.recovery is Recovery.DISABLE)
+    goal = get_goal_after_failure(record, service)
+    is_disabled = goal is Goal.DISABLE
     command = format_clusvcadm_command("-e", record.name)
     if record.because.code is ReasonCode.ON_FAIL_FENCE:
         cleared, disabled = (

@@ -12,6 +12,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Constraint, Role
 from standfast.ids import ServiceName
+from standfast.services.bans import find_ban
 from standfast.services.clones.planner import can_skip_copy
 from standfast.services.enforcement import is_well_placed, lacks_requirement
 from standfast.services.failed_stop import is_failed_stop_resolved
@@ -27,6 +28,7 @@ from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.rule_index import RuleIndex
 from standfast.services.scheduler_context import PendingServiceIndex, SchedulerContext
 from standfast.services.sorted_records import find_incremental_changes
+from standfast.wire.bans import BAN_PREFIX
 
 _TRANSITIONAL_STATES = frozenset(
     {ServiceState.STARTING, ServiceState.STOPPING, ServiceState.RECOVERABLE, ServiceState.MIGRATING}
@@ -78,6 +80,8 @@ def can_skip_service(record: ServiceRecord, service: Service | None, context: Sc
     if state in _TRANSITIONAL_STATES:
         return unit is None or not unit.reserves
     if service is None or record.intent is not None:
+        return False
+    if record.owner is not None and find_ban(record.name, record.owner, context.placement.attributes):
         return False
     if record.pinned_to is not None and (can_skip := can_skip_copy(record, context)) is not None:
         return can_skip
@@ -158,7 +162,18 @@ def _find_attribute_readers(before: PlacementContext, after: PlacementContext) -
     """Return the earlier records of the instances whose placement a change of node attributes may affect."""
     if before.attributes == after.attributes:
         return []
+    if _collect_bans(before) != _collect_bans(after):
+        return list(before.records)
     return [r for r in before.records if (service := before.services.get(r.name)) and service.rules]
+
+
+def _collect_bans(context: PlacementContext) -> set[tuple[int, str]]:
+    return {
+        (n, name)
+        for n, values in context.attributes.items()
+        for name in values
+        if name.startswith(BAN_PREFIX)
+    }
 
 
 def _is_being_probed(record: ServiceRecord) -> bool:

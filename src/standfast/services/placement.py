@@ -15,6 +15,7 @@ from standfast.conf.model import DomainMember, FailoverDomain, Service
 from standfast.conf.policy_model import Amounts
 from standfast.ids import NodeId, ServiceName
 from standfast.services.attribute_rules import Rank
+from standfast.services.bans import find_ban, has_ban
 from standfast.services.constraints import Constraints, Fit
 from standfast.services.dependencies import Dependency, iter_dependencies, iter_providers
 from standfast.services.occupancy import (
@@ -177,6 +178,13 @@ def evaluate_nodes(
             reason = PlacementReason.OTHER_COPY
         verdicts.append(NodeVerdict(nodeid, reason, conflicts > 0, priorities.get(nodeid, 0), load))
     if (constraints := build_constraints(service.name, context)) is None:
+        if has_ban(service.name, context.attributes):
+            return [
+                replace(v, fit=Fit(find_ban(service.name, v.nodeid, context.attributes)))
+                if v.domain_reason.score
+                else v
+                for v in verdicts
+            ]
         return verdicts
     fits = constraints.fit_nodes(service.name, [v.nodeid for v in verdicts if v.domain_reason.score])
     if is_primary(service.name):
@@ -196,6 +204,11 @@ def build_constraints(name: ServiceName, context: PlacementContext) -> Constrain
         if unit is not None and unit.is_constrained
         else None
     )
+
+
+def is_constrained(name: ServiceName, context: PlacementContext) -> bool:
+    """Return True if a constraint or a ban concerns the instance."""
+    return build_constraints(name, context) is not None or has_ban(name, context.attributes)
 
 
 def get_promotion_scores(primary: ServiceName, context: PlacementContext) -> dict[NodeId, int]:
@@ -363,7 +376,7 @@ def explain_refused_target(
     service: Service, record: ServiceRecord, target: NodeId, context: PlacementContext
 ) -> Reason | None:
     """Return the constraint that forbids the node which an operator has chosen, if any."""
-    if build_constraints(service.name, context) is None:
+    if not is_constrained(service.name, context):
         return None
     refusal = evaluate_nodes(service, record, context, (target,))[0].fit.refusal
     return refusal and ReasonCode.TARGET_REFUSED(node=context.names.get(target, target), reason=refusal)

@@ -98,6 +98,15 @@ class FinishOperation(Struct, frozen=True, tag="Settle", kw_only=True):
     superseded: str | None = None  # the earlier request that this proposal cancels
 
 
+class ResetFailures(Struct, frozen=True, tag=True, kw_only=True):
+    """Reset the service's fail count, restart count and retry delay, and answer the request."""
+
+    service: ServiceName
+    generation: int
+    request: str
+    because: Reason
+
+
 class Freeze(Struct, frozen=True, tag=True, kw_only=True):
     """Freeze or unfreeze the service."""
 
@@ -168,6 +177,7 @@ ServiceProposal = (
     | ProbeNodes
     | FinishOperation
     | Freeze
+    | ResetFailures
     | Repair
     | Answer
     | AddSteps

@@ -8,10 +8,10 @@ from standfast.conf.model import Recovery, Service
 from standfast.ids import NodeId
 from standfast.services.operator_advice import format_clusvcadm_command
 from standfast.services.placement import (
-    build_constraints,
     evaluate_nodes,
     explain_no_eligible_node,
     explain_unmet_dependency,
+    is_constrained,
     is_dependency_met,
     rank_candidate_nodes,
 )
@@ -61,8 +61,7 @@ def _apply_recovery_policy(
         )
     if service.recovery is Recovery.RELOCATE:
         return _start_on_best_node(record, service, _avoid_origin(intent), context, failures_ms=())
-    window_ms = service.restart_expire_time_s * 1000
-    recent = tuple(t for t in record.failures_ms if not window_ms or context.now_ms - t < window_ms)
+    recent = list_counted_restarts(record, service, context.now_ms)
     if service.max_restarts and len(recent) >= service.max_restarts:
         if service.recovery is Recovery.RESTART_DISABLE:
             return FinishOperation(
@@ -86,6 +85,12 @@ def _apply_recovery_policy(
         failures_ms=(*recent, context.now_ms) if service.max_restarts else (),
         count_restart=True,
     )
+
+
+def list_counted_restarts(record: ServiceRecord, service: Service, now_ms: int) -> tuple[int, ...]:
+    """Return the times of the restarts that count towards max_restarts."""
+    window_ms = service.restart_expire_time_s * 1000
+    return tuple(t for t in record.failures_ms if not window_ms or now_ms - t < window_ms)
 
 
 def _avoid_origin(intent: Intent) -> Intent:
@@ -127,7 +132,7 @@ def _start_on_best_node(
             intent = replace(intent, last_resort=True)
     if chosen is None:
         text = _explain_no_candidate(service, record, intent, context)
-        is_waiting = not intent.tried and build_constraints(record.name, context.placement) is not None
+        is_waiting = not intent.tried and is_constrained(record.name, context.placement)
         return abandon_start(record, None if is_waiting else context.now_ms, Code.FAIL, text)
     code = _START_REASONS.get(intent.goal) or partial(ReasonCode.START_AFTER_STOP, goal=intent.goal.value)
     return Start(

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
+from standfast.services.failed_stop import get_goal_after_failure
 from standfast.services.migration import supports_live_migration
 from standfast.services.operator_advice import (
     explain_blocked_start,
@@ -31,6 +32,7 @@ from standfast.services.proposal import (
     Freeze,
     Migrate,
     Repair,
+    ResetFailures,
     ServiceProposal,
     ServiceRequest,
     Start,
@@ -121,6 +123,8 @@ def handle_service_request(
             return _decide_stop(record, request, context)
         case Operation.CONVALESCE:
             return _decide_repair(record, request)
+        case Operation.CLEANUP:
+            return _decide_cleanup(record, service, request, context, restrictions)
         case Operation.MIGRATE:
             return _decide_migrate(record, service, request, context)
         case _:
@@ -305,6 +309,28 @@ def _decide_repair(record: ServiceRecord, request: ServiceRequest) -> ServicePro
         request=request.id,
         because=ReasonCode.REQUESTED(operation=Operation.CONVALESCE.value),
     )
+
+
+def _decide_cleanup(
+    record: ServiceRecord,
+    service: Service,
+    request: ServiceRequest,
+    context: PlacementContext,
+    restrictions: RequestRestrictions,
+) -> ServiceProposal:
+    """Reset the failures. A failed service may still be running, so it must first be stopped successfully."""
+    because = ReasonCode.REQUESTED(operation=Operation.CLEANUP.value)
+    if record.state is not ServiceState.FAILED:
+        return ResetFailures(
+            service=record.name, generation=record.generation, request=request.id, because=because
+        )
+    if len(record.may_run_on) != 1 or record.may_run_on[0] not in restrictions.drained.union(context.online):
+        return answer_request(request, Code.ABORT, explain_failed_service(record, context.names))
+    (host,) = record.may_run_on
+    intent = Intent(
+        goal=get_goal_after_failure(record, service), request=request.id, target=host, origin=host
+    )
+    return Stop(service=record.name, generation=record.generation, intent=intent, because=because, owner=host)
 
 
 def _decide_disable(

@@ -97,6 +97,8 @@ def apply_service_proposal(
         case service_proposal.Freeze():
             flags = record.flags | Flag.FROZEN if proposal.frozen else record.flags & ~Flag.FROZEN
             return replace(record, flags=int(flags), because=proposal.because)
+        case service_proposal.ResetFailures():
+            return replace(record, restarts=0, failures_ms=(), retry_at_ms=None)
         case service_proposal.Repair():
             return replace(
                 record,

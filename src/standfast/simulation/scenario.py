@@ -174,7 +174,8 @@ _BLOWS = {
     faults.Blow.RELOCATE: 1,
 }
 
-_OPERATIONS, _MOMENTS = tuple(Operation), tuple(faults.Moment)
+_OPERATIONS = tuple(one for one in Operation if one is not Operation.CLEANUP)  # those of every release
+_MOMENTS = tuple(faults.Moment)
 
 
 def draw_fault(rng: Random, kind: type[Fault], ids: list[NodeId], services: int) -> Fault:

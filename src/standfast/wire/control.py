@@ -77,6 +77,12 @@ class PlanOperation(Struct, frozen=True, tag="plan-operation", kw_only=True):
     target: str | None = None
 
 
+class PlanAttributes(Struct, frozen=True, tag="plan-attributes"):
+    """Request the service moves that these attribute writes would cause."""
+
+    writes: tuple[NodeAttribute, ...]
+
+
 class DrainNode(Struct, frozen=True, tag="drain", kw_only=True):
     """Put a node in standby, moving its services off, or take it out of standby. `plan` requests a dry run."""
 
@@ -139,6 +145,7 @@ OperatorCall = (
     | OperateService
     | OperatePermanently
     | PlanOperation
+    | PlanAttributes
     | LockServices
     | ChangeMaintenance
     | DrainNode
@@ -248,6 +255,9 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     # "change": its new definition is not applied yet; "retry": it failed and is in a back-off;
     # "operator": an operator stopped it; "repair": its recovery policy disabled it.
     waits_for: str = ""
+    fail_count: int = 0  # failures since an operator last acted on the service
+    restarts_counted: int = 0  # the restarts that count towards `max_restarts` now
+    max_restarts: int = 0  # 0: no limit
     service: str = ""  # the clone that this instance belongs to
     role: str = ""  # in a clone: primary (the role, and the copy that has it), secondary, or copy
     idle: bool = False  # stopped by design: a spare, or an instance that no available node is meant to run

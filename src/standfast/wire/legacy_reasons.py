@@ -82,6 +82,7 @@ LEGACY_TEXTS = {
     "MOVE_IS_AMBIGUOUS": "specify which instance of the clone to move: {names}",
     "MANAGERS_STOPPED": "rgmanager is stopped on {nodes}; start it with: service rgmanager start",
     "ALL_DRAINED": "the nodes that could run it are drained ({nodes}); undrain one of them",
+    "BANNED": "{service} is banned from the node",
     "NEEDS_ATTRIBUTE": "the service requires {text}, and the node has {current}",
     "NEEDS_COLOCATION": "the service must share a node with {service}",
     "NEEDS_SEPARATION": "the service must not share a node with {service}",

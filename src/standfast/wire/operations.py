@@ -40,3 +40,4 @@ class Operation(StrEnum):
     UNFREEZE = "unfreeze"
     CONVALESCE = "convalesce"
     MIGRATE = "migrate"
+    CLEANUP = "cleanup"

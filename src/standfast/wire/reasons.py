@@ -143,6 +143,7 @@ class ReasonCode(Enum):
     NO_OTHER_NODE = "no other node can run it"
 
     # Constraints
+    BANNED = "{service} is banned from the node"
     NEEDS_ATTRIBUTE = "the service requires {text}, and the node has {current}"
     NEEDS_COLOCATION = "the service must share a node with {service}"
     NEEDS_SEPARATION = "the service must not share a node with {service}"

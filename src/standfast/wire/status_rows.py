@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from standfast.wire.attributes import AttributeKind
+from standfast.wire.bans import BAN_PREFIX
 from standfast.wire.control import ServiceStatus, Status
 
 
@@ -33,6 +34,7 @@ def sort_by_service(rows: Iterable[ServiceStatus]) -> list[ServiceStatus]:
 
 
 def collect_node_attributes(status: Status, node: str) -> dict[str, str]:
-    """Return the current values of a node's attributes other than private ones, sorted by name."""
+    """Return the current values of a node's attributes other than bans and private ones, sorted by name."""
     own = (one for one in status.attributes if one.node == node and one.kind is not AttributeKind.PRIVATE)
+    own = (one for one in own if not one.name.startswith(BAN_PREFIX))
     return {one.name: one.value for one in sorted(own, key=lambda one: one.name) if one.value is not None}

@@ -133,5 +133,5 @@ def test_commands_show_roles_and_ban_a_copy():
         cluster.run(primary, f"{COMMANDS}/crm_resource -B -r r -N {primary} -Q")
         other = cluster.wait_for_primary("db", other_than=primary)
         cluster.wait_for(lambda: cluster.find_copies("db") == {other}, "the ban")
-        cluster.run(other, f"standfast service enable copy:db@{primary}")
+        cluster.run(other, f"standfast service clear db {primary}")
         cluster.wait_for(lambda: len(cluster.find_copies("db")) == 2, "the end of the ban")

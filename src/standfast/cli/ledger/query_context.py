@@ -8,8 +8,8 @@ from msgspec import Struct
 from standfast.cli.client import DaemonRequestSender, extract_status
 from standfast.cli.ledger import ledger_files
 from standfast.cli.ledger.report_text import describe_event_log_gap
-from standfast.cli.ledger.times import format_local_time, parse_past_time
 from standfast.cli.services.service_state import match_node_name
+from standfast.cli.times import format_local_time, parse_past_time
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName

@@ -13,10 +13,10 @@ from standfast.cli.ledger.ledger_files import (
 )
 from standfast.cli.ledger.query_context import QueryContext, make_query_context
 from standfast.cli.ledger.report_text import DAY_MS, describe_event_log_gap, format_title, render_report_text
-from standfast.cli.ledger.times import TimeError, format_local_time, parse_end_time, parse_past_time
 from standfast.cli.services import clustat
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.services.status import render_warnings_and_notes
+from standfast.cli.times import TimeError, format_local_time, parse_end_time, parse_past_time
 from standfast.command_line.declaration import JSON, Command, Invocation, Option
 from standfast.errors import RefusedError, StandfastError
 from standfast.ledger.absences import exclude_removed_nodes

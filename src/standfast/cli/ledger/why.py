@@ -19,9 +19,9 @@ from standfast.cli.ledger.query_context import (
     resolve_instances,
     resolve_node_name,
 )
-from standfast.cli.ledger.times import TimeError, format_local_time
 from standfast.cli.services.clustat_text import join_printable_lines, replace_unprintable
 from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.times import TimeError, format_local_time
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.instances import get_configured_name, is_copy, make_copy_name
 from standfast.errors import UnreachableError

@@ -11,8 +11,8 @@ from standfast.cli.fencing import standfast_fence
 from standfast.cli.fencing.fence_text import format_seconds, is_last_contact_detection_time
 from standfast.cli.ledger import query_context
 from standfast.cli.ledger.ledger_files import read_back_until_enough
-from standfast.cli.ledger.times import TimeError, format_local_time
 from standfast.cli.services.clustat_text import join_printable_lines, replace_unprintable
+from standfast.cli.times import TimeError, format_local_time
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
 from standfast.ledger.fencing_timeline import FencingTimeline, find_last_fencing

@@ -66,7 +66,7 @@ def _get_attribute(args: Invocation) -> int:
 def _set_attribute(args: Invocation) -> int:
     node, found = _fetch_attribute(args)
     kind = AttributeKind.TRANSIENT if args.transient else AttributeKind.DURABLE
-    _write_attribute(args, NodeAttribute(node, args.name, args.value, kind))
+    write_attribute(args, NodeAttribute(node, args.name, args.value, kind))
     if found and found[-1].kind is AttributeKind.TRANSIENT and not args.transient:
         args.print_error(f"the value is stored, but the transient value {found[-1].value!r} overrides it")
     return 0
@@ -82,7 +82,7 @@ def _delete_attribute(args: Invocation) -> int:
         if one.kind is not AttributeKind.STATIC and not (
             args.transient and one.kind is AttributeKind.DURABLE
         ):
-            _write_attribute(args, replace(one, value=None))
+            write_attribute(args, replace(one, value=None))
     return 0
 
 
@@ -117,7 +117,8 @@ def _fetch_attribute(args: Invocation) -> tuple[str, list[NodeAttribute]]:
     return node, [a for a in attributes if (a.node, a.name) == (node, args.name)]
 
 
-def _write_attribute(args: Invocation, attribute: NodeAttribute) -> None:
+def write_attribute(args: Invocation, attribute: NodeAttribute) -> None:
+    """Set or delete an attribute, and wait for the confirmation. Raises StandfastError."""
     answer = make_daemon_client(args.environ)(SetAttribute(attribute), timeout_s=ANSWER_S_MAX)
     if not isinstance(answer, Acknowledged):
         raise StandfastError(describe_unexpected_response(answer), code="request-failed")

@@ -102,6 +102,9 @@ def main(
         options, rest = read_options(program, argv, "fIi:lm:s:vxQh?", ["json", "help", "version"])
     except OptionError as error:
         err.write(f"{error}\n")
+        if program != PROGRAM:  # only clustat keeps the original's exit status of 0
+            err.write(f"see: {program} --help\n")
+            return 2
         out.write(render_usage(PROGRAM).replace(PROGRAM, program, 1))
         return 0
     for name, _ in options:

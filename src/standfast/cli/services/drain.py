@@ -27,10 +27,14 @@ PAUSE_S = 0.2  # polling interval
 QUIET_POLLS = 5  # a service counts as left behind once nothing has moved for this many polls
 SETTLED = ("started", "stopped", "disabled", "failed")
 
+NEVER_ASKS = Option("--yes", "Accepted for scripts; this command never asks for confirmation")
+_ALWAYS_WAITS = Option("--wait", "Wait for the services to move (the default)")
 _PARAMETERS = (
     Argument("<node>"),
-    Option("-n, --plan", "Show which services would move, and change nothing"),
+    Option("-n, --dry-run, --plan", "Show which services would move, and change nothing"),
     Option("--json", "Print the plan as JSON"),
+    NEVER_ASKS,
+    _ALWAYS_WAITS,
 )
 _EXIT_STATUS = "0 if all planned moves succeeded, otherwise 1."
 
@@ -53,10 +57,10 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
 
 _STANDBY_PARAMETERS = (
     Argument("<node>"),
-    Option("--dry-run", "Show which services would move, and change nothing"),
+    Option("-n, --dry-run", "Show which services would move, and change nothing"),
     YES,
     Option("--json", "Print the result as JSON"),
-    Option("--wait", "Wait for the services to move (the default)"),
+    _ALWAYS_WAITS,
 )
 
 

@@ -7,8 +7,10 @@ from msgspec import json
 
 from standfast.cli.client import DaemonRequestSender, make_daemon_client
 from standfast.cli.services import clusvcadm
+from standfast.cli.services.drain import NEVER_ASKS
 from standfast.cli.services.operation_plan import fetch_planned_moves, render_moves, show_plan
 from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.services.wait import WAIT_OPTIONS, wait_if_requested
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.ids import ServiceName
 from standfast.wire.control import GetStatus, Moves, PlanOperation, ServiceOperationResult, Status
@@ -22,8 +24,10 @@ PROGRAM = "standfast move"
     Argument("<service>", "A service, a clone with one primary, or a copy such as copy:web@node1"),
     Argument("[<node>]", "The target node (default: the best other node)"),
     Option("-m <node>", "The target node, as for clusvcadm"),
-    Option("-n, --plan", "Show which services would move, and change nothing"),
+    Option("-n, --dry-run, --plan", "Show which services would move, and change nothing"),
+    NEVER_ASKS,
     JSON,
+    *WAIT_OPTIONS,
     description="A virtual machine is live-migrated. The move leaves no location constraint behind.",
     getopt=True,
 )
@@ -42,7 +46,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
         text = f"{service.name} is already running on {service.owner}"
         there = ServiceOperationResult(code=Code.SUCCESS, owner=service.owner, text=text)
         args.out.write(f"{json.encode(there).decode() if is_json else text}\n")
-        return 0
+        return 0 if args.plan else wait_if_requested(args, [service.name], ask)
     order = clusvcadm.OperationRequest(
         operation=Operation.MIGRATE if name.startswith("vm:") else Operation.RELOCATE,
         service=ServiceName(name),
@@ -54,8 +58,12 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
         return show_plan(
             f"{PROGRAM}: {name} would not move", call, ask, (args.out, args.err), is_json=is_json
         )
-    if not is_json:  # if planning fails, the operation itself reports why
-        plan = fetch_planned_moves(call, ask)
-        args.out.write(render_moves(plan.moves) if isinstance(plan, Moves) else "")
+    plan = fetch_planned_moves(call, ask) if args.wait or not is_json else None
+    moves = (
+        plan.moves if isinstance(plan, Moves) else ()
+    )  # if planning fails, the operation itself reports why
+    if not is_json:
+        args.out.write(render_moves(moves))
         args.out.flush()
-    return clusvcadm.run_operation(order, ask, args.out, args.err, is_json=is_json)
+    exit_status = clusvcadm.run_operation(order, ask, args.out, args.err, is_json=is_json)
+    return exit_status or wait_if_requested(args, [name, *(move.service for move in moves)], ask)

@@ -1,9 +1,9 @@
 """Dry run of a service operation: fetches and prints its effects on the service and on other services."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TextIO
 
-from msgspec import json
+from msgspec import json, to_builtins
 
 from standfast.cli.client import DaemonRequestSender, describe_unexpected_response
 from standfast.cli.services.clustat_text import replace_unprintable
@@ -32,12 +32,17 @@ def show_plan(
     streams: tuple[TextIO, TextIO],
     *,
     is_json: bool,
+    extra_fields: Mapping[str, object] | None = None,
 ) -> int:
     """Print the plan and return the exit status. If it is refused, print `refused` and the reason, and return 1."""
     out, err = streams
     plan = fetch_planned_moves(call, ask)
     if isinstance(plan, Moves):
-        out.write(json.encode(plan).decode() + "\n" if is_json else render_moves(plan.moves))
+        out.write(
+            json.encode(to_builtins(plan) | dict(extra_fields or {})).decode() + "\n"
+            if is_json
+            else render_moves(plan.moves)
+        )
     why = plan if isinstance(plan, str) else plan.refusal
     if why:
         err.write(f"{refused}: {why}\n")

@@ -2,7 +2,8 @@
 
 from collections.abc import Sequence
 
-from standfast.wire.control import ServiceStatus
+from standfast.errors import StandfastError
+from standfast.wire.control import ServiceStatus, Status
 
 STATE_NUMBERS = {
     "stopped": 110,
@@ -37,6 +38,14 @@ def match_node_name(text: str, names: Sequence[str]) -> str | None:
     exact = [name for name in names if name.casefold() == text.casefold()]
     short = [name for name in names if name.casefold().partition(".")[0] == text.casefold()]
     return next(iter(exact or short), None)
+
+
+def resolve_node_name(status: Status, text: str) -> str:
+    """Return the full name of a node. Raises StandfastError if there is none."""
+    names = [node.name for node in status.nodes]
+    if name := match_node_name(text, names):
+        return name
+    raise StandfastError(f'there is no node "{text}"; choose one of {", ".join(names)}', code="node-unknown")
 
 
 def get_state_number(state: str) -> int:

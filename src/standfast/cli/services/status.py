@@ -1,13 +1,17 @@
 """standfast status: prints clustat's output, followed by clones, attributes, storage and unexpected conditions."""
 
 from collections.abc import Callable, Sequence
+from io import StringIO
 from shlex import quote
 from typing import TextIO
 
 from standfast.cli.services import clustat
 from standfast.cli.services.clustat_text import join_printable_lines
-from standfast.command_line.declaration import Argument, Command, Invocation, load_command
+from standfast.cli.services.status_watch import colour_states, watch_status
+from standfast.cli.times import format_local_time
+from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError, load_command
 from standfast.linux.control_client import parse_status
+from standfast.wire.bans import Ban, list_bans
 from standfast.wire.capacity import describe_capacity
 from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status
 from standfast.wire.maintenance import MAINTENANCE_NOTE
@@ -22,15 +26,34 @@ _TRANSITIONAL_STATES = frozenset({"starting", "stopping", "recoverable", "recove
 @Command(
     "standfast status",
     Argument("[<options>...]"),
+    Option("--watch", "Follow the cluster until Ctrl-C, also across daemon restarts"),
     *(option for option in load_command("clustat").options if "-h" not in option.flags),
     synopsis=["[<options>]"],
-    description="With options, this command is the same as clustat.",
+    description="With options other than --watch, this command is the same as clustat.",
     raw_after=0,  # clustat parses the options
 )
 def _run_status(args: Invocation) -> int:
-    return main(
-        args.argv, clustat.fetch_raw_status, args.out, args.err, clustat.make_display_environment(args.out)
-    )
+    screen = clustat.make_display_environment(args.out)
+
+    def render(err: TextIO | None = None) -> tuple[int, str]:
+        out = StringIO()
+        return main((), clustat.fetch_raw_status, out, err or out, screen), out.getvalue()
+
+    if args.argv and args.argv[0] in ("-h", "--help"):
+        from standfast.command_line.help import render_help
+
+        args.out.write(render_help(args.command))
+        return 0
+    if "--watch" in args.argv:
+        if len(args.argv) > 1:
+            raise UsageError("--watch takes no other options; to repeat those, use -i <seconds>")
+        watch_status(args, lambda: render()[1])
+        return 0
+    if args.argv:
+        return main(args.argv, clustat.fetch_raw_status, args.out, args.err, screen)
+    status, text = render(args.err)
+    args.out.write(colour_states(args, text))
+    return status
 
 
 def main(
@@ -125,8 +148,16 @@ def render_warnings_and_notes(status: Status) -> str:
         for note in (*_list_service_notes(service, status.time_s), service.remark)
         if note
     ]
+    notes += map(describe_ban, list_bans(status.attributes))
     blank = "\n" if status.services else ""  # clustat itself ends with one where it has no services to show
     return blank + join_printable_lines(notes) if notes else ""
+
+
+def describe_ban(ban: Ban) -> str:
+    """Return a line that describes a ban and how it ends."""
+    until = f" until {format_local_time(ban.until_s * 1000)}" if ban.until_s else ""
+    command = f"standfast service clear {quote(ban.service.removeprefix('service:'))} {ban.node}"
+    return f"{ban.service}: banned from {ban.node}{until}; clear it with: {command}"
 
 
 def _list_service_notes(service: ServiceStatus, time_s: int) -> list[str]:
@@ -135,6 +166,11 @@ def _list_service_notes(service: ServiceStatus, time_s: int) -> list[str]:
     if service.frozen and (lifetime := _LIFETIMES.get(service.freeze_lifetime)):
         notes = [f"frozen {lifetime}: not managed; unfreeze it with: clusvcadm -U {name}"]
     if service.state == "started":
+        if service.restarts_counted and service.max_restarts:
+            notes.append(
+                f"{service.restarts_counted} of {service.max_restarts} restarts used; "
+                f"reset the count with: standfast service cleanup {quote(name)}"
+            )
         return [*notes, service.because] if service.partial else notes
     if service.state in _TRANSITIONAL_STATES:
         because = f": {service.because}" if service.because else ""

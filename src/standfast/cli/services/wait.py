@@ -97,11 +97,11 @@ def wait_until_settled(
                 raise
             outcome, states = WaitOutcome(settled=False, healthy=False, pending=(str(error),)), None
         else:
-            _require_services(status, must_exist)
+            require_services(status, must_exist)
             outcome = assess_status(status, services, needs_all_nodes=needs_all_nodes)
-            if loops := tuple(_detect_crash_loops(_select_services(status, services), lowest_restarts)):
+            if loops := tuple(_detect_crash_loops(select_services(status, services), lowest_restarts)):
                 return WaitOutcome(settled=False, healthy=False, problems=outcome.problems + loops)
-            states = [(one.state, one.owner, one.transition_s) for one in _select_services(status, services)]
+            states = [(one.state, one.owner, one.transition_s) for one in select_services(status, services)]
         if states != previous or not outcome.settled:
             previous, quiet_since = states, monotonic()
         if monotonic() >= deadline or (outcome.settled and monotonic() - quiet_since >= QUIET_S):
@@ -121,6 +121,17 @@ def _detect_crash_loops(services: list[ServiceStatus], lowest_restarts: dict[str
             yield f"{one.name} keeps failing ({one.restarts} restarts): {one.because}"
 
 
+def wait_if_requested(
+    args: Invocation, services: Collection[str] | None, ask: DaemonRequestSender | None = None
+) -> int:
+    """With --wait, wait for the services and print the outcome. Return the exit status."""
+    if not args.wait:
+        return 0
+    outcome = wait_until_settled(args, services, ask=ask)
+    print_wait_outcome(args, outcome)
+    return outcome.exit_status
+
+
 def print_wait_outcome(args: Invocation, outcome: WaitOutcome) -> None:
     """Print where the services run (except with --json), and any failures on standard error."""
     if not args.values.get("json"):
@@ -135,7 +146,7 @@ def assess_status(status: Status, services: Collection[str] | None, *, needs_all
     if status.maintenance is not None and status.services is not None:
         return WaitOutcome(settled=True, healthy=False, pending=(), problems=(MAINTENANCE_NOTE,), running={})
     pending, problems = list(_list_cluster_transitions(status, needs_all_nodes=needs_all_nodes)), []
-    selected = _select_services(status, services)
+    selected = select_services(status, services)
     active = [one for one in status.services or () if _is_in_transition(one)]
     # If all copies of a clone are idle, no node is eligible for it.
     placed = {one.service for one in status.services or () if one.is_copy and not one.idle}
@@ -173,7 +184,8 @@ def _list_cluster_transitions(status: Status, *, needs_all_nodes: bool) -> Itera
             yield f"{node.name} is {'not ready' if node.online else 'offline'}"
 
 
-def _select_services(status: Status, names: Collection[str] | None) -> list[ServiceStatus]:
+def select_services(status: Status, names: Collection[str] | None) -> list[ServiceStatus]:
+    """Return the rows of the named instances and clones; None selects all."""
     return [
         one
         for one in status.services or ()
@@ -181,9 +193,10 @@ def _select_services(status: Status, names: Collection[str] | None) -> list[Serv
     ]
 
 
-def _require_services(status: Status, names: Collection[str]) -> None:
+def require_services(status: Status, names: Collection[str]) -> None:
+    """Raise StandfastError if one of the services is known not to exist."""
     for name in names:
-        if status.services is not None and not _select_services(status, [name]):
+        if status.services is not None and not select_services(status, [name]):
             known = {get_configured_name(one.name).removeprefix("service:") for one in status.services}
             short = name.removeprefix("service:")
             hint = did_you_mean(short, known) or "; list them with: standfast service list"

@@ -14,13 +14,13 @@ from standfast.cli.client import DaemonRequestSender, extract_status, make_daemo
 from standfast.cli.config.conf_file import read_file
 from standfast.cli.ledger import report
 from standfast.cli.ledger.ledger_files import read_with_preceding_month
-from standfast.cli.ledger.times import format_local_time
 from standfast.cli.services import clustat
 from standfast.cli.services.clustat_text import align_columns
 from standfast.cli.support import node_diagnostics
 from standfast.cli.support.archive import ArchiveEntry
 from standfast.cli.support.passwords import Passwords
 from standfast.cli.support.record_copy import RecordCopyProcess
+from standfast.cli.times import format_local_time
 from standfast.conf.document import Document
 from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact_output import Redactor, make_redactor, redact_json_line

@@ -9,11 +9,11 @@ from textwrap import wrap
 
 from standfast.cli.client import make_daemon_client
 from standfast.cli.ledger.query_context import QueryContext, make_query_context
-from standfast.cli.ledger.times import TimeError, format_local_time, parse_past_time
 from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.support.archive import ArchiveEntry, build_archive, check_destination, write_new_file
 from standfast.cli.support.gathering import BundleContents, TimeWindow, collect_bundle, identify_local_node
 from standfast.cli.support.passwords import Passwords, collect_local_passwords
+from standfast.cli.times import TimeError, format_local_time, parse_past_time
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
 from standfast.errors import StandfastError
 from standfast.wire.ledger import DAY_MS

@@ -21,6 +21,7 @@ _ServiceAction = (
     | service_proposal.ProbeNodes
     | service_proposal.FinishOperation
     | service_proposal.Freeze
+    | service_proposal.ResetFailures
     | service_proposal.Repair
     | service_proposal.ChangeCopy
     | service_proposal.ForgetService
@@ -73,6 +74,8 @@ def _describe_service_proposal(proposal: _ServiceAction, state: ClusterState) ->
             return ", and ".join(filter(None, (found, ended))) or "the operation has ended"
         case service_proposal.Freeze(frozen=frozen):
             return "freeze it" if frozen else "unfreeze it"
+        case service_proposal.ResetFailures():
+            return "reset its failures"
         case service_proposal.Repair():
             return "start its stopped resources"
         case service_proposal.ChangeCopy():

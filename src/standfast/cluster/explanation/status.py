@@ -41,6 +41,7 @@ from standfast.services.claims import NO_USAGE
 from standfast.services.handover import may_run_removed_resources
 from standfast.services.placement import get_counts
 from standfast.services.record import ServiceRecord, get_migration_target
+from standfast.services.recovery import list_counted_restarts
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.wire.capacity import CapacityUsage
 from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
@@ -69,6 +70,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
     if state is not None and not unavailable:
         now_ms = state.now_ms + max(0, time_s - state.wall_s) * 1000
         context = build_scheduler_context(state, now_ms)
+        fail_counts = {one.service: one.times for one in state.fail_counts}
         defaults = list_autostart_defaults(state)
         services = tuple(
             _build_service_status(
@@ -77,6 +79,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
                 context,
                 node.turns.get(record.name),
                 default=defaults.get(record.name),
+                fail_count=fail_counts.get(record.name, 0),
             )
             for record in state.services
         )
@@ -219,18 +222,23 @@ def _build_service_status(
     transition_s: int | None,
     *,
     default: str | None,
+    fail_count: int,
 ) -> ServiceStatus:
     """Return the status of one service. A migrating service is shown on its destination.
 
     `transition_s` is when this node saw its last transition, or None if that was before this daemon started.
     """
     owner = get_migration_target(record) or record.owner
+    service = context.placement.services.get(record.name)
     return ServiceStatus(
         name=record.name,
         state=record.state.value,
         owner=None if owner is None else state.name_of(owner),
         last_owner=None if record.last_owner is None else state.name_of(record.last_owner),
         restarts=record.restarts,
+        fail_count=fail_count,
+        restarts_counted=len(list_counted_restarts(record, service, context.now_ms)) if service else 0,
+        max_restarts=service.max_restarts if service else 0,
         transition_s=record.transition_s if transition_s is None else transition_s,
         frozen=record.frozen,
         partial=record.is_partial,

@@ -6,24 +6,30 @@ The prediction is a dry run of the real policy functions.
 from msgspec.structs import replace
 
 from standfast.cluster.forecast.planned_actions import Action, PlannedAction, group_by_service
-from standfast.cluster.forecast.request_forecast import forecast_request
+from standfast.cluster.forecast.request_forecast import forecast_attribute_writes, forecast_request
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import RUNNING_STATES, ServiceRecord, ServiceState
 from standfast.services.sorted_records import select_by_prefix
-from standfast.wire.control import Move, Moves
+from standfast.wire.bans import list_bans
+from standfast.wire.control import Move, Moves, PlanAttributes
 from standfast.wire.reasons import ReasonCode
 
+MoveCause = DrainRequest | ServiceRequest | PlanAttributes
 
-def forecast_moves(state: ClusterState, request: DrainRequest | ServiceRequest) -> Moves:
+
+def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
     """Return the service moves that a request would cause.
 
     The result also lists services that stay: those that cannot leave a drained node, and those that the service lock keeps
     from moving.
     """
-    forecast = forecast_request(replace(state, locked=False), request, {}, {})
+    if isinstance(request, PlanAttributes):
+        forecast = forecast_attribute_writes(replace(state, locked=False), request.writes)
+    else:
+        forecast = forecast_request(replace(state, locked=False), request, {}, {})
     moves = [
         _describe_move(state, request, forecast.after, actions)
         for actions in group_by_service(forecast.actions).values()
@@ -46,7 +52,7 @@ def forecast_moves(state: ClusterState, request: DrainRequest | ServiceRequest) 
 
 def _describe_move(
     state: ClusterState,
-    request: DrainRequest | ServiceRequest,
+    request: MoveCause,
     after: ClusterState,
     actions: list[PlannedAction],
 ) -> Move:
@@ -55,6 +61,10 @@ def _describe_move(
     source, target = _get_running_node(state, before), _get_running_node(after, last)
     if isinstance(request, ServiceRequest):
         is_requested = request.service in (name, get_configured_name(name))
+    elif isinstance(request, PlanAttributes):
+        is_requested = any(
+            ban.service in (name, get_configured_name(name)) for ban in list_bans(request.writes)
+        )
     else:
         is_requested = state.name_of(request.nodeid) in (source, target)
     is_live = {action.action for action in actions} == {Action.MIGRATE}

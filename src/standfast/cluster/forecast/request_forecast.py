@@ -1,9 +1,11 @@
 """Predicts the effect of an operator's request by a dry run of the real policy functions (see `DryRunCluster`)."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
+from functools import reduce
 
 from msgspec import Struct
 
+from standfast.cluster.attributes.facts import write_attribute
 from standfast.cluster.configuration.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.forecast.assumed_attributes import assume_new_attributes
 from standfast.cluster.forecast.dry_run import DryRunCluster
@@ -11,6 +13,7 @@ from standfast.cluster.forecast.planned_actions import PlannedAction, Trees
 from standfast.cluster.state import ClusterState, ConfigRequest, OperatorRequest
 from standfast.ids import ServiceName
 from standfast.services.record import ServiceRecord
+from standfast.wire.attributes import NodeAttribute
 from standfast.wire.operations import Code
 
 
@@ -63,4 +66,15 @@ def forecast_request(
         activated=dry_run.activated.services,
         obstacle=obstacle,
         in_transition=tuple(dict.fromkeys(action.service for action in first.actions)),
+    )
+
+
+def forecast_attribute_writes(state: ClusterState, writes: Iterable[NodeAttribute]) -> RequestForecast:
+    """Predict how the cluster would react to changed node attributes."""
+    first = DryRunCluster(state)
+    first.run()
+    dry_run = DryRunCluster(reduce(write_attribute, writes, first.state), first.works)
+    dry_run.run()
+    return RequestForecast(
+        id=compute_plan_fingerprint(state), actions=tuple(dry_run.actions), after=dry_run.state
     )

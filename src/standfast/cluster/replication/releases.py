@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from msgspec import NODEFAULT, Struct, json, to_builtins
 from msgspec.structs import FieldInfo, fields, replace
 
+from standfast.wire.operations import Operation
 from standfast.wire.reason_encoding import encode_reason, parse_legacy_text, to_legacy_text
 from standfast.wire.reasons import Reason
 
@@ -25,6 +26,7 @@ SERVES_SINCE = 2  # a Hello says whether the node runs services
 SUPPORT_SINCE = 2  # nodes answer `standfast support`
 TOKEN_SINCE = 2  # the current defaults for corosync's token (conf/corosync/release_defaults.py)
 PART_RECOVERY_SINCE = 2  # a node reports that a stopped part of a service runs again
+CLEANUP_SINCE = 3  # an operator can reset the failures of a service
 CLONES_SINCE = 3  # clones, roles, constraints and node attributes
 CONTENT_SINCE = 3  # configurations are compared by content
 EXCLUSION_SINCE = (
@@ -136,6 +138,8 @@ KINDS_SINCE: dict[str, int] = {
     "Clone": 3,
     "AddSteps": 3,
     "ChangeCopy": 3,
+    "Operation.cleanup": 3,
+    "ResetFailures": 3,
     "StepResult": 3,
     "Comparison": 3,
     "Constraint": 3,
@@ -206,6 +210,8 @@ _Record = TypeVar("_Record", bound=Struct)
 
 def get_min_protocol_for_type(record: Struct) -> int:
     """Return the first protocol version that can read this type of entry, fact, request or proposal."""
+    if getattr(record, "operation", None) is Operation.CLEANUP:
+        return CLEANUP_SINCE
     return KINDS_SINCE.get(get_record_name(type(record)), 1)
 
 

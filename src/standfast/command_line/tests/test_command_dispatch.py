@@ -15,7 +15,6 @@ from standfast.command_line.table import SECTIONS, list_subcommands
 
 NAMES = [row[0] for rows in SECTIONS.values() for row in rows]
 RELEASED_USAGE_STATUSES = {
-    0: "status",
     1: "report history why why-not why-fenced forecast support version service move leave drain undrain reboot rollout "
     "daemon fence plan apply reconfigure config names",
     2: "replay adopt up down place keygen console pair alerts metrics boot lab snmp claim-guests drbd-fence-peer",
@@ -47,7 +46,7 @@ def test_every_command_is_declared_and_has_help() -> None:
 
 def test_usage_errors_keep_their_released_exit_statuses() -> None:
     wanted = {name: status for status, names in RELEASED_USAGE_STATUSES.items() for name in names.split()}
-    wanted |= {"config diff": 2, "config show": 1, "boot image list": 2}
+    wanted |= {"status": 2, "config diff": 2, "config show": 1, "boot image list": 2}
     assert {name: run(f"{name} --no-such-option")[0] for name in wanted} == wanted
 
 
@@ -80,7 +79,7 @@ def test_values_are_bound(line: str, values: dict[str, object]) -> None:
         ("standby x", 'did you mean "standfast drain"'),
         ("resource move web", 'did you mean "standfast move"'),
         ("stonith", 'did you mean "standfast fence"'),
-        ("service restart web", 'did you mean "clusvcadm -R"'),
+        ("resource restart web", 'did you mean "standfast service restart"'),
         ("config checkpoint restore 3", 'did you mean "standfast config rollback"'),
         ("boot image biuld", 'did you mean "build"'),
         ("stop web", 'did you mean "standfast service disable"'),

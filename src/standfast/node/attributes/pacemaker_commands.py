@@ -8,21 +8,19 @@ from xml.etree.ElementTree import Element
 from msgspec import Struct
 
 from standfast.cluster.replication.replica import Session
-from standfast.conf.instances import make_copy_name
 from standfast.conf.model import ClusterNode
 from standfast.node.attributes import pacemaker_view as view
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
 from standfast.resources.ocf_agents import list_ocf_resources
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute, RunPacemakerCommand
-from standfast.wire.control import OperatePermanently
-from standfast.wire.operations import Operation
+from standfast.wire.bans import Ban, build_ban_write
 
 # Pacemaker's exit statuses
 UNSUPPORTED, DENIED, USAGE, NOT_CONNECTED, NOT_FOUND = 3, 4, 64, 102, 105
 COMMAND_CHARS_MAX = 8192
 META_PREFIX = "OCF_RESKEY_CRM_meta_"
 
-Result = str | NodeAttribute | OperatePermanently
+Result = str | NodeAttribute
 
 _PROPERTIES = {"cluster-infrastructure": "corosync", "stonith-enabled": "true", "no-quorum-policy": "stop"}
 # Writing one of these controls Pacemaker, so merely storing it would mislead the caller.
@@ -234,12 +232,11 @@ def _run_crm_resource(call: _Invocation) -> Result:
     service = next((service for service in rm.services if name in list_ocf_resources(service, rm)), None)
     if service is None:
         raise CommandError(f"there is no OCF resource {name!r} in cluster.conf", NOT_FOUND)
-    if "ban" in options and "node" in options and service.clone:
-        copy = make_copy_name(service.name, call.select_node().name)
-        return OperatePermanently(operation=Operation.DISABLE, service=copy)
+    if "ban" in options and "node" in options:
+        return build_ban_write(Ban(service.name, call.select_node().name))
     if "locate" not in options:
         raise CommandError(
-            "only --locate, --ban of a copy and reading the caller's meta attributes are emulated"
+            "only --locate, --ban with --node and reading the caller's meta attributes are emulated"
         )
     return "\n".join(
         at.node

@@ -18,7 +18,7 @@ from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import Event
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
-from standfast.cluster.replication.releases import MAINTENANCE_SINCE, STORE_SINCE
+from standfast.cluster.replication.releases import CLEANUP_SINCE, MAINTENANCE_SINCE, STORE_SINCE
 from standfast.cluster.state import (
     ClusterState,
     DrainRequest,
@@ -67,7 +67,7 @@ from standfast.wire.locks import LockSummary
 from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
 from standfast.wire.monitoring import GetMonitoring
 from standfast.wire.objections import GetObjections
-from standfast.wire.operations import Code
+from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.rollout import BeginRollout, ChangeRollout, GetRollout
 from standfast.wire.storage_inspection import InspectStorage
@@ -208,6 +208,8 @@ class CallHandler:
             case control.LockServices(locked=locked):
                 request = LockRequest(id=self.requests.allocate_id(), asked_by=self._nodeid, locked=locked)
                 self.requests.submit(request, lambda outcome: reply(build_acknowledgement(outcome)))
+            case control.PlanAttributes():
+                self._forecaster.predict_service_moves(call, reply, reply)
             case control.DrainNode():
                 self._drain(call, reply)
             case control.SwitchManager():
@@ -414,6 +416,14 @@ class CallHandler:
             failure := validate_permanent_operation(call, self._get_participant().session.state)
         ):
             reply(failure)
+            return
+        state = self._get_participant().session.state
+        if (
+            call.operation is Operation.CLEANUP
+            and state
+            and (unmet := describe_unmet_requirement(Requirement(CLEANUP_SINCE, "cleanup"), state))
+        ):
+            reply(control.Failure(code="upgrade-needed", text=unmet))
             return
         request = ServiceRequest(
             id=self.requests.allocate_id(),

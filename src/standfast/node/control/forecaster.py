@@ -8,16 +8,15 @@ from msgspec.structs import replace
 
 from standfast.cluster.forecast.failure_forecast import forecast_failures, forecast_node_failure
 from standfast.cluster.forecast.maintenance_plan import plan_maintenance_end
-from standfast.cluster.forecast.move_plan import forecast_moves
+from standfast.cluster.forecast.move_plan import MoveCause, forecast_moves
 from standfast.cluster.forecast.redundancy import simulate_quorum_device_loss
 from standfast.cluster.participant import Participant, compute_permission
-from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus
+from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.corosync.timers import compute_detection_delay
 from standfast.engine.votequorum_info import VoteCount
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
-from standfast.services.proposal import ServiceRequest
 from standfast.wire.control import Answer, Failure, Moves
 from standfast.wire.maintenance import MAINTENANCE_NOTE
 
@@ -68,13 +67,13 @@ class Forecaster:
         self._tasks.create_task(plan())
 
     def predict_service_moves(
-        self, request: DrainRequest | ServiceRequest, reply: ReplyCallback, then: Callable[[Moves], None]
+        self, request: MoveCause, reply: ReplyCallback, then: Callable[[Moves], None]
     ) -> None:
         """Call `then` with the predicted moves, or reply with a failure if this node is inquorate or not synchronized."""
         self._tasks.create_task(self._plan_moves(request, reply, then))
 
     async def _plan_moves(
-        self, request: DrainRequest | ServiceRequest, reply: ReplyCallback, then: Callable[[Moves], None]
+        self, request: MoveCause, reply: ReplyCallback, then: Callable[[Moves], None]
     ) -> None:
         node = self._get_participant()
         state = node.session.state

@@ -198,7 +198,7 @@ class Daemon:
             rollout=RolloutSubsystem(runtime).handler,
             peers=peers,
         )
-        self._attributes = AttributeSubsystem(runtime, executor, self._call_handler.handle_call)
+        self._attributes = AttributeSubsystem(runtime, executor)
         self._override = FenceOverrideFifo(self._call_handler.handle_call, self._history, setup.paths.prefix)
         self._scripts = EventScriptRunner(
             executor, runtime.get_participant, history.add, path=setup.path, prefix=paths.prefix

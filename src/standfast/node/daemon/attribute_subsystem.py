@@ -13,11 +13,12 @@ from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.attributes import pacemaker_commands as commands
+from standfast.node.attributes.ban_expiry import BanExpiry
 from standfast.node.attributes.health_checks import HealthCheckRunner
 from standfast.node.attributes.pacemaker_commands import META_PREFIX, CommandError
 from standfast.node.attributes.writer import AttributeWriter
 from standfast.node.control.call_handler import build_permission_failure
-from standfast.node.control.control_socket import HandleCall, ReplyCallback
+from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.node_lookup import build_unknown_node_failure
 from standfast.node.control.peer_credentials import AccessLevel
 from standfast.node.daemon.exit_reason import ExitReason, Left, Told
@@ -31,9 +32,9 @@ from standfast.wire.attributes import (
     NodeAttribute,
     RunPacemakerCommand,
 )
-from standfast.wire.control import Acknowledged, Answer, Failure, OperatePermanently, ServiceOperationResult
+from standfast.wire.bans import list_bans
+from standfast.wire.control import Acknowledged, Answer, Failure
 from standfast.wire.health import Check
-from standfast.wire.operations import Code
 
 CONFIRM_S_MAX = 10.0
 BEST_EFFORT_S_MAX = 1.0  # for a write that succeeds even if it is not confirmed
@@ -44,12 +45,10 @@ WARNINGS_MAX = 5
 class AttributeSubsystem:
     """Connects agents, operators and health checks to the node attributes."""
 
-    def __init__(
-        self, runtime: DaemonRuntime, executor: AgentExecutor, handle_operator_call: HandleCall
-    ) -> None:
+    def __init__(self, runtime: DaemonRuntime, executor: AgentExecutor) -> None:
         self._runtime = runtime
-        self._handle_operator_call = handle_operator_call
         self._writer = AttributeWriter(runtime.dispatcher, runtime.setup.paths)
+        self._ban_expiry = BanExpiry(self._writer, runtime.get_participant)
         self._checks = HealthCheckRunner(
             runtime.setup.me.name,
             executor,
@@ -79,6 +78,7 @@ class AttributeSubsystem:
     def handle_state_change(self) -> None:
         """Follow the replicated state."""
         self._writer.handle_state_change()
+        self._ban_expiry.handle_state_change()
         state = self._runtime.get_participant().session.state
         if state is not None and not self._runtime.dispatcher.is_closed:
             self._checks.follow_configuration(state.config.rm.checks)
@@ -131,10 +131,9 @@ class AttributeSubsystem:
                 return CommandOutput(result and f"{result}\n")
             if not may_write:
                 raise CommandError(build_permission_failure(AccessLevel.ALL).text, commands.DENIED)
-            if isinstance(result, OperatePermanently):
-                self._ban_copy(call, result)
-            else:
-                await self._write_for_agent(call, result)
+            await self._write_for_agent(call, result)
+            for ban in list_bans([result]):
+                self._report_call(call, f"it banned {ban.service} from {ban.node}")
         except CommandError as error:
             text, status = str(error), error.status
         except RefusedError as error:
@@ -161,20 +160,6 @@ class AttributeSubsystem:
         is_change = attribute not in self._writer.list_attributes()
         if (reason := await self._writer.write(attribute, CONFIRM_S_MAX / 2)) and is_change:
             self._report_call(call, f"the change may be lost: {reason}")
-
-    def _ban_copy(self, call: RunPacemakerCommand, request: OperatePermanently) -> None:
-        """Request that a copy be disabled. Its stop waits for the calling agent, so the outcome is not awaited."""
-
-        def report_outcome(answer: Answer) -> None:
-            if isinstance(answer, Failure | ServiceOperationResult):
-                is_done = answer.code is Code.SUCCESS
-                self._report_call(
-                    call, f"{request.service} is now disabled" if is_done else f"failed: {answer.text}"
-                )
-
-        if reason := self._writer.describe_obstacle():
-            raise CommandError(reason, commands.NOT_CONNECTED)
-        self._handle_operator_call(request, AccessLevel.ALL, report_outcome)
 
     def _report_call(self, call: RunPacemakerCommand, result: str) -> None:
         caller = call.environment.get("OCF_RESOURCE_INSTANCE", "a program")

@@ -16,6 +16,13 @@ from standfast.wire.control import ServiceStatus, Status
 from standfast.wire.paths import VERSION_SUFFIX, Paths
 
 
+def find_active_config(paths: Paths, status: Status | None) -> Path:
+    """Return the stored copy of the active configuration, or else cluster.conf. Raises OSError."""
+    if status and (active := Path(paths.versions, f"{status.config_version}{VERSION_SUFFIX}")).exists():
+        return active
+    return Path(paths.cluster_conf)
+
+
 def find_conflict(
     subtrees: Iterable[ResourceNode],
     agents: Agents,
@@ -30,11 +37,7 @@ def find_conflict(
     """
     path = Path(paths.cluster_conf)
     try:
-        if (
-            status is not None
-            and (active := Path(paths.versions, f"{status.config_version}{VERSION_SUFFIX}")).exists()
-        ):
-            path = active
+        path = find_active_config(paths, status)
         if status is None and not path.exists():
             return ""  # this machine is not a cluster node
         with path.open("rb") as file:

@@ -38,6 +38,14 @@ def parse_past_time(text: str, now_ms: int) -> int:
     return max(0, *(ms for ms in found if ms <= now_ms))
 
 
+def parse_duration_s(text: str) -> int:
+    """Parse a duration such as 30m into seconds. Raises ValueError."""
+    match = _AGO.fullmatch(text.strip())
+    if match is None or not 0 < (seconds := int(match[1]) * _UNIT_S[match[2]]) <= 3650 * _UNIT_S["d"]:
+        raise ValueError("expected a duration from 1s to 3650d, such as 90s, 30m or 2h")
+    return seconds
+
+
 def parse_end_time(text: str, now_ms: int) -> int:
     """Parse the end of a time range into Unix milliseconds. A bare date means the end of that day, at most now."""
     given = _TIME.fullmatch(text.strip())

@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from standfast.cli.ledger.times import TimeError, format_local_time, parse_end_time, parse_past_time
+from standfast.cli.times import TimeError, format_local_time, parse_end_time, parse_past_time
 
 BERLIN = ZoneInfo("Europe/Berlin")
 

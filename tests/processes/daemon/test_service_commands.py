@@ -1,0 +1,123 @@
+"""Restart, ban, cleanup, debug-start and status --watch, with real daemons."""
+
+import json
+import os
+import pty
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.processes.daemon.town import eventually, town
+
+pytestmark = pytest.mark.timeout(600)
+
+STANDFAST = str(Path(sys.executable).with_name("standfast"))
+FAIL_ON_REQUEST = '[ -e "$place.fail-$1" ] && echo "cannot $1 today" && exit 1'
+
+
+def run(node, command, status=0):
+    """Run standfast on a node, check its exit status, and return its output."""
+    done = subprocess.run(
+        [STANDFAST, *command.split()],
+        env=node.environment,
+        input="",
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == status, done.stdout + done.stderr
+    return json.loads(done.stdout) if "--json" in command else done.stdout + done.stderr
+
+
+@pytest.fixture
+def cluster():
+    with town() as made:
+        script = made.script("web", FAIL_ON_REQUEST)
+        service = f"""<service name="web" max_restarts="3" restart_expire_time="3600">
+        <script name="web" file="{script}"><action name="status" interval="1"/></script></service>"""
+        made.start(made.conf(service, rm='status_poll_interval="1"', join_s=120))
+        yield made
+
+
+def test_ban_survives_a_cold_start_and_expires(cluster):
+    node = cluster.owner("web")
+    other, ban = cluster.other(node), f"service ban web {node.name}"
+    assert 'did you mean "web"' in run(node, "service ban wbe", 1)
+    assert "choose one of vapp1, vapp2" in run(node, "service ban web nowhere", 1)
+    assert f"{node.name} -> {other.name}" in run(node, f"{ban} --dry-run")
+    assert "nothing was changed" in run(node, ban, 1)
+    assert f"is running on {other.name}" in run(node, "service ban web --yes --wait")
+    assert not run(node, f"{ban} --json")["changed"]
+    assert "banned" in run(node, f"move web {node.name} --dry-run --yes", 1)
+    for one in cluster.nodes:
+        one.freeze()
+    for one in cluster.nodes:
+        one.power_off()
+        one.boot_id += "-next"
+    cluster.start(node.conf.read_text())
+    assert cluster.owner("web") is other
+    assert f"banned from {node.name}" in run(other, "status")
+    assert "banned" in run(other, f"why-not web {node.name}")
+    assert "remain stopped" in run(node, "service ban web --yes")
+    run(node, f"{ban} --for 1s")
+    eventually(lambda: node.runs("web"), what="the start after the expiry")
+    assert [run(node, "service clear web --json")["changed"] for _ in range(2)] == [True, False]
+
+
+def test_cleanup_resets_failures_but_never_skips_a_failed_stop(cluster):
+    node = cluster.owner("web")
+    for count in (1, 2):
+        os.kill(node.pid_of("web"), signal.SIGKILL)
+        eventually(lambda n=count: (row := node.service("web")).restarts == n and not row.under_way)
+    assert "2 of 3 restarts" in run(node, "status")
+    pid = node.pid_of("web")
+    assert [run(node, "service cleanup web --json")["changed"] for _ in range(2)] == [True, False]
+    assert (node.pid_of("web"), node.service("web").fail_count) == (pid, 0)
+
+    (node.root / "service-web.fail-stop").touch()
+    run(node, "service restart web", 1)
+    run(node, "service cleanup web", 1)
+    assert (node.service("web").state, node.pid_of("web")) == ("failed", pid)
+    assert not cluster.other(node).runs("web")
+    (node.root / "service-web.fail-stop").unlink()
+    run(node, "service cleanup web")
+    assert node.pid_of("web") != pid
+
+    for one in cluster.nodes:
+        (one.root / "service-web.fail-start").touch()
+    run(node, "service restart web", 1)
+    (node.root / "service-web.fail-start").unlink()
+    assert f"is running on {node.name}" in run(node, "service cleanup web --wait")
+
+
+def test_debug_start_needs_a_disabled_service(cluster):
+    node = cluster.other(cluster.owner("web"))
+    assert "disable it first" in run(node, "service debug-start web", 1)
+    assert "disable it first" in run(node, "service debug-stop web", 1)
+    assert [run(node, "service disable web --yes --json")["changed"] for _ in range(2)] == [True, False]
+    run(node, "service debug-start web")
+    assert node.runs("web")
+    run(node, "service debug-stop web")
+    assert not node.runs("web")
+    (node.root / "service-web.fail-start").touch()
+    assert "cannot start today" in run(node, "service debug-start web", 1)
+
+
+@pytest.mark.parametrize(("no_color", "started"), [("", "\x1b[32mstarted"), ("1", " started")])
+def test_watch_follows_a_daemon_restart(cluster, no_color, started):
+    node = cluster.nodes[0]
+    assert "--jsno" in run(node, "status --jsno", 2)
+    master, terminal = pty.openpty()
+    environment = node.environment | {"NO_COLOR": no_color}
+    watch = subprocess.Popen([STANDFAST, "status", "--watch"], env=environment, stdout=terminal)
+    os.close(terminal)
+    with os.fdopen(master) as screen:
+        assert any(started in line for line in screen)
+        node.kill()
+        assert any("Could not connect" in line for line in screen)
+        node.start()
+        assert any(started in line for line in screen)
+        watch.terminate()
+        watch.wait()
