@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.instances import is_copy, is_primary
+from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.conf.policy_model import AttributeRule, Constraint, Relation, Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.attribute_rules import Rank, describe_condition, rank_value
@@ -76,7 +76,7 @@ class Constraints:
         return fits
 
     def find_unmet_requirements(self, name: ServiceName, nodes: Sequence[NodeId]) -> dict[NodeId, Reason]:
-        """Return the nodes that lack a leader or an attribute that the instance needs to start, with the reason."""
+        """Return the nodes that lack a leader, an attribute or an unfrozen copy to promote, with the reason."""
         unit = self._units[name]
         refusals: dict[NodeId, Reason] = {}
         for rule in unit.leaders:
@@ -86,6 +86,10 @@ class Constraints:
         for nodeid in nodes if unit.attributes or has_ban(name, self._attributes) else ():
             if nodeid not in refusals and (reason := self._check_attributes(name, nodeid)) is not None:
                 refusals[nodeid] = reason
+        for copy in self._list_records(get_configured_name(name), Role.ANY) if is_primary(name) else ():
+            node = copy.owner
+            if copy.frozen and node is not None and node in nodes and not self._is_on(name, node):
+                refusals.setdefault(node, ReasonCode.SERVICE_FROZEN(service=copy.name))
         return refusals
 
     def rank_preferences(

@@ -16,7 +16,12 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.bans import find_ban
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.planner import decide_copy
-from standfast.services.clones.requests import decide_clone_requests, enable_without_start, is_clone_request
+from standfast.services.clones.requests import (
+    decide_clone_requests,
+    enable_without_start,
+    is_clone_request,
+    refuse_partial_freeze,
+)
 from standfast.services.clones.rolling_change import is_change_pending, propose_change
 from standfast.services.enforcement import Enforcer, explain_eviction, propose_preferred_move
 from standfast.services.failed_stop import is_failed_stop_resolved, recover_failed_stop
@@ -167,8 +172,10 @@ def decide_next_step(
     """Return the next proposal for a service, or None. `head` is the first request queued for the service."""
     if service is None or service.clone is None:
         return _decide_instance(record, service, head, context)
-    if head is not None and (enabled := enable_without_start(record, head, context)):
-        return enabled
+    if head is not None and (
+        handled := enable_without_start(record, head, context) or refuse_partial_freeze(record, head, context)
+    ):
+        return handled
     if record.pinned_to is None:
         return decide_primary(record, service, head, context, _decide_instance)
     proposal = decide_copy(record, service, head, context, _decide_instance)

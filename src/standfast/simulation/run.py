@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.replication.replica import has_epoch_begun
 from standfast.cluster.state import ClusterState, MemberStatus
-from standfast.conf.instances import list_instances
+from standfast.conf.instances import get_configured_name, list_instances
 from standfast.services.record import ServiceState
 from standfast.simulation import fault_effects
 from standfast.simulation.chronicle import FreezesAndDrainsObserved, RecoveryPeriodEnded
@@ -354,6 +354,7 @@ def clear_recovery_blockers(world: World, state: ClusterState) -> None:
         is_blocked = record.state is ServiceState.FAILED and record.because.code is ReasonCode.ON_FAIL_BLOCK
         if record.frozen or is_blocked or (is_stuck and record.name in world.agents.stuck):
             ask = Ask(machine.nodeid, Operation.UNFREEZE if record.frozen else Operation.DISABLE, 0, None)
-            world.send_operator_request(machine, operators.service_request(machine, ask, record.name))
+            name = get_configured_name(record.name) if record.frozen else record.name
+            world.send_operator_request(machine, operators.service_request(machine, ask, name))
     if world.policy is None and remove_unknown_resources(state.config).rm != state.config.rm:
         world.send_operator_request(machine, operators.config_request(machine, remove_unknown_resources))

@@ -8,6 +8,7 @@ from tests.torture.judge import Violation
 from tests.torture.recovery import NODE_RETRY_S, RECOVERY_TIMEOUT_S
 from tests.torture.trial import Trial
 
+from standfast.conf.instances import get_configured_name
 from standfast.wire.control import Status
 
 QUIET_OBSERVATIONS = 3
@@ -98,7 +99,7 @@ def _attend_cluster(trial: CloneTrial, node: str, status: Status, *, releases: b
     for one in status.services:
         name = get_service(one.name)
         if one.frozen:
-            trial.start_command(name, node, f"clusvcadm -U {one.name}")
+            trial.start_command(name, node, f"clusvcadm -U {get_configured_name(one.name)}")
         elif one.state == "failed" and name in trial.may_fail:
             trial.may_be_disabled.add(name)
             trial.start_command(name, node, f"clusvcadm -d {one.name}")

@@ -98,6 +98,8 @@ def _explain_why_not_moved(
     name, owner = placement.names.get(there, str(there)), placement.names.get(here, str(here))
     if here not in placement.online:
         return AlternativeNode(name, f"it is still assigned to {owner}")
+    if record.state is ServiceState.STOPPING and record.intent is not None and record.intent.target == there:
+        return AlternativeNode(name, f"it moves there once it has stopped on {owner}", could=True)
     other, current = evaluate_nodes(service, record, placement, nodes)
     if ranking := explain_ranking(service, other, current, placement) or explain_harm(other.fit, current.fit):
         return AlternativeNode(name, ranking, could=True)

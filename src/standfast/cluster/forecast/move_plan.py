@@ -79,8 +79,7 @@ def _describe_move(
     elif is_requested:
         because = f"it is restarted on {source}" if target == source else ""
     else:
-        depend = next((s.depend for s in state.config.rm.services if s.name == name), None)
-        why = actions[0].because if depend is None else f"it depends on {depend}"
+        why = actions[0].because
         because = f"it is restarted on {source}, since {why}" if target == source else f"since {why}"
     return Move(
         service=name,

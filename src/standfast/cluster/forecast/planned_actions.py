@@ -11,6 +11,7 @@ from standfast.resources.delta import compare_trees
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.services.record import ServiceRecord
 from standfast.services.tasks import ChangeService, MigrateService, ReleaseService, StartService, StopService
+from standfast.wire.reasons import ReasonCode
 
 RESOURCES_CHANGED = "its resource definitions have changed"
 
@@ -67,6 +68,9 @@ def build_planned_action(
             because = "it is no longer in the configuration"
             return PlannedAction(nodeid=nodeid, service=service, action=Action.RELEASE, because=because)
         case StopService(because=because):
+            if record is not None and record.because.code is ReasonCode.DEPENDENCY_DOWN:
+                # The dependency is still running when the operator reads the plan.
+                because = f"it depends on {record.because.arguments['service']}"
             return PlannedAction(nodeid=nodeid, service=service, action=Action.STOP, because=because)
         case ChangeService():
             return build_change_action(nodeid, service, old.get(service), new.get(service))

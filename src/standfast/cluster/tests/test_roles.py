@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.explanation.service_reason import explain_service_state
+from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.fence_race_history import has_fence_priority
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.participant_events import AttributeSubmitted, NotifyEnded, RequestSubmitted
@@ -19,8 +20,10 @@ from standfast.conf.model import ResourceElement, Service
 from standfast.conf.policy_model import Clone, Constraint, Relation, Role
 from standfast.services.clone_plan import ClonePlan
 from standfast.services.promotion_score import INFINITY, compute_promotion_scores
+from standfast.services.proposal import ServiceRequest
 from standfast.services.tasks import NotifyCopy, StartService, StopService
 from standfast.wire.attributes import NodeAttribute
+from standfast.wire.operations import Operation
 
 ALL = ("node1", "node2", "node3")
 
@@ -82,8 +85,10 @@ class Database:
 
     def reconfigure(self, **changes):
         db, vip = self.world.cluster.rm.services
-        db = replace(db, **changes)
-        cluster = replace(with_services(self.world.cluster, (db, vip)), config_version=2)
+        return self.configure(replace(db, **changes), vip)
+
+    def configure(self, *services):
+        cluster = replace(with_services(self.world.cluster, services), config_version=2)
         self.world.open_requests["change"] = 1
         request = ConfigRequest(id="change", asked_by=1, document="version 2", cluster=cluster)
         self.world.feed(self.world.machines[1], RequestSubmitted(request))
@@ -337,6 +342,53 @@ def test_promotion_waits_for_the_demotion_of_a_surplus_primary():
     assert db.set_score(3, 100) == ""
     assert "surplus primary2:db" in db.explain()
     assert db.run("ended 1 primary2:db ok") == "promote 3"
+
+
+def test_frozen_copy_is_not_promoted():
+    db = Database(10, 5, 1)
+    assert db.run("ask -Z copy:db@node2 by=2", "ask -r primary:db by=2 on=2") == ""
+    assert "copy:db@node2 is frozen" in db.output
+    db.run("dies 1")
+    assert db.locate() == [3]
+    db.set_score(3, -1)
+    assert db.locate() == []
+    db.run("ask -U copy:db@node2 by=2")
+    assert db.locate() == [2]
+
+
+@pytest.mark.parametrize("instance", ["primary:db", "copy:db@node1", "service:db on=1"])
+def test_primary_and_its_copy_are_only_frozen_together(instance):
+    db = Database(10, 5, 1)
+    db.run(f"ask -Z {instance} by=2")
+    assert "freeze the whole clone" in db.output
+    assert not any(record.frozen for record in db.state.services)
+    assert db.run("ask -Z service:db by=2", f"ask -U {instance} by=2", "drain 1 by=2") == ""
+    assert "unfreeze the whole clone" in db.output
+
+
+@pytest.mark.parametrize(
+    ("change", "running"),
+    [({"clone": Clone(copies=3, primaries=1)}, 4), ({"clone": None}, 1), ({"name": "service:new"}, 5)],
+)
+def test_unfreeze_reaches_the_instances_that_a_change_has_removed(change, running):
+    db = Database(10, 5, 1, primaries=2)
+    db.run("ask -Z service:db by=2")
+    db.configure(replace(db.world.cluster.rm.services[0], **change))
+    db.run("ask -U service:db by=2")
+    assert "SUCCESS" in db.output
+    assert [record.name for record in db.state.services if record.frozen or record.removed] == []
+    assert len(db.locate("")) == running
+
+
+def test_switchover_is_explained_before_and_while_it_runs():
+    db = Database(10, 5, 1)
+    request = ServiceRequest(id="plan", asked_by=2, operation=Operation.RELOCATE, service="primary:db")
+    assert (
+        forecast_moves(db.state, request).moves[0].because == "since it depends on the primary of service:db"
+    )
+    db.run("agents by hand", "ask -r primary:db by=2 on=3")
+    target = explain_other_nodes(db.state, "primary:db", db.state.now_ms)[-1]
+    assert target.because == "it moves there once it has stopped on node1"
 
 
 def test_barrier_survives_the_loss_of_the_coordinator():

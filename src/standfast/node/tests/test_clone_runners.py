@@ -27,10 +27,10 @@ class Node:
         self.host, self.directory, self.services = host, directory, host.services
         self.events, self.inventory = [], None
 
-    def configure(self, attributes="", actions="", primaries='primaries="2"'):
+    def configure(self, attributes="", actions="", primaries='primaries="2"', others=""):
         text = f"""<cluster name="c" config_version="1"><clusternodes><clusternode name="m" nodeid="1"/>
 <clusternode name="n" nodeid="7"/></clusternodes><rm><clone copies="all" {primaries}><service name="db">
-<ocf.test.stateful name="r" {attributes}>{actions}</ocf.test.stateful></service></clone></rm></cluster>"""
+<ocf.test.stateful name="r" {attributes}>{actions}</ocf.test.stateful></service></clone>{others}</rm></cluster>"""
         self.services.set_config(load("cluster.conf", text.encode()).cluster)
 
     async def wait_for(self, kind):
@@ -185,6 +185,26 @@ def test_next_daemon_adopts_the_role_and_demotes_at_exit(run_daemon):
 
     run_daemon(lambda node: node.start(COPY, PRIMARY))
     run_daemon(adopt)
+
+
+def test_exiting_daemon_stops_dependents_before_it_demotes(run_daemon, tmp_path):
+    script = tmp_path / "client"
+    script.write_text(f'#!/bin/sh\n[ "$1" != stop ] || echo client-stop >>{tmp_path}/r.calls\n')
+    script.chmod(0o755)
+    # Without an order, the demotion would overtake at least the last of these consecutive stops.
+    for number in range(4):
+        (tmp_path / f"client{number}").symlink_to(script)
+    resources = "".join(f'<script name="c{number}" file="{script}{number}"/>' for number in range(4))
+
+    async def scenario(node):
+        node.configure(
+            others=f'<service name="app"><after service="db" role="primary"/>{resources}</service>'
+        )
+        await node.start(COPY, PRIMARY, "service:app")
+        assert await node.services.stop_all(is_exiting=True) == ()
+        assert node.take_actions() == [*4 * ["client-stop"], "demote", "stop"]
+
+    run_daemon(scenario)
 
 
 async def interrupt_promotion(node):

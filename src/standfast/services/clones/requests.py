@@ -9,9 +9,10 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from standfast.conf.instances import get_configured_name, is_copy
-from standfast.ids import NodeId
+from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.copy_set import CopySet, Decide
 from standfast.services.clones.planner import can_be_enabled
+from standfast.services.operator_advice import format_clusvcadm_command
 from standfast.services.placement import (
     Score,
     compute_occupancy,
@@ -44,6 +45,14 @@ def is_clone_request(request: ServiceRequest, context: SchedulerContext) -> bool
         return False
     if is_copy(request.service):
         return request.operation is Operation.RELOCATE and request.service in context.placement.services
+    if (
+        request.operation is Operation.UNFREEZE
+        and request.target is None
+        and (
+            request.results or any(r.name != request.service for r in _list_frozen(request.service, context))
+        )
+    ):
+        return True  # frozen instances outlast the removal of their clone
     return request.service in get_counts(context.placement).targets.copies
 
 
@@ -64,9 +73,7 @@ def decide_clone_requests(context: SchedulerContext, decide: Decide) -> Iterator
             yield answer_request(first, Code.FAIL, ReasonCode.SUPERSEDED())
             continue
         for request in (first, *(one for one in later if _may_overtake(one, first))):
-            if request.id not in waiting and (
-                step := _advance(request, CopySet(request.service, context), decide)
-            ):
+            if request.id not in waiting and (step := _advance(request, context, decide)):
                 yield step
 
 
@@ -90,6 +97,32 @@ def enable_without_start(
     )
 
 
+def refuse_partial_freeze(
+    record: ServiceRecord, request: ServiceRequest, context: SchedulerContext
+) -> Answer | None:
+    """Refuse to leave only one of a primary and its copy frozen: an action on the other affects the same server."""
+    freezes = request.operation is Operation.FREEZE
+    if (
+        request.for_whole_clone
+        or record.owner is None
+        or not (freezes or request.operation is Operation.UNFREEZE)
+    ):
+        return None
+    copies = CopySet(record.name, context)
+    for other in copies.primaries if is_copy(record.name) else copies.records:
+        if other.owner == record.owner and other.frozen == record.frozen != freezes:
+            command = format_clusvcadm_command("-Z" if freezes else "-U", copies.name)
+            advice = f"{request.operation.value} the whole clone with: {command}"
+            text = f"{record.name} and {other.name} are the same server; {advice}"
+            return answer_request(request, Code.INVALID, ReasonCode.TEXT(text=text))
+    return None
+
+
+def _list_frozen(clone: ServiceName, context: SchedulerContext) -> list[ServiceRecord]:
+    """Return the frozen records of a present or former clone, including those that are no longer configured."""
+    return [r for r in context.placement.records if r.frozen and get_configured_name(r.name) == clone]
+
+
 def _may_overtake(request: ServiceRequest, first: ServiceRequest) -> bool:
     """Return True for a request that can end the first one's wait: an unfreeze, or one for a single copy."""
     if request.operation is Operation.UNFREEZE and first.operation is not Operation.FREEZE:
@@ -97,8 +130,11 @@ def _may_overtake(request: ServiceRequest, first: ServiceRequest) -> bool:
     return request.target is not None and request.operation is not Operation.RELOCATE
 
 
-def _advance(request: ServiceRequest, copies: CopySet, decide: Decide) -> AddSteps | Answer | None:
+def _advance(request: ServiceRequest, context: SchedulerContext, decide: Decide) -> AddSteps | Answer | None:
     operation = request.operation
+    if operation is Operation.UNFREEZE and request.target is None:
+        return _unfreeze_all(request, context)
+    copies = CopySet(request.service, context)
     if operation is Operation.MIGRATE:
         return answer_request(request, Code.INVALID, ReasonCode.NOT_MIGRATABLE())
     if request.target is not None or operation is Operation.RELOCATE:
@@ -131,11 +167,21 @@ def _advance(request: ServiceRequest, copies: CopySet, decide: Decide) -> AddSte
     return steps or _summarize(request)
 
 
+def _unfreeze_all(request: ServiceRequest, context: SchedulerContext) -> AddSteps | Answer:
+    """Unfreeze all instances, also those that a configuration change has removed while they were frozen."""
+    counts = get_counts(context.placement)
+    records = {record.name: record for record in _list_frozen(request.service, context)}
+    if request.service in counts.targets.copies:
+        copies = CopySet(request.service, context)
+        records |= {record.name: record for record in (*copies.primaries, *copies.records)}
+    return _add_steps(request, records.values()) or _summarize(request)
+
+
 def _refuse(
     request: ServiceRequest, affected: Iterable[ServiceRecord], context: SchedulerContext
 ) -> Answer | None:
     """Refuse a request before its first step, rather than carry out a part of it."""
-    if request.operation in (Operation.FREEZE, Operation.UNFREEZE):
+    if request.operation is Operation.FREEZE:
         return None
     if frozen := next((record for record in affected if record.frozen), None):
         return answer_request(request, Code.FROZEN, _attribute(frozen.name, "it is frozen"))
