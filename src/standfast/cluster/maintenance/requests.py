@@ -20,7 +20,8 @@ from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.model import Cluster
 from standfast.conf.stack_restart import describe_stack_dependency
 from standfast.services.proposal import ServiceRequest
-from standfast.services.record import ServiceState
+from standfast.services.record import ServiceState, is_guest
+from standfast.services.restart_needed import resolve_definitions
 from standfast.wire.maintenance import Maintenance, MaintenanceAction, describe_exit_obstacle
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
@@ -119,6 +120,11 @@ def describe_config_obstacle(state: ClusterState, new: Cluster) -> str:
     """Return why a configuration must wait until maintenance has ended, or ""."""
     if state.maintenance is None:
         return ""
+    after = _list_resource_definitions(new)
+    for name, definition in _list_resource_definitions(state.config).items():
+        # It may have been started manually on any node, where no probe would find the old resources.
+        if after.get(name) != definition:
+            return f"the resources of {name} cannot be changed or removed: {ReasonCode.IN_MAINTENANCE()}"
     kept = {(node.nodeid, node.name) for node in new.nodes}
     for node in state.config.nodes:
         if state.member(node.nodeid) is None and state.fence.victim(node.nodeid) is None:
@@ -140,6 +146,15 @@ def describe_halt_obstacle(state: ClusterState, request: HaltRequest) -> str:
     return describe_config_obstacle(state, request.cluster) or describe_stack_dependency(state.config, nodes)
 
 
+def _list_resource_definitions(config: Cluster) -> dict[str, object]:
+    """Return what determines each service's probes. The policy attributes of a <service> do not."""
+    roles = {one.name: bool(one.clone.primaries) for one in config.rm.services if one.clone}
+    return {
+        name: (element if is_guest(name) else element.children, roles.get(name))
+        for name, element in resolve_definitions(config.rm).items()
+    }
+
+
 def _enter(state: ClusterState, request: MaintenanceRequest) -> ClusterState:
     if activity := _describe_activity(state):
         return finish_request(state, request.id, Code.AGAIN, text=ReasonCode.TEXT(text=activity))
@@ -157,6 +172,8 @@ def _describe_activity(state: ClusterState) -> str:
     for record in state.services:
         if record.owner is not None and record.state is not ServiceState.STARTED:
             return f"{record.name} is {record.state}"
+        if record.may_run_on and (record.removed or record.leftovers):
+            return f"{record.name} still has resources of an earlier configuration"
     if state.rollout is not None and state.rollout.is_running:
         return "a rollout is in progress"
     if state.halt or state.distribution or not all(isinstance(r, MaintenanceRequest) for r in state.requests):
