@@ -29,7 +29,7 @@ class Dependency(Struct, frozen=True):
     is_required: bool = False  # the dependent cannot start without it
     is_hard: bool = False  # the dependent cannot keep running without it
 
-    def __str__(self) -> str:
+    def __str__(self) -> str:  # type: ignore[explicit-override]
         if self.role is Role.ANY:
             return f"the local copy of {self.service}" if self.is_local else self.service
         return f"the {'local ' if self.is_local else ''}{self.role.value} of {self.service}"

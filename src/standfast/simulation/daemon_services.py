@@ -27,7 +27,14 @@ from standfast.node.daemon.service_subsystem import ServiceSubsystem
 from standfast.node.fencing.devices import FenceOperationResult
 from standfast.node.services.gate import AgentCallGate
 from standfast.resources.agent_call import AgentOperation
-from standfast.services.tasks import ChangeService, InitializeService, ServiceTask, StartService, StopService
+from standfast.services.tasks import (
+    ChangeService,
+    InitializeService,
+    NotifyCopy,
+    ServiceTask,
+    StartService,
+    StopService,
+)
 from standfast.simulation.agents import KILLED, PROMOTED, SUCCESS, Feed, ServiceAgents
 from standfast.simulation.chronicle import (
     DisablePolicyTriggered,
@@ -159,7 +166,9 @@ class DaemonServices:
         world.agents.resources.register_config(machine.disk)
         self.loop.create_task(self._run_service_code()).add_done_callback(self._raise_failure)
 
-    def perform(self, task: ServiceTask | InitializeService | TakeInventory | MaintenanceTask) -> None:
+    def perform(
+        self, task: ServiceTask | InitializeService | NotifyCopy | TakeInventory | MaintenanceTask
+    ) -> None:
         """Begin a task of the core."""
         world, machine = self._world, self._machine
         if world.time.keep_log:

@@ -23,7 +23,7 @@ from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.node.agents.executor import AgentOutcome
 from standfast.node.files.node_paths import NodePaths
 from standfast.resources.agent_call import AgentOperation
-from standfast.services.tasks import InitializeService, ServiceTask
+from standfast.services.tasks import InitializeService, NotifyCopy, ServiceTask
 from standfast.simulation.chronicle import ActualState, ClaimedIdentity, Notified
 from standfast.simulation.configs import add_foreign_node, build_initial_config
 from standfast.simulation.event_loop import VirtualLoop
@@ -76,7 +76,9 @@ class ServiceCode(Protocol):
 
     loop: VirtualLoop
 
-    def perform(self, task: ServiceTask | InitializeService | TakeInventory | MaintenanceTask) -> None:
+    def perform(
+        self, task: ServiceTask | InitializeService | NotifyCopy | TakeInventory | MaintenanceTask
+    ) -> None:
         """Begin a task of the core."""
 
     def activate_config(self, cluster: Cluster) -> None:

@@ -43,7 +43,7 @@ class Instance(Struct, kw_only=True, eq=False):
     is_stuck: bool = False  # a stop has failed
     is_leftover: bool = False  # a new daemon cannot adopt it
 
-    def __str__(self) -> str:
+    def __str__(self) -> str:  # type: ignore[explicit-override]
         return f"{self.name} on node {self.nodeid}"
 
     @property
