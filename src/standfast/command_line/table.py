@@ -71,6 +71,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("cluster setup", "Check machines, and make them a running cluster", "standfast.cli.cluster.setup"),
         ("cluster start", "Start all nodes", "standfast.cli.cluster.start_stop"),
         ("cluster stop", "Stop all services in dependency order, then all nodes", "standfast.cli.cluster.start_stop"),
+        ("cluster test", "Run every service on every node, fence each node, and report", "standfast.cli.acceptance.command"),
         ("cluster backup", "Save the configuration and key in an archive", "standfast.cli.cluster.backup"),
         ("cluster restore", "Install a backup on all nodes", "standfast.cli.cluster.backup"),
         ("node", "Add, remove and replace nodes, or put them in standby", "standfast.cli.cluster.groups"),

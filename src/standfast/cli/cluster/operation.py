@@ -85,10 +85,12 @@ class Operation:
             raise
 
 
-def run_operation(args: Invocation, work: Callable[[Operation], str]) -> int:
+def run_operation(
+    args: Invocation, work: Callable[[Operation], str], result: OperationResult | None = None
+) -> int:
     """Run `work`, which returns a summary. Print the result and return the exit status."""
     operation, status = Operation(args), 0
-    result = operation.result
+    result = operation.result = result or operation.result
     numbers = [one for one in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(one) != signal.SIG_IGN]
     handlers = {number: signal.signal(number, signal.default_int_handler) for number in numbers}
     try:

@@ -142,15 +142,20 @@ def _run_drill(args: Invocation, ask: DaemonRequestSender, sleep: Sleep = time.s
     out.write("Waiting for the node to rejoin; press Ctrl-C to stop waiting\n")
     out.flush()
     for look in range(int(REJOIN_S_MAX / POLL_S)):
-        report = _fetch_report(ask, fencing.GetFencing())
-        is_back = any(row.member for row in report.nodes if row.name == answer.nodename)
-        # A node can reboot before its loss is detected, so also wait for the history entry.
-        if is_back and _find_last_fencing(report, node) != before:
+        if has_rejoined(ask, answer.nodename, before):
             out.write(f"{answer.nodename} rejoined after {look * POLL_S:.0f} s\n")
             return 0
         sleep(POLL_S)
     out.write(f"{answer.nodename} did not rejoin within {REJOIN_S_MAX} s; check its console\n")
     return 1
+
+
+def has_rejoined(ask: DaemonRequestSender, node: str, before: fencing.FenceRecord | None) -> bool:
+    """Return True if a fenced node is a member again. `before` is its previous fencing."""
+    report = _fetch_report(ask, fencing.GetFencing())
+    is_back = any(row.member for row in report.nodes if row.name == node)
+    # A node can reboot before its loss is detected, so also wait for the history entry.
+    return is_back and _find_last_fencing(report, node) != before
 
 
 def _find_last_fencing(report: fencing.FenceReport, node: str) -> fencing.FenceRecord | None:

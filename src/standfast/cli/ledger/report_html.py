@@ -40,22 +40,29 @@ td:first-child { white-space: nowrap; } ul { margin: .2rem 0; padding-left: 1.2r
 
 
 def render_html(
-    report: Report, lines: Sequence[LedgerLine], *, heading: str, now: Sequence[str], remarks: Iterable[str]
+    report: Report,
+    lines: Sequence[LedgerLine],
+    *,
+    heading: str,
+    now: Sequence[str],
+    remarks: Iterable[str],
+    lead: str = "",
 ) -> str:
-    """Return the report as HTML. `now` lists the current problems."""
+    """Return the report as HTML. `now` lists the current problems, and `lead` is HTML that follows the heading."""
     at = report_text.TimeFormatter(report.since_ms, report.until_ms)
     parts = [
         "<!doctype html>\n<html lang=en><meta charset=utf-8>",
         "<meta name=viewport content='width=device-width'>",
         f"<title>{escape(heading)}</title><style>{_STYLE}</style>\n<h1>{escape(heading)}</h1>",
+        lead,
         *(f"<p class=quiet>{escape(remark)}</p>" for remark in remarks),
         "<h2>Now</h2>",
         f"<ul class=bad>{''.join(f'<li>{escape(text)}</li>' for text in now)}</ul>"
         if now
         else "<p>No problems.</p>",
         _render_chart(report, lines),
-        _render_table("Outages", ("When", "Service", "Duration", "Why"), _build_outage_rows(report, at)),
-        _render_table(
+        render_table("Outages", ("When", "Service", "Duration", "Why"), _build_outage_rows(report, at)),
+        render_table(
             "State unknown",
             ("When", "Service", "Duration", "Why"),
             [
@@ -68,23 +75,23 @@ def render_html(
                 for one in report.unknown
             ],
         ),
-        _render_table(
+        render_table(
             "Fencing", ("When", "Node", "Duration", "What happened"), _build_fencing_rows(report, at)
         ),
-        _render_table(
+        render_table(
             "Without quorum",
             ("When", "Node", "Duration", "Details"),
             _build_period_rows(report.blackouts, at),
         ),
-        _render_table(
+        render_table(
             "Storage problems",
             ("When", "Node", "Duration", "Details"),
             _build_period_rows(report.storage, at),
         ),
-        _render_table(
+        render_table(
             "Lost locks", ("When", "What"), [(at(one.at_ms), escape(one.text)) for one in report.lost_locks]
         ),
-        _render_table(
+        render_table(
             "Configuration changes",
             ("When", "What", "Operator"),
             [
@@ -92,9 +99,7 @@ def render_html(
                 for c in report.configs
             ],
         ),
-        _render_table(
-            "Operator requests", ("When", "Who", "What", "Result"), _build_request_rows(report, at)
-        ),
+        render_table("Operator requests", ("When", "Who", "What", "Result"), _build_request_rows(report, at)),
     ]
     return "\n".join(part for part in parts if part) + "\n"
 
@@ -171,7 +176,8 @@ def _render_axis_ticks(since_ms: int, until_ms: int) -> list[str]:
     ]
 
 
-def _render_table(name: str, heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+def render_table(name: str, heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """Return a table with a heading. All arguments are HTML."""
     if not rows:
         return f"<h2>{name}</h2><p class=quiet>None.</p>"
     head = "".join(f"<th>{text}</th>" for text in heads)

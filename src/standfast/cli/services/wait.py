@@ -80,6 +80,7 @@ def wait_until_settled(
     *,
     needs_all_nodes: bool = False,
     must_exist: Collection[str] = (),
+    is_quiet: bool = False,
     ask: DaemonRequestSender | None = None,
 ) -> WaitOutcome:
     """Wait up to --timeout for `services` (such as "service:web"; None means all). Progress goes to standard error."""
@@ -107,7 +108,7 @@ def wait_until_settled(
         if monotonic() >= deadline or (outcome.settled and monotonic() - quiet_since >= QUIET_S):
             return outcome
         for line in outcome.pending:
-            if line not in shown and not args.values.get("json"):
+            if line not in shown and not is_quiet and not args.values.get("json"):
                 print(f"Waiting: {replace_unprintable(line)}", file=args.err, flush=True)
         shown.update(outcome.pending)
         sleep(PAUSE_S)

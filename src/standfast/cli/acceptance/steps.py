@@ -1,0 +1,287 @@
+"""Plans and executes the steps of a cluster test through the local daemon."""
+
+import time
+from collections.abc import Callable, Collection
+from contextlib import suppress
+
+from standfast.cli.acceptance.record import Measurement, RunRecord, Step
+from standfast.cli.client import describe_unexpected_response, make_daemon_client
+from standfast.cli.fencing.standfast_fence import fetch_node_fencing, has_rejoined
+from standfast.cli.ledger.ledger_files import read_with_preceding_month
+from standfast.cli.ledger.query_context import make_query_context
+from standfast.cli.rollout import obstacles
+from standfast.cli.rollout.cluster_client import ANSWER_S_MAX, ClusterClient
+from standfast.cli.services.operation_plan import fetch_planned_moves
+from standfast.cli.services.service_state import resolve_node_name
+from standfast.cli.services.wait import assess_status, wait_until_settled
+from standfast.command_line.declaration import Invocation
+from standfast.errors import StandfastError, UnreachableError
+from standfast.ledger.clone_outages import get_outage_subject
+from standfast.ledger.report import build_report
+from standfast.wire import control
+from standfast.wire.fencing import Fenced, FenceNode, FenceRecord
+from standfast.wire.forecast import Forecasts, GetForecast, ServiceForecast
+from standfast.wire.operations import Code, Operation
+from standfast.wire.rollout import RolloutOrder
+
+POLL_S = 0.5
+ELIGIBLE_S_MAX = 60  # for promotion scores and health checks to recover from the previous step
+
+
+class StepRunner:
+    """Moves services and fences nodes. Its methods raise StandfastError at the first unexpected result."""
+
+    def __init__(self, args: Invocation, report: Callable[[str], None]) -> None:
+        self._args, self._report = args, report
+        self._ask = make_daemon_client(args.environ)
+        self._here = make_query_context(args.environ)
+        self._earlier_fencing: dict[str, FenceRecord | None] = {}  # of each node that this test has fenced
+        self.cluster = ClusterClient(self._ask)
+
+    def build_plan(self) -> RunRecord:
+        """Check that the cluster is healthy, and return the steps. The local node is fenced last."""
+        status = self.cluster.fetch_status()
+        without = tuple(resolve_node_name(status, name) for name in self._args.without)
+        nodes = [
+            n.name
+            for n in sorted(status.nodes, key=lambda n: n.local)
+            if not n.estranged and n.name not in without
+        ]
+        health, rollout = (
+            assess_status(status, None, needs_all_nodes=False),
+            self.cluster.send_rollout_request().rollout,
+        )
+        problems = (
+            *health.problems,
+            *health.pending,
+            *(f"{one.name} is frozen; unfreeze it" for one in status.services or () if one.frozen),
+            *(
+                f"{one.name} is stopped, and would start when a node is fenced; enable or disable it"
+                for one in status.services or ()
+                if one.waits_for == "operator"
+            ),
+            "a rollout is in progress; see: standfast rollout" if rollout and not rollout.is_over else "",
+            obstacles.describe_unavailable_peers(status, _make_order(without), ""),
+            *(self.cluster.explain_why_node_is_needed(node, _make_order(without)) for node in nodes),
+            "" if nodes else "--without excludes every node",
+        )
+        if problem := next(filter(None, problems), ""):
+            raise StandfastError(f"cannot test the cluster: {problem}", code="request-failed")
+        placement = _collect_placement(status)
+        untested = [f"{node}: excluded with --without" for node in without]
+        untested += [
+            f"{one.name}: it is disabled" for one in status.services or () if one.state == "disabled"
+        ]
+        steps = []
+        for service, homes in placement.items():
+            for node in (node for node in nodes if node not in homes):
+                if obstacle := self._find_move_obstacle(service, node, ()):
+                    untested.append(f"{service} on {node}: {obstacle}")
+                else:
+                    steps.append(Step(node=node, service=service))
+        steps += [Step(node=node) for node in nodes]
+        return RunRecord(
+            cluster=status.cluster,
+            began_ms=self._here.now_ms(),
+            placement=placement,
+            steps=steps,
+            untested=untested,
+            without=without,
+        )
+
+    def run_step(self, step: Step, record: RunRecord) -> None:
+        """Execute a step and measure the outages that it causes."""
+        began_ms = self._here.now_ms()
+        forecasts: list[ServiceForecast] = []
+        try:
+            if step.service:
+                self._move_service(step.service, step.node, ())
+            else:
+                self._wait_for(lambda: self._find_fence_obstacle(step.node, record), self._args.timeout)
+                forecasts = self._fetch_forecasts(step.node)
+                step.detail = self._fence_node(step.node)
+            self._require_health()
+        finally:
+            step.measurements = self._measure_outages(began_ms, forecasts)
+        if step.service and not self._runs_on(step.service, step.node):
+            raise _make_failure(f"it did not stay there; see: standfast why {step.service}")
+        for one in step.measurements:
+            if one.failures and one.forecast and one.forecast.target and one.target == step.node:
+                raise _make_failure(f"{one.service} did not fail over; see: standfast report")
+
+    def restore_placement(self, record: RunRecord) -> None:
+        """Move every service back to its original node, as far as possible."""
+        for step in record.steps:
+            if step.result == "interrupted" and step.node in self._earlier_fencing:
+                with suppress(StandfastError):  # the node's services are reported below
+                    self._wait_for_rejoin(step.node)
+        wait_until_settled(self._args, is_quiet=True)
+        errors: dict[tuple[str, str], str] = {}
+        wanted = [(service, node) for service, nodes in record.placement.items() for node in nodes]
+
+        def list_misplaced() -> list[tuple[str, str]]:
+            placement = _collect_placement(self.cluster.fetch_status())
+            return [(service, node) for service, node in wanted if node not in placement.get(service, ())]
+
+        while remaining := [one for one in list_misplaced() if one not in errors]:
+            # A service may have to wait for the one that it follows, or for one that occupies its node.
+            service, node = next(
+                (one for one in remaining if not self._find_move_obstacle(*one, record.placement[one[0]])),
+                remaining[0],
+            )
+            self._report(f"  moving {service} back to {node}")
+            errors[service, node] = "it did not stay there"
+            try:
+                self._move_service(service, node, record.placement[service])
+            except StandfastError as error:
+                errors[service, node] = str(error)
+            wait_until_settled(self._args, is_quiet=True)
+        if failed := list_misplaced():
+            raise _make_failure(
+                "; ".join(f"{s} is not back on {n}: {errors.get((s, n), 'it moved')}" for s, n in failed)
+            )
+
+    def _runs_on(self, service: str, node: str) -> bool:
+        return node in _collect_placement(self.cluster.fetch_status()).get(service, ())
+
+    def _select_move(self, service: str, node: str, kept: Collection[str]) -> control.PlanOperation:
+        """Return the operation that brings an instance of the service to the node, but not from the `kept` nodes."""
+        rows = [
+            one
+            for one in self.cluster.fetch_status().services or ()
+            if get_outage_subject(one.name) == service
+        ]
+        if not rows:
+            raise _make_failure(f"{service} was removed during the test")
+        row = min(rows, key=lambda one: (one.owner in kept, one.state != "started"))
+        move = control.PlanOperation(operation=Operation.MIGRATE, service=row.name, target=node)
+        if (
+            row.name.startswith("vm:")
+            and isinstance(plan := fetch_planned_moves(move, self._ask), control.Moves)
+            and not plan.refusal
+        ):
+            return move
+        return control.PlanOperation(operation=Operation.RELOCATE, service=row.name, target=node)
+
+    def _find_move_obstacle(self, service: str, node: str, kept: Collection[str]) -> str:
+        if self._runs_on(service, node):
+            return ""
+        plan = fetch_planned_moves(self._select_move(service, node, kept), self._ask)
+        if isinstance(plan, str):
+            raise _make_failure(plan)
+        own = [move for move in plan.moves if get_outage_subject(move.service) == service]
+        if not any(move.target == node for move in own):
+            return plan.refusal or f"the node is not eligible; see: standfast why-not {service} {node}"
+        lost = (move for move in plan.moves if move not in own and not (move.target or move.is_redundant))
+        return next((f"{move.service} would have to stop" for move in lost), "")
+
+    def _move_service(self, service: str, node: str, kept: Collection[str]) -> None:
+        if not any(one.name == node and one.manager for one in self.cluster.fetch_status().nodes):
+            raise _make_failure(f"{node} is offline; when it is back, run: standfast move {service} {node}")
+        self._wait_for(
+            lambda: self._find_move_obstacle(service, node, kept), min(ELIGIBLE_S_MAX, self._args.timeout)
+        )
+        if self._runs_on(service, node):
+            return
+        move = self._select_move(service, node, kept)
+        answer = self._ask(
+            control.OperateService(operation=move.operation, service=move.service, target=node),
+            timeout_s=self._args.timeout,
+        )
+        if not isinstance(answer, control.ServiceOperationResult):
+            raise _make_failure(describe_unexpected_response(answer))
+        if answer.code is not Code.SUCCESS or answer.owner != node:
+            raise _make_failure(f"{answer.text or 'it did not start there'}; see: standfast why {service}")
+
+    def _find_fence_obstacle(self, node: str, record: RunRecord) -> str:
+        order = _make_order(record.without)
+        return self.cluster.explain_why_node_is_needed(node, order) or "; ".join(
+            one.describe(node) for one in self.cluster.fetch_shutdown_blockers(node, order)
+        )
+
+    def _fetch_forecasts(self, node: str) -> list[ServiceForecast]:
+        answer = self._ask(GetForecast(node), timeout_s=ANSWER_S_MAX)
+        if not isinstance(answer, Forecasts):
+            raise _make_failure(describe_unexpected_response(answer))
+        return [fate for failure in answer.failures for fate in failure.fates if not fate.is_redundant]
+
+    def _fence_node(self, node: str) -> str:
+        """Fence a node while its services run, wait until it has rejoined, and return the durations as text."""
+        self._earlier_fencing[node], began = fetch_node_fencing(self._ask, node).last, time.monotonic()
+        answer = self._ask(FenceNode(nodename=node), timeout_s=self._args.timeout)
+        if not isinstance(answer, Fenced):
+            raise _make_failure(describe_unexpected_response(answer))
+        if answer.result != "success":
+            raise _make_failure(
+                f"{answer.text or 'it has no working fence method'}; see: standfast fence check"
+            )
+        fenced = time.monotonic()
+        self._wait_for_rejoin(node)
+        return f"fenced in {fenced - began:.1f} s, rejoined {time.monotonic() - fenced:.0f} s later"
+
+    def _wait_for_rejoin(self, node: str) -> None:
+
+        def describe_absence() -> str:
+            is_back = has_rejoined(self._ask, node, self._earlier_fencing[node]) and any(
+                one.name == node and one.manager for one in self.cluster.fetch_status().nodes
+            )
+            return "" if is_back else f"{node} was fenced and has not rejoined"
+
+        self._wait_for(describe_absence, self._args.timeout)
+
+    def _wait_for(self, find_obstacle: Callable[[], str], limit_s: float) -> None:
+        deadline, shown = time.monotonic() + limit_s, ""
+        while True:
+            try:
+                obstacle = find_obstacle()
+            except UnreachableError as error:  # as during a membership change
+                obstacle = str(error)
+            if not obstacle:
+                return
+            if time.monotonic() >= deadline:
+                raise _make_failure(f"timed out after {limit_s} s: {obstacle}")
+            if obstacle != shown:
+                self._report(f"  waiting: {obstacle}")
+            shown = obstacle
+            time.sleep(POLL_S)
+
+    def _require_health(self) -> None:
+        outcome = wait_until_settled(self._args, is_quiet=True)
+        if not outcome.healthy:
+            raise _make_failure("; ".join((*outcome.problems, *outcome.pending)))
+
+    def _measure_outages(self, began_ms: int, forecasts: list[ServiceForecast]) -> tuple[Measurement, ...]:
+        """Return each service's first outage since the step began. A later one is a failback."""
+        now_ms = self._here.now_ms()
+        lines, _ = read_with_preceding_month(self._here.prefix, began_ms, now_ms)
+        expected = {get_outage_subject(one.service): one for one in forecasts}
+        found = {
+            name: Measurement(service=name, outage_ms=None, forecast=one) for name, one in expected.items()
+        }
+        for one in sorted(build_report(lines, began_ms, now_ms, "").outages, key=lambda one: -one.from_ms):
+            found[one.service] = Measurement(
+                service=one.service,
+                outage_ms=one.ms,
+                unsure_ms=min(one.unsure_ms, max(0, one.from_ms - began_ms)),
+                target=one.target,
+                failures=tuple(trouble.text for trouble in one.troubles),
+                forecast=expected.get(one.service),
+            )
+        return tuple(found[name] for name in sorted(found))
+
+
+def _collect_placement(status: control.Status) -> dict[str, list[str]]:
+    placement: dict[str, list[str]] = {}
+    for one in status.services or ():
+        if one.state == "started" and one.owner:
+            placement.setdefault(get_outage_subject(one.name), []).append(one.owner)
+    return placement
+
+
+def _make_order(without: tuple[str, ...]) -> RolloutOrder:
+    """Return the input for a rollout's safety checks, which also apply before a node is fenced."""
+    return RolloutOrder(id="", nodes=(), without=without, limit_s=0, settle_s=0)
+
+
+def _make_failure(text: str) -> StandfastError:
+    return StandfastError(text, code="step-failed")
