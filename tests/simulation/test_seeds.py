@@ -130,7 +130,7 @@ def test_disable_outlasts_a_removal_that_is_lost_in_a_crash() -> None:
 
 
 def test_maintenance_seeds_break_no_rule() -> None:
-    results = [run_seed(seed, ScenarioFamily.MAINTENANCE) for seed in (*range(1, 25), 51, 53)]
+    results = [run_seed(seed, ScenarioFamily.MAINTENANCE) for seed in (*range(1, 25), 51, 53, 92)]
 
     assert [(result.seed, result.violations) for result in results if result.violations] == []
     assert sum(result.counts.get("moves: by hand", 0) for result in results) > 0

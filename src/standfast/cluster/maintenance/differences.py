@@ -10,8 +10,9 @@ from standfast.cluster.state import ClusterState, digest_document
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
 from standfast.ids import NodeId, ServiceName
-from standfast.services.record import ServiceRecord, ServiceState, add_possible_host
-from standfast.services.transitions import mark_gone_from_node
+from standfast.services.proposal import Stop
+from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState, add_possible_host
+from standfast.services.transitions import apply_service_proposal
 from standfast.wire.maintenance import Difference, DifferenceKind
 from standfast.wire.reasons import ReasonCode
 
@@ -114,7 +115,14 @@ class SurveyComparison:
         self._report(DifferenceKind.STOPPED, name, f"no longer runs on {node}")
         if record.frozen:
             return record
-        return mark_gone_from_node(record, keeper, ReasonCode.STOPPED_IN_MAINTENANCE(), self._state.wall_s)
+        # An ordinary stop, so that the cleanup waits for the dependents.
+        stop = Stop(
+            service=name,
+            generation=record.generation,
+            intent=Intent(goal=Goal.RECONFIGURE, origin=keeper),
+            because=ReasonCode.STOPPED_IN_MAINTENANCE(),
+        )
+        return apply_service_proposal(record, stop, self._state.wall_s) or record
 
     def _adopt(self, record: ServiceRecord, nodeid: NodeId) -> ServiceRecord:
         node = self._state.name_of(nodeid)

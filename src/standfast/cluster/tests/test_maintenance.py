@@ -62,9 +62,9 @@ def state():
     ("running", "partial", "kinds", "owner"),
     [
         ((1,), (), [], 1),
-        ((), (), ["stopped"], None),
+        ((), (), ["stopped"], 1),
         ((), (1,), ["partial"], 1),
-        ((), (2,), ["partial", "stopped"], None),
+        ((), (2,), ["partial", "stopped"], 1),
         ((2,), (1,), ["partial", "moved"], 2),
         ((1, 2), (), ["duplicate"], 1),
         ((2, 3), (), ["duplicate", "moved"], 2),
