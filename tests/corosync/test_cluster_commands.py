@@ -217,6 +217,7 @@ def check_fourth_node(vapp1: BootedMachine, vapp4: BootedMachine, package: Path)
 
     vapp4.erase_disk()
     install_machine(vapp4, package)
+    vapp1.must("ip", "neighbour", "flush", "all")  # the new machine has another MAC address
     eventually(
         "vapp4 awaits fencing", lambda: "fence_ack_manual vapp4" in vapp1.run("standfast", "status").stdout
     )

@@ -36,7 +36,7 @@ _SSH_OPTIONS = (
     f"ConnectTimeout={CONNECT_S}",
     "ServerAliveInterval=15",
     "ControlMaster=auto",
-    "ControlPersist=120",
+    "ControlPersist=1800",
 )
 _AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; else exec env LC_MESSAGES=C sudo {options} -- "$@"; fi'
 _REMEDIES = (
