@@ -30,14 +30,29 @@ class AlertSettings(Struct, frozen=True, forbid_unknown_fields=True):
 
 def read_settings(path: Path) -> AlertSettings:
     """Read and validate alerts.toml. Raises ConfError, listing every problem."""
+    return parse_alert_settings(path, read_settings_text(path))
+
+
+def read_settings_text(path: Path, *, missing_ok: bool = False) -> str:
+    """Return the text of alerts.toml. Raises ConfError."""
     try:
         with path.open("rb") as file:
             data = file.read(BYTES_MAX + 1)
         if len(data) > BYTES_MAX:
             raise TomlError(f"the file is longer than {BYTES_MAX} bytes")
-        settings = parse_toml(decode_file_text(data), AlertSettings)
+        return decode_file_text(data)
     except OSError as failure:
+        if missing_ok and isinstance(failure, FileNotFoundError):
+            return ""
         raise _make_settings_error(path, failure.strerror or str(failure)) from failure
+    except TomlError as failure:
+        raise _make_settings_error(path, str(failure)) from failure
+
+
+def parse_alert_settings(path: Path, text: str) -> AlertSettings:
+    """Validate the text of the file `path`. Raises ConfError, listing every problem."""
+    try:
+        settings = parse_toml(text, AlertSettings)
     except TomlError as failure:
         raise _make_settings_error(path, str(failure)) from failure
     wrong = [] if settings.mail is None else validate_mail_settings(settings.mail)

@@ -10,7 +10,7 @@ from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError, StandfastError
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.startstop.daemon_call import call_daemon, describe_call_failure
-from standfast.ricci import corosync_steps, node_checks, node_files
+from standfast.ricci import alert_step, corosync_steps, node_checks, node_files
 from standfast.this_machine.node_settings import find_name_override
 from standfast.wire import node_steps
 from standfast.wire.config import StopCluster
@@ -76,6 +76,8 @@ def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResul
         case node_steps.InstallQuorumCertificates():
             corosync_steps.install_quorum_certificates(paths, step.files)
             return StepResult(changed=True)
+        case node_steps.InstallAlerts():
+            return StepResult(changed=alert_step.install_alerts(paths, step))
         case node_steps.StopAllMembers():
             answer = call_daemon(paths.control_socket, StopCluster())
             if not isinstance(answer, Acknowledged):

@@ -19,6 +19,7 @@ MESSAGE_BYTES_MAX = 2 * FILES_BYTES_MAX
 CONNECTION_FAILED = 255  # the exit status of ssh, and of the relay to a management agent
 PEERS_DIRECTORY = "peers"  # in the state directory: one NODE.json for each paired management agent
 
+ALERTS_FILE = "etc/cluster/alerts.toml"
 CERTIFICATE_FILES = ("cert9.db", "key4.db")
 SITE_DIRECTORIES = ("etc/cluster", "etc/corosync/qdevice")
 _EXCLUDED = ("cluster.conf", "authkey", "boot.toml", "overlay/", "dnsmasq.d/")  # prefixes, below etc/cluster
@@ -116,6 +117,17 @@ class InstallQuorumCertificates(Struct, frozen=True, tag="quorum-certificates", 
     files: dict[str, bytes]
 
 
+class InstallAlerts(Struct, frozen=True, tag="install-alerts", forbid_unknown_fields=True):
+    """Write alerts.toml and restart its service, or remove both if `text` is empty.
+
+    Unless `replaces` is None, an existing file must have that text or the new one.
+    """
+
+    text: str
+    replaces: str | None = None
+    dry_run: bool = False
+
+
 NodeStep = (
     Inspect
     | ProbeLinks
@@ -129,6 +141,7 @@ NodeStep = (
     | ActivateKey
     | CheckQuorumServer
     | InstallQuorumCertificates
+    | InstallAlerts
 )
 
 

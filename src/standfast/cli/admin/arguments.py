@@ -27,7 +27,7 @@ SERVICE = Argument("<service>", "A service, or vm:NAME for a virtual machine")
 EDIT_OPTIONS = (*CHANGE_OPTIONS, FORCE)
 LIST_OPTIONS = (JSON, FILE_OPTION)
 
-_MISTAKE_CODES = frozenset(
+MISTAKE_CODES = frozenset(
     (
         *("I54", "I58", "I59", "I60", "I71"),  # unknown names
         *("I52", "I53", "I55", "I81", "I90", "I112", "I136"),  # invalid values
@@ -48,7 +48,7 @@ def run_edit(
         args,
         lambda document: edit(document).text,
         services=[service] if service else [],
-        refused_codes=_MISTAKE_CODES,
+        refused_codes=MISTAKE_CODES,
         move=move,
     )
 

@@ -57,16 +57,7 @@ Command(PROGRAM)
     description=_DESCRIPTION,
 )
 def _add_device(args: Invocation, *_: object) -> int:
-    try:
-        agent = resolve_agent_name(args.agent, list_fence_agent_names(args.environ))
-    except ConfError:
-        if not args.force and not args.agent.startswith("/"):
-            raise
-        agent = args.agent
-    spec = _parse_device(args)
-    if not {"name", "agent"}.isdisjoint(spec.settings):
-        raise UsageError("give the name and the agent only as the first two arguments")
-    spec = _add_agent_details(args, replace(spec, settings={"agent": agent, **spec.settings}), agent)
+    spec = resolve_fence_agent(args, _parse_device(args), args.agent)
     return run_edit(args, lambda conf: fence_edits.add_fence_device(conf, spec))
 
 
@@ -110,6 +101,18 @@ def _list_devices(args: Invocation, *_: object) -> int:
                 )
         data.append({"name": name, "agent": agent, "settings": settings, "nodes": steps})
     return print_listing(args, data, rows)
+
+
+def resolve_fence_agent(args: Invocation, spec: FenceDeviceSpec, agent: str) -> FenceDeviceSpec:
+    """Return a new device with its agent, which must be installed unless --force is given."""
+    try:
+        agent = resolve_agent_name(agent, list_fence_agent_names(args.environ))
+    except ConfError:
+        if not args.force and not agent.startswith("/"):
+            raise
+    if not {"name", "agent"}.isdisjoint(spec.settings):
+        raise UsageError("give the name and the agent only as the first two arguments")
+    return _add_agent_details(args, replace(spec, settings={"agent": agent, **spec.settings}), agent)
 
 
 def _parse_device(args: Invocation) -> FenceDeviceSpec:

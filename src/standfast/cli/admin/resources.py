@@ -35,7 +35,7 @@ _ACTION_HELP = (
 Command(PROGRAM)
 
 
-def parse_resource(args: Invocation, agent: str, words: Sequence[str]) -> ResourceSpec:
+def parse_resource(args: Invocation, agent: str, words: Sequence[str], service: str = "") -> ResourceSpec:
     """Resolve the agent and parse the settings of a new resource. It is named after its service by default."""
     try:
         kind = resolve_agent_name(agent, list_resource_agent_kinds())
@@ -46,7 +46,7 @@ def parse_resource(args: Invocation, agent: str, words: Sequence[str]) -> Resour
     settings = parse_settings(args, words)
     if "ref" in settings or "__id" in settings:
         return ResourceSpec(kind, settings)
-    name = args.service.rpartition(":")[2]
+    name = (service or args.service).rpartition(":")[2]
     if kind == "systemd":
         name = settings.get("name") or settings.get("unit") or name
         return ResourceSpec(kind, {"name": name, "unit": name, **settings})

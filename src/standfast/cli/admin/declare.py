@@ -1,0 +1,120 @@
+"""standfast config declare: makes the configuration match a JSON definition, in one change."""
+
+from collections.abc import Mapping, Sequence
+
+from standfast.cli.admin.arguments import EDIT_OPTIONS, MISTAKE_CODES, parse_settings
+from standfast.cli.admin.change import change_config
+from standfast.cli.admin.fence_devices import resolve_fence_agent
+from standfast.cli.admin.resources import parse_resource
+from standfast.cli.config.conf_file import read_file
+from standfast.command_line.declaration import Argument, Command, Invocation
+from standfast.conf.document import Document
+from standfast.conf.edit import cluster_edits, constraint_edits, domain_edits, fence_edits, service_edits
+from standfast.conf.edit import named_edits as named
+from standfast.conf.edit.ccs_tool_edits import make_edit_error
+from standfast.conf.edit.definition import (
+    Definition,
+    FenceDevice,
+    Service,
+    Values,
+    decode_definition,
+    format_values,
+)
+from standfast.conf.edit.resource_edits import add_resource
+from standfast.conf.parse import BYTES_MAX
+from standfast.conf.service_elements import CLONE, GROUPS
+from standfast.decoding import UnreadableError
+
+
+@Command(
+    "standfast config declare",
+    Argument("<definition>", "A JSON file, or - for standard input"),
+    *EDIT_OPTIONS,
+    description="The keys are settings, links, fence_devices, domains and services; see docs/ansible.md. "
+    "Each list replaces all existing items of its kind. Omitted keys change nothing.",
+)
+def _declare_config(args: Invocation, *_: object) -> int:
+    definition = _read_definition(args)
+
+    def edit(conf: Document) -> str:
+        conf = cluster_edits.set_cluster_settings(conf, _parse_values(args, definition.settings))
+        if definition.links is not None:
+            conf = _replace_links(args, conf, definition.links)
+        if definition.fence_devices is not None:
+            conf = _replace_fence_devices(args, conf, definition.fence_devices)
+        if definition.services is not None:
+            conf = _replace_services(args, conf, definition)
+        return conf.text
+
+    return change_config(args, edit, services=None, refused_codes=MISTAKE_CODES)
+
+
+def _read_definition(args: Invocation) -> Definition:
+    try:
+        if args.definition == "-":
+            return decode_definition(args.stdin.read(BYTES_MAX + 1).encode() if args.stdin else b"")
+        return decode_definition(read_file(args.definition, BYTES_MAX))
+    except OSError as error:
+        raise make_edit_error(f"cannot read {args.definition}: {error.strerror}") from error
+    except (UnreadableError, UnicodeError) as error:
+        raise make_edit_error(f"invalid definition: {error}; see docs/ansible.md") from error
+
+
+def _parse_values(args: Invocation, values: Values) -> Mapping[str, str]:
+    return parse_settings(args, format_values(values))
+
+
+def _delete_all(conf: Document, *path: str) -> Document:
+    while found := named.list_located(conf, "", *path):
+        conf = named.delete_element(conf, found[-1].place)
+    return conf
+
+
+def _replace_links(args: Invocation, conf: Document, links: Sequence[Values]) -> Document:
+    for number in range(len(cluster_edits.list_links(conf)) - 1, 0, -1):
+        conf = cluster_edits.remove_link(conf, number)
+    for link in links:
+        conf = cluster_edits.add_link(conf, parse_settings(args, format_values(link), has_node_keys=True))
+    return conf
+
+
+def _replace_fence_devices(args: Invocation, conf: Document, devices: Sequence[FenceDevice]) -> Document:
+    conf = _delete_all(conf, "fencedevices", "fencedevice")
+    for section in ("fence", "unfence"):
+        conf = _delete_all(conf, "clusternodes", "clusternode", section)
+    for device in devices:
+        spec = fence_edits.FenceDeviceSpec(
+            name=device.name,
+            settings=_parse_values(args, device.settings),
+            nodes={node: _parse_values(args, values) for node, values in device.nodes.items()},
+            method=device.method,
+        )
+        conf = fence_edits.add_fence_device(conf, resolve_fence_agent(args, spec, device.agent))
+    return conf
+
+
+def _replace_services(args: Invocation, conf: Document, definition: Definition) -> Document:
+    for kind in (CLONE, *sorted(GROUPS)):
+        conf = _delete_all(conf, "rm", kind)
+    conf = _delete_all(conf, "rm", "failoverdomains", "failoverdomain")
+    # If a constraint created this section after the services, the next run would reorder them.
+    conf, _ = named.ensure_element(conf, "", ("rm", "failoverdomains"))
+    for domain in definition.domains:
+        conf = domain_edits.add_domain(conf, domain.name, domain.nodes, _parse_values(args, domain.settings))
+    for service in definition.services or ():
+        conf = _add_service(args, conf, service)
+    for service in definition.services or ():
+        for one in service.constraints:
+            settings = dict(_parse_values(args, one.settings))
+            conf = constraint_edits.add_constraint(
+                conf, constraint_edits.ConstraintSpec(service.name, one.kind, one.targets, settings)
+            )
+    return conf
+
+
+def _add_service(args: Invocation, conf: Document, service: Service) -> Document:
+    conf = service_edits.create_service(conf, service.name, _parse_values(args, service.settings), ())
+    for resource in service.resources:
+        spec = parse_resource(args, resource.agent, format_values(resource.settings), service.name)
+        conf = add_resource(conf, service_edits.require_service(conf, service.name), spec, resource.parent)
+    return conf

@@ -1,0 +1,139 @@
+"""standfast alert: edits alerts.toml, installs it on all nodes, and starts the service that sends alerts."""
+
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import tomlkit
+
+from standfast.cli.admin.arguments import REQUIRED_SETTINGS, SETTINGS, parse_settings, print_listing
+from standfast.cli.cluster import preflight, provisioning
+from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, describe_action, run_operation
+from standfast.command_line.declaration import JSON, Argument, Command, Invocation, UsageError
+from standfast.monitoring.alert_settings import AlertSettings, parse_alert_settings, read_settings_text
+from standfast.wire.node_steps import ALERTS_FILE, InstallAlerts
+from standfast.wire.paths import PREFIX_VARIABLE
+
+PROGRAM = "standfast alert"
+_KIND = Argument("<mail|webhook>", key="kind")
+
+Command(PROGRAM, description='For the settings, see docs/alerts.md. "standfast alerts --test" sends a test.')
+
+
+def add_receiver(text: str, kind: str, settings: Mapping[str, str]) -> str:
+    """Return alerts.toml with these settings for the mail server, or for the webhook with their URL."""
+    document = tomlkit.parse(text)
+    if kind == "mail":
+        table = document.setdefault("mail", tomlkit.table())
+    else:
+        hooks = document.setdefault("hook", tomlkit.aot())
+        if all(one["url"] != settings.get("url") for one in hooks):
+            hooks.append({"url": settings.get("url", "")})
+        table = next(one for one in hooks if one["url"] == settings.get("url", ""))
+    for key, word in settings.items():
+        value: object = word
+        if key == "recipients":
+            value = [one.strip() for one in word.split(",")]
+        elif key == "port" and word.isdecimal() and len(word) < 10:
+            value = int(word)
+        if not word:
+            table.pop(key, None)
+        elif table.get(key) != value:
+            table[key] = value
+    return tomlkit.dumps(document)
+
+
+def remove_receiver(text: str, kind: str, settings: Mapping[str, str]) -> str:
+    """Return alerts.toml without the mail server or the webhooks with a `url` or `host`; "" if no receiver remains."""
+    document = tomlkit.parse(text)
+    if kind == "mail":
+        document.pop("mail", None)
+    hooks = document.get("hook", [])
+    for index, hook in reversed(list(enumerate(hooks))):
+        if settings in ({"url": hook["url"]}, {"host": urlsplit(hook["url"]).hostname}):
+            del hooks[index]
+    return tomlkit.dumps(document) if hooks or "mail" in document else ""
+
+
+@Command(
+    f"{PROGRAM} add",
+    _KIND,
+    REQUIRED_SETTINGS,
+    *OPERATION_OPTIONS,
+    description="  standfast alert add webhook url@- format=teams\n"
+    "  standfast alert add mail host=mail.example.com sender=shop@example.com \\\n"
+    "      recipients=operators@example.com",
+)
+def _add_receiver(args: Invocation) -> int:
+    settings = parse_settings(args, args.setting)
+    return _change_alerts(args, lambda text: add_receiver(text, args.kind, settings))
+
+
+@Command(
+    f"{PROGRAM} remove",
+    _KIND,
+    SETTINGS,
+    *OPERATION_OPTIONS,
+    description="Select one webhook with url=URL, or all webhooks of a server with host=HOST.",
+)
+def _remove_receiver(args: Invocation) -> int:
+    settings = parse_settings(args, args.setting)
+    if " ".join((args.kind, *settings)) not in {"mail", "webhook url", "webhook host"}:
+        raise UsageError("specify mail, webhook url=URL or webhook host=HOST")
+    return _change_alerts(args, lambda text: remove_receiver(text, args.kind, settings))
+
+
+@Command(f"{PROGRAM} sync", *OPERATION_OPTIONS, description="Run it after editing the file or adding a node.")
+def _sync_receivers(args: Invocation) -> int:
+    return _change_alerts(args, lambda text: text)
+
+
+@Command(f"{PROGRAM} list", JSON)
+def _list_receivers(args: Invocation) -> int:
+    receivers = _describe_receivers(args, _read_text(args))
+    return print_listing(args, receivers, receivers.items())
+
+
+def _get_path(args: Invocation) -> Path:
+    return Path(args.environ.get(PREFIX_VARIABLE) or "/", ALERTS_FILE)
+
+
+def _read_text(args: Invocation) -> str:
+    return read_settings_text(_get_path(args), missing_ok=True)
+
+
+def _describe_receivers(args: Invocation, text: str) -> dict[str, str]:
+    """Validate the text, and return a description without secrets for each receiver. Raises ConfError."""
+    settings = parse_alert_settings(_get_path(args), text) if text else AlertSettings()
+    mail = settings.mail
+    return ({"mail": f"{', '.join(mail.recipients)} through {mail.host}"} if mail else {}) | {
+        f"hook {number}": f"{urlsplit(hook.url).hostname} ({hook.effective_format})"
+        for number, hook in enumerate(settings.hook, 1)
+    }
+
+
+def _change_alerts(args: Invocation, edit: Callable[[str], str]) -> int:
+    return run_operation(args, lambda operation: _install_alerts(operation, edit))
+
+
+def _install_alerts(operation: Operation, edit: Callable[[str], str]) -> str:
+    args, access = operation.args, operation.access
+    before = _describe_receivers(args, old := _read_text(args)).values()
+    after = _describe_receivers(args, new := edit(old)).values()
+    lines = [f"-{one}\n" for one in before if one not in after]
+    operation.result.diff = "".join(lines + [f"+{one}\n" for one in after if one not in before])
+    cluster = provisioning.read_local_cluster(operation)
+    nodes = [node.name for node in cluster.nodes]
+    preflight.refuse_problems(
+        preflight.list_foreign_nodes(preflight.inspect_nodes(operation, nodes), cluster.name)
+    )
+    replaces = None if args.subcommand == "sync" else old
+    checks = access.map(nodes, lambda node: access.run_step(node, InstallAlerts(new, replaces, dry_run=True)))
+    outdated = [node for node in nodes if checks[node].changed]
+    action = "install alerts.toml and restart" if new else "remove alerts.toml and stop"
+    consequence = "overwrites the other nodes' alert settings" if replaces is None else ""
+    if operation.approve(describe_action(f"{action} standfast-alerts on", outdated), consequence):
+        # This node is last, so that repeating an interrupted command starts from the same text.
+        for node in sorted(outdated, key=access.is_local):
+            access.run_step(node, InstallAlerts(new, replaces))
+    return "All nodes send alerts; test them with: standfast alerts --test" if new else "No node sends alerts"
