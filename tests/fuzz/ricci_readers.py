@@ -7,6 +7,8 @@ from tests.fuzz.reader import Reader, made
 from tests.fuzz.reading import from_file, plain
 
 from standfast.cli.cluster import backup_archive
+from standfast.conf import parse
+from standfast.conf.edit import definition
 from standfast.console.nodes import relay
 from standfast.console.nodes.pairing import PairedNode
 from standfast.decoding import UnreadableError
@@ -54,6 +56,17 @@ RICCI_READERS = (
         read=from_file(read_active_code),
         refuses=(OSError,),
         covers=("ricci/pairing_code.py:read_active_code",),
+    ),
+    Reader(
+        name="the definition for `config declare`",
+        writer="an administrator, or Ansible",
+        bytes_max=parse.BYTES_MAX,
+        sound=st.just(
+            b'{"settings": {"token": 1}, "services": [{"name": "a", "resources": [{"agent": "ip"}]}]}'
+        ),
+        read=plain(definition.decode_definition),
+        refuses=(UnreadableError,),
+        covers=("conf/edit/definition.py:decode_definition",),
     ),
     Reader(
         name="a node step",

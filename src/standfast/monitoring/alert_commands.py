@@ -22,7 +22,7 @@ Command(PROGRAM, description='For the settings, see docs/alerts.md. "standfast a
 
 def add_receiver(text: str, kind: str, settings: Mapping[str, str]) -> str:
     """Return alerts.toml with these settings for the mail server, or for the webhook with their URL."""
-    document = tomlkit.parse(text)
+    document = tomlkit.parse(text and text.removesuffix("\n") + "\n")
     if kind == "mail":
         table = document.setdefault("mail", tomlkit.table())
     else:

@@ -8,7 +8,7 @@ from standfast.cli.admin.fence_devices import resolve_fence_agent
 from standfast.cli.admin.resources import parse_resource
 from standfast.cli.config.conf_file import read_file
 from standfast.command_line.declaration import Argument, Command, Invocation
-from standfast.conf.document import Document
+from standfast.conf.document import Document, Element
 from standfast.conf.edit import cluster_edits, constraint_edits, domain_edits, fence_edits, service_edits
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.ccs_tool_edits import make_edit_error
@@ -21,6 +21,7 @@ from standfast.conf.edit.definition import (
     format_values,
 )
 from standfast.conf.edit.resource_edits import add_resource
+from standfast.conf.edit.splice import apply_splices, remove_child
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.service_elements import CLONE, GROUPS
 from standfast.decoding import UnreadableError
@@ -36,15 +37,15 @@ from standfast.decoding import UnreadableError
 def _declare_config(args: Invocation, *_: object) -> int:
     definition = _read_definition(args)
 
-    def edit(conf: Document) -> str:
-        conf = cluster_edits.set_cluster_settings(conf, _parse_values(args, definition.settings))
+    def edit(original: Document) -> str:
+        conf = cluster_edits.set_cluster_settings(original, _parse_values(args, definition.settings))
         if definition.links is not None:
             conf = _replace_links(args, conf, definition.links)
         if definition.fence_devices is not None:
             conf = _replace_fence_devices(args, conf, definition.fence_devices)
         if definition.services is not None:
             conf = _replace_services(args, conf, definition)
-        return conf.text
+        return (original if _normalize_element(conf.root) == _normalize_element(original.root) else conf).text
 
     return change_config(args, edit, services=None, refused_codes=MISTAKE_CODES)
 
@@ -60,13 +61,23 @@ def _read_definition(args: Invocation) -> Definition:
         raise make_edit_error(f"invalid definition: {error}; see docs/ansible.md") from error
 
 
+def _normalize_element(element: Element) -> object:
+    """Return a value for comparison, without comments and without the order that has no effect."""
+    children = list(element.elements())
+    if element.name == "clusternode":
+        children.sort(key=lambda child: child.name)
+    return element.name, dict(element.attributes), [_normalize_element(child) for child in children]
+
+
 def _parse_values(args: Invocation, values: Values) -> Mapping[str, str]:
     return parse_settings(args, format_values(values))
 
 
 def _delete_all(conf: Document, *path: str) -> Document:
+    """Remove the elements at a path even if they are in use. Validation finds references that are not restored."""
     while found := named.list_located(conf, "", *path):
-        conf = named.delete_element(conf, found[-1].place)
+        splice = remove_child(conf, found[-1].parent, found[-1].element)
+        conf = named.parse_edited(apply_splices(conf.text, (splice,)))
     return conf
 
 
