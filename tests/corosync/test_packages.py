@@ -91,6 +91,7 @@ def test_getting_started_leads_to_a_fenced_cluster(package: Path, tmp_path: Path
         *step("4. Add a service"),
     )
     assert len((setup + fencing + service).replace("\\\n", "").splitlines()) == 3
+    fencing = fencing.replace("lanplus=1", "lanplus=1 cipher=3")  # ipmi_sim does not list its ciphers
     move, explain = step("Try it")
     with (
         fresh_machines({"/root": package}, get_ssh_key(package)) as machines,
