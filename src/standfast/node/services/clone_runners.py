@@ -43,6 +43,7 @@ class CopyRunner(ServiceRunner):
         self._has_demote_failed = False  # the next stop does not try again
         self._initial_failures: _StopFailures = {}  # of the initial stop, until a start or stop succeeds
         self._is_initializing = False
+        self._initial_hang = ""  # a call for a promotable resource that was killed during the initial stop
 
     async def promote(
         self, primary: ServiceName, plan: ClonePlan | None, cancel: asyncio.Future[None]
@@ -124,9 +125,11 @@ class CopyRunner(ServiceRunner):
     async def run_initial_stop(self) -> tuple[bool | None, str]:
         """Demote and stop a copy that no daemon has started during this boot."""
         async with self._lock:
-            self._is_initializing = True
+            self._is_initializing, self._initial_hang = True, ""
             runs, text = await super().run_initial_stop()
             self._is_initializing = False
+            if runs is None and self._initial_hang:  # a server that does not answer may be a primary
+                runs, text = False, self._initial_hang
             if runs is None:
                 self._clear_role()
             else:
@@ -145,8 +148,12 @@ class CopyRunner(ServiceRunner):
         if walk.purpose is WalkKind.STOP and _count_promotable_stops(root, walk):
             return await self._demote_and_stop(root, stepped, cancel)
         walked = await super().walk(root, stepped, cancel, target)
+        self._record_initial_hang(root, walked)
         if walk.purpose is WalkKind.START:
             self._is_role_known = walked.ok
+            rejected = {failure.key for failure in walked.failures if failure.exit_code is not None}
+            if self._initial_failures.keys() & (set(self.tree.started) - rejected):
+                self._initial_failures = {}  # a start that succeeded or was killed may have left a server running
         elif any(failure.exit_code in {*PROMOTED, FAILED_PROMOTED} for failure in walked.failures):
             self._is_role_known = False
         return walked
@@ -165,7 +172,6 @@ class CopyRunner(ServiceRunner):
     async def _start_resources(self, root: ResourceNode, stepped: WalkTransition) -> tuple[bool, str]:
         ok, text = await super()._start_resources(root, stepped)
         if ok:
-            self._initial_failures = {}
             self._check_unless_notified(self._plan)
         return ok, text
 
@@ -220,6 +226,7 @@ class CopyRunner(ServiceRunner):
         if stopped.ok:
             self._initial_failures = {}
         elif self._is_initializing:
+            self._record_initial_hang(root, stopped)
             self._initial_failures = await self._probe_stop_failures(root, stopped, cancel)
         elif self._initial_failures and self._initial_failures == await self._probe_stop_failures(
             root, stopped, cancel
@@ -227,6 +234,11 @@ class CopyRunner(ServiceRunner):
             warning = f"{stopped.text}; the copy has not started since boot, so it counts as stopped"
             return WalkResult(walk=stopped.walk, ok=True, warnings=(warning,))
         return stopped
+
+    def _record_initial_hang(self, root: ResourceNode, walked: WalkResult) -> None:
+        for failure in walked.failures if self._is_initializing and not walked.ok else ():
+            if failure.exit_code is None and any(node.key == failure.key for node in list_promotable(root)):
+                self._initial_hang = failure.text
 
     async def _probe_stop_failures(
         self, root: ResourceNode, stopped: WalkResult, cancel: asyncio.Future[None]

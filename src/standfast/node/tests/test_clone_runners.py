@@ -267,6 +267,28 @@ def test_stop_may_fail_as_it_did_at_boot_until_the_copy_starts(
     run_daemon(scenario)
 
 
+@pytest.mark.parametrize("cause", ["r.start.kill", "child.start.exit"])
+def test_failed_stop_counts_once_a_start_may_have_launched_the_server(run_daemon, tmp_path, cause):
+    async def scenario(node):
+        node.configure(actions='<ocf.test.stateful name="child"/>')
+        assert not (await node.run(COPY, "start")).ok
+        assert not (await node.run(COPY, "stop")).ok
+
+    for name in ("r.monitor.exit", "r.stop.exit", cause):
+        (tmp_path / name).write_text("1")
+    run_daemon(scenario)
+
+
+@pytest.mark.parametrize("action", ["stop", "monitor"])
+def test_server_that_hangs_at_boot_does_not_count_as_stopped(run_daemon, tmp_path, action):
+    async def scenario(node):
+        assert COPY in node.inventory.broken
+
+    for name in ("r.monitor.exit", "r.stop.exit", f"r.{action}.kill"):
+        (tmp_path / name).write_text("1")
+    run_daemon(scenario)
+
+
 def test_notification_describes_the_change_and_yields_to_a_stop(run_daemon):
     async def scenario(node):
         await node.start(COPY)
