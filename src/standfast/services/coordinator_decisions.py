@@ -23,6 +23,7 @@ from standfast.services.clones.requests import (
     refuse_partial_freeze,
 )
 from standfast.services.clones.rolling_change import is_change_pending, propose_change
+from standfast.services.dependencies import Dependency, iter_dependencies, iter_providers
 from standfast.services.enforcement import Enforcer, explain_eviction, propose_preferred_move
 from standfast.services.failed_stop import is_failed_stop_resolved, recover_failed_stop
 from standfast.services.migration import (
@@ -37,6 +38,7 @@ from standfast.services.placement import (
     add_planned_placement,
     find_failback_node,
     find_unmet_dependency,
+    get_counts,
     is_dependency_met,
     rank_candidate_nodes,
 )
@@ -321,11 +323,30 @@ def _reason_to_stop(
     if not context.locked and (ban := find_ban(service.name, owner, context.placement.attributes)):
         node = context.placement.names.get(owner, owner)
         return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.MUST_LEAVE(node=node, reason=ban)
-    if unmet := find_unmet_dependency(service, context.placement, hard_only=True):
+    unmet = find_unmet_dependency(service, context.placement, hard_only=True)
+    if unmet and not _is_dependency_unreported(service, context):
         return Intent(goal=Goal.RECONFIGURE, origin=owner), ReasonCode.DEPENDENCY_DOWN(service=str(unmet))
     if because := explain_eviction(service.name, owner, context.placement):
         return Intent(goal=Goal.RELOCATE, origin=owner), because
     return None
+
+
+def _is_dependency_unreported(service: Service, context: SchedulerContext) -> bool:
+    """Return True if the service was adopted, and all that it lacks may run on nodes that have yet to report.
+
+    After a restart of all daemons, the first nodes to report must not stop what depends on the last ones.
+    """
+    counts = get_counts(context.placement)
+    record, targets, lookup = counts.records[service.name], counts.targets, counts.get_record
+
+    def may_be_met(one: Dependency) -> bool:
+        remote = () if one.is_local else targets.list_records(lookup, one.service, one.role)
+        return any(iter_providers(one, record.owner, targets, lookup)) or any(
+            r.is_new and not context.reachable.issuperset(r.may_run_on) for r in remote
+        )
+
+    is_adopted = record.because.code is ReasonCode.FOUND_RUNNING
+    return is_adopted and all(may_be_met(one) for one in iter_dependencies(service) if one.is_hard)
 
 
 def _decide_stopped(

@@ -281,3 +281,13 @@ def test_on_fail_fence_recovers_after_the_fencing(failure):
 def test_on_fail_fence_recovers_normally_if_fencing_would_cost_quorum():
     scene = Scene(define("db", 2, "", 'on_fail="fence"'))
     assert scene.finish("dies 3", "check service:db failed") == ["-db@2", "+db@2"]
+
+
+@pytest.mark.parametrize("returns", [True, False])
+def test_adopted_dependent_waits_for_the_report_of_the_last_daemon(pair, returns):
+    assert pair.run(*(f"daemon {n} dies" for n in "123"), "daemon 2 starts", "daemon 3 starts") == ""
+    assert state_of(pair.world.machines[2]).service("service:app").owner == 2
+    if returns:
+        assert "-" not in "".join(pair.finish("daemon 1 starts"))
+    else:
+        assert "-app@2" in pair.finish("dies 1", "time 120000")[0]
