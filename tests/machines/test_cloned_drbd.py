@@ -116,7 +116,7 @@ def test_cold_start_does_not_promote_a_stale_copy(volume: Volume) -> None:
     stale.shell("systemctl start --no-block standfastd")
     stale.wait_until(f"fence_node {primary.name}")  # ends the wait for the absent node
     stale.wait_until(f"clustat | grep -q 'copy:disk@{stale.name} .*started'")
-    assert stale.run("clusvcadm -e primary:disk").returncode != 0
+    assert "no promotion score" in stale.run(f"clusvcadm -e primary:disk -m {stale.name} 2>&1").stdout
     assert stale.shell("drbdadm role r0; drbdadm dstate r0") == "Secondary/Unknown\nConsistent/DUnknown"
     assert "score" in stale.run("standfast why primary:disk").stdout
 

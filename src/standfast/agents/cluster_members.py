@@ -17,7 +17,6 @@ class _Membership(Struct, frozen=True):
     incarnation: int = 0
     addresses: tuple[str, ...] = ()
     fenced_s: int = 0
-    unfenced: bool = False
 
 
 class _Service(Struct, frozen=True):

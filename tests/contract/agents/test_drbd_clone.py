@@ -30,7 +30,7 @@ PEER = {"name": "b", "local": False, "online": True, "manager": True, "victim": 
         ("r0", {"last_owner": None}, {}, False),
         ("r0", {"unconfirmed_on": ("b",)}, {}, False),
         ("r0", {}, {"victim": True}, False),
-        ("r0", {}, {"membership": {"unfenced": True}}, False),
+        ("r0", {}, {"online": False, "membership": {"unfenced": True}}, True),  # after a clean leave
     ],
 )
 def test_only_a_confirmed_stop_counts(

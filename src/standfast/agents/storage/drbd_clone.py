@@ -27,7 +27,7 @@ def is_peer_copy_stopped(resource: str, peer: Peer, members: Members, run_direct
     copies = {
         make_copy_name(clone, peer.name) for clone in _find_clones(resource, run_directory / RUNNING_TREES)
     }
-    return not (peer.victim or peer.membership.unfenced) and any(
+    return not peer.victim and any(
         copy.state in ("stopped", "disabled")
         and copy.last_owner == peer.name
         and not (copy.frozen or copy.unconfirmed_on)
