@@ -116,6 +116,7 @@ class Inventory(Struct, frozen=True, tag=True, kw_only=True):
     pending: tuple[ServiceName, ...] = ()
     resources: dict[ServiceName, tuple[Identity, ...]] = {}  # left by an earlier daemon, possibly running
     manager_stopped: bool = False
+    outdated: tuple[ServiceName, ...] = ()  # running services whose pending change stops a resource
 
 
 class FenceResult(Struct, frozen=True, tag=True, kw_only=True):

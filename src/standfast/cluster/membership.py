@@ -465,6 +465,14 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
             merged = _mark_service_stop_failed(record, sender, state.wall_s)
         else:
             merged = transitions.apply_not_running_report(record, sender, not_running, state.wall_s)
+        if (
+            is_current
+            and merged.owner == sender
+            and not merged.running_definition
+            and record.name in inventory.outdated
+        ):
+            # The change was activated in a cluster state that has been lost.
+            merged = replace(merged, change_interrupts=True)
         records.append(transitions.update_state_dependent_fields(record, merged) if is_current else merged)
     if not is_current or not inventory.resources:
         return tuple(records)

@@ -168,7 +168,7 @@ def record_work_result(
     if work.phase is Phase.CHANGING:
         done = replace(done, unchanged=unchanged)
     if phase is Phase.STOPPED or (work.phase is Phase.CHANGING and ok and not unchanged):
-        done = replace(done, found=())
+        done = replace(done, found=(), outdated=False)
     if work.phase is Phase.STOPPING and phase is Phase.STOPPED:
         done = replace(done, text="", warning=text)
     return put_service_work(own_work, done)
@@ -245,7 +245,9 @@ def record_inventory(own_work: NodeWork, inventory: InventoryCompleted) -> NodeW
             own_work, ServiceWork(name=name, phase=Phase.BROKEN, text="it could not be stopped")
         )
     for name, found in inventory.found.items():
-        own_work = put_service_work(own_work, replace(own_work.get_service(name), found=found))
+        own_work = put_service_work(
+            own_work, replace(own_work.get_service(name), found=found, outdated=name in inventory.outdated)
+        )
     return replace(own_work, inventory_taken=True)
 
 

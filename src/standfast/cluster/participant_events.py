@@ -122,6 +122,7 @@ class InventoryCompleted(Struct, frozen=True, tag="StockTaken", kw_only=True):
     running: tuple[ServiceName, ...] = ()
     broken: tuple[ServiceName, ...] = ()
     found: dict[ServiceName, tuple[Identity, ...]] = {}  # the resources that may run here
+    outdated: tuple[ServiceName, ...] = ()  # running services whose pending change stops a resource
 
 
 class StagingFinished(Struct, frozen=True, tag="ConfigLaidOut", kw_only=True):

@@ -335,6 +335,7 @@ def _reconcile_joining(
         broken=broken,
         pending=tuple(w.name for w in pending),
         resources={w.name: w.found for w in own_work.services if w.found},
+        outdated=tuple(w.name for w in own_work.services if w.outdated),
         watchdog_ms=me.watchdog_ms,
         manager_stopped=own_work.manager_stopped,
         newer_config=0 if own_work.brought is None else own_work.brought.cluster.config_version,

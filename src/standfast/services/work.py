@@ -95,6 +95,7 @@ class ServiceWork(Struct, frozen=True, kw_only=True):
     found: tuple[
         Identity, ...
     ] = ()  # the resources that an earlier daemon left, until they are stopped or changed
+    outdated: bool = False  # some of the `found` resources must stop to match the configuration
     slow: str = ""  # the agent call that delays the probe or stop in progress
     unchanged: bool = False  # `definition` cannot be loaded here, so the service still runs as before
     trimmed_for: int = (

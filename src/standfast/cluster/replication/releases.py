@@ -74,6 +74,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Evaluated.passed_over": 3,
     "ClusterState.store": 3,
     "Inventory.pending": 3,
+    "Inventory.outdated": 3,
     "Inventory.resources": 3,
     "ServiceRecord.added_in": 3,
     "ServiceRecord.delays": 3,

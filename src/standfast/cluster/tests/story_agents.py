@@ -32,6 +32,7 @@ class StoryAgents:
         self._network = network
         self._tell = tell
         self.by_hand = False
+        self.outdated: set[ServiceName] = set()  # what a new daemon finds running with old parameters
         self.slow_notify: set[NodeId] = set()  # nodes whose notifications do not end by themselves
         self.tasks: list[tuple[NodeId, ServiceTask | InitializeService | NotifyCopy]] = []
         self.start_fails: dict[str, set[NodeId]] = {}
@@ -125,4 +126,9 @@ class StoryAgents:
         running = tuple(name for name, how in sorted(machine.truth.items()) if how == RUNNING)
         broken = tuple(name for name, how in sorted(machine.truth.items()) if how != RUNNING)
         self._tell(f"node {machine.nodeid} runs {', '.join(running) or 'nothing'}")
-        machine.waiting.append(InventoryCompleted(running=running, broken=broken))
+        outdated = tuple(name for name in running if name in self.outdated)
+        machine.waiting.append(
+            InventoryCompleted(
+                running=running, broken=broken, found=dict.fromkeys(outdated, ()), outdated=outdated
+            )
+        )

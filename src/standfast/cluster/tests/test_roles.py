@@ -421,6 +421,14 @@ def test_restart_of_all_daemons_keeps_the_primary():
     assert db.state.service("primary:db").owner == 2
 
 
+def test_change_that_outlasts_all_daemons_is_announced():
+    db = Database(10, 5, 1)
+    db.world.agents.outdated.add("copy:db@node3")
+    assert db.run(*(f"daemon {n} {event}" for event in ("dies", "starts") for n in "123")) == (
+        "pre-stop 123, stop 3, post-stop 12, pre-start 12, start 3, post-start 123"
+    )
+
+
 def test_two_primaries_found_are_both_demoted_until_an_operator_chooses():
     db = Database(10, 5, 1)
     db.world.may_overlap.add("primary:db")

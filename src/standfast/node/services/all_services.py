@@ -25,9 +25,9 @@ from standfast.node.services.survey import ProbeResult
 from standfast.node.services.trees import CopyRole, ServiceDefinitions, StoredTree, TreePhase, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
-from standfast.resources.delta import compare_trees
+from standfast.resources.delta import compare_trees, preserve_instance_names
 from standfast.resources.identity import Identifier
-from standfast.resources.resource import ResourceKey, ResourceNode, Tree
+from standfast.resources.resource import ResourceKey, ResourceNode, Tree, get_startable_root
 from standfast.services.dependencies import DependencyGraph, build_dependency_graph, list_removed_edges
 from standfast.services.instance_index import index_instances
 from standfast.services.startup_action import StartupAction, choose_startup_action, find_known_stopped
@@ -350,6 +350,20 @@ class LocalServiceManager:
         if not remaining:
             await unfence()
 
+    def _is_outdated(self, service: ServiceName) -> bool:
+        """Return True for an adopted copy or dependency that must stop a resource to match its definition."""
+        if not (is_copy(service) or service in self._order.dependents):
+            return False
+        old, (new, _) = (
+            self.get_runner(service).tree.root,
+            get_startable_root(self.definitions.get_tree(service)),
+        )
+        return (
+            old is not None
+            and new is not None
+            and bool(compare_trees(old, preserve_instance_names(old, new)).stop)
+        )
+
     def _report_probe_results(self, probes: Mapping[ServiceName, Probe], *, is_passive: bool) -> None:
         """Report the results. A probe that is still running reports by itself, and holds up only its own service."""
         results = {service: probe.result()[0] for service, probe in probes.items() if probe.done()}
@@ -369,6 +383,7 @@ class LocalServiceManager:
         self.dispatch(
             InventoryCompleted(
                 running=running,
+                outdated=tuple(filter(self._is_outdated, running)),
                 broken=tuple(sorted(name for name, runs in results.items() if runs is False)),
                 found={
                     name: self.definitions.identify_resources(root)

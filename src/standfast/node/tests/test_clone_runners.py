@@ -207,6 +207,19 @@ def test_exiting_daemon_stops_dependents_before_it_demotes(run_daemon, tmp_path)
     run_daemon(scenario)
 
 
+@pytest.mark.parametrize(("attributes", "outdated"), [("", ()), ('tuning="old"', (COPY,))])
+def test_next_daemon_reports_a_pending_restart(run_daemon, attributes, outdated):
+    async def start(node):
+        node.configure(attributes)
+        await node.start(COPY, PRIMARY)
+
+    async def adopt(node):
+        assert node.inventory.outdated == outdated
+
+    run_daemon(start)
+    run_daemon(adopt)
+
+
 async def interrupt_promotion(node):
     await node.start(COPY)
     node.write("promote.hold")
