@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 from tests.fuzz.reader import Reader, made
 from tests.fuzz.reading import from_file, plain
 
+from standfast.cli.acceptance import record
 from standfast.cli.cluster import backup_archive
 from standfast.conf import parse
 from standfast.conf.edit import definition
@@ -85,6 +86,15 @@ RICCI_READERS = (
         read=plain(node_steps.decode_result),
         refuses=(UnreadableError,),
         covers=("wire/node_steps.py:decode_result",),
+    ),
+    Reader(
+        name="the record of a cluster test",
+        writer="another node",
+        bytes_max=record.BYTES_MAX,
+        sound=made(record.RunRecord),
+        read=plain(lambda data: record.parse_record(data.decode(errors="replace"))),
+        refuses=(StandfastError,),
+        covers=("cli/acceptance/record.py:parse_record",),
     ),
     Reader(
         name="a paired node's record",
