@@ -15,6 +15,9 @@ from standfast.cluster.locks.facts import LockFact, apply_lock_fact
 from standfast.cluster.maintenance.requests import advance_maintenance, refuse_during_maintenance
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.proposal import Proposal
+from standfast.cluster.replicas.replica_set import ReplicaReported, ReplicaRequest
+from standfast.cluster.replicas.replica_state import apply_replica_report
+from standfast.cluster.replicas.requests import apply_replica_request
 from standfast.cluster.replication.releases import (
     CLONES_SINCE,
     EXCLUSION_SINCE,
@@ -114,7 +117,10 @@ def enqueue_operator_request(state: ClusterState, request: entries.Request) -> C
     known = {r.id for r in state.requests} | {o.request for o in state.outcomes}
     if asked.id in known:
         return state
-    return refuse_during_maintenance(replace(state, requests=(*state.requests, asked)), asked)
+    state = replace(state, requests=(*state.requests, asked))
+    if isinstance(asked, ReplicaRequest):
+        return apply_replica_request(state, asked)
+    return refuse_during_maintenance(state, asked)
 
 
 @updates_roles
@@ -127,6 +133,8 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     fact = observation.fact
     if isinstance(fact, BarrierFact):
         return apply_barrier_fact(state, fact, sender)
+    if isinstance(fact, ReplicaReported):
+        return apply_replica_report(state, fact, sender)
     if isinstance(fact, Survey):
         return membership.replace_member(state, replace(member, survey=fact)) if state.maintenance else state
     if isinstance(fact, LockFact):

@@ -12,6 +12,7 @@ from standfast.cluster.locks.facts import LockFact
 from standfast.cluster.locks.table import LockMessage
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.proposal import Proposal
+from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.query_entries import StatelessEntry
 from standfast.cluster.replication.releases import REASONS_SINCE
@@ -197,7 +198,15 @@ NodeFact = (
     | RolloutReported
 )
 Fact = (
-    ServiceFact | FenceResult | FenceChecked | NodeFact | LockFact | BarrierFact | AttributesWritten | Survey
+    ServiceFact
+    | FenceResult
+    | FenceChecked
+    | NodeFact
+    | LockFact
+    | BarrierFact
+    | AttributesWritten
+    | ReplicaReported
+    | Survey
 )
 
 

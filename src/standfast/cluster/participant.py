@@ -15,7 +15,7 @@ from standfast.cluster import participant_events as events
 from standfast.cluster.attributes.write_queue import WriteQueue, enqueue_write, report_pending_writes
 from standfast.cluster.configuration import startup_offer
 from standfast.cluster.configuration.startup_offer import OFFER_RETRY_MS
-from standfast.cluster.entry import Barrier, Entry, encode_entry_key
+from standfast.cluster.entry import Barrier, Entry, Observation, encode_entry_key
 from standfast.cluster.explanation import state_change_text
 from standfast.cluster.maintenance.local_mode import may_keep_services, reconcile_mode
 from standfast.cluster.maintenance.survey import Survey
@@ -35,6 +35,8 @@ from standfast.cluster.participant_effects import (
 )
 from standfast.cluster.participant_events import Event
 from standfast.cluster.reconcile import Permission, ReconcileResult, reconcile
+from standfast.cluster.replicas.replica_set import ReplicaReported
+from standfast.cluster.replicas.replica_state import is_report_needed
 from standfast.cluster.replication import inquorate, log
 from standfast.cluster.replication.coordinator_duties import run_coordinator_step
 from standfast.cluster.replication.replica import (
@@ -106,6 +108,7 @@ class Participant(Struct, frozen=True, kw_only=True):
     engine_votes: VoteTable = field(name="told")
     store_work: StoreWork = StoreWork()
     attribute_queue: WriteQueue = WriteQueue()
+    replica_reports: dict[ServiceName, ReplicaReported] = {}  # the latest one for each replicated clone
     services: ServiceComparison | None = None  # cached from the last step, if this node was a member
     gap_until_ms: int | None = None
     grace_until_ms: int | None = None
@@ -234,6 +237,8 @@ def _dispatch_event(
             return replace(node, own_work=own_work), effects
         case events.AttributeSubmitted():
             return replace(node, attribute_queue=enqueue_write(node.attribute_queue, node.session, event)), []
+        case ReplicaReported():
+            return replace(node, replica_reports=node.replica_reports | {event.service: event}), []
         case events.StallEnded():
             number = node.barriers + 1
             barrier = Barrier(number=number, incarnation=node.session.me.incarnation)
@@ -431,6 +436,9 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
     if node.attribute_queue.pending:  # an agent's writes precede the result of its action
         queue, writes = report_pending_writes(node.attribute_queue, session)
         node, entries = replace(node, attribute_queue=queue), (*writes, *entries)
+    for fact in node.replica_reports.values():
+        if state is not None and is_report_needed(state, fact, session.me.nodeid):
+            entries += (Observation(incarnation=session.me.incarnation, fact=fact),)
     if allowed.begun and (entries or node.reported):
         node = _send_reports(node, entries, effects)
     if own_work.asked:

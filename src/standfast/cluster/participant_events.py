@@ -7,6 +7,7 @@ from msgspec import Struct
 from standfast.cluster.entry import Entry
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.maintenance.survey import Survey
+from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.state import OperatorRequest
 from standfast.fencing.device_checks import CheckReport
@@ -250,6 +251,7 @@ Event = (
     | DlmPhaseChanged
     | LockUseChanged
     | AttributeSubmitted
+    | ReplicaReported
     | StallEnded
     | WatchdogArmed
     | TimePassed

@@ -36,7 +36,7 @@ class SchedulerContextCache(Struct, frozen=True):
 
     config: Cluster
     situation: SchedulerContext
-    attribute_sources: tuple[Store, tuple[NodeAttribute, ...]] = ((), ())
+    attribute_sources: tuple[Store, tuple[NodeAttribute, ...], tuple[dict[str, int], ...]] = ((), (), ())
 
 
 class _IncrementalCounter:
@@ -63,7 +63,7 @@ def update_context_cache(
     state: ClusterState, now_ms: int, last: SchedulerContextCache | None = None
 ) -> SchedulerContextCache:
     """Return the input of service policy, updating `last` incrementally if the configuration is unchanged."""
-    sources = state.store, state.attributes
+    sources = state.store, state.attributes, tuple([one.scores for one in state.replicas.values()])
     if last is None or last.config is not state.config:
         return SchedulerContextCache(
             state.config,
@@ -150,4 +150,5 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         drained=frozenset(drained.intersection(online)),
         locked=state.locked,
         returning=returning,
+        replica_obstacles={name: one.obstacle for name, one in state.replicas.items()},
     )

@@ -4,6 +4,7 @@ from standfast.cluster.export_order import list_storage_exports
 from standfast.cluster.maintenance.requests import forbids_starts
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import DlmPhase
+from standfast.cluster.replicas.orders import awaits_record
 from standfast.cluster.state import MemberStatus, is_epoch_durable
 from standfast.ids import ServiceName
 from standfast.services.record import ServiceState
@@ -16,7 +17,7 @@ def may_start_resources(node: Participant, service: ServiceName) -> bool:
     state, me = node.session.state, node.session.me
     if state is None or node.ended or not compute_permission(node).may_act or not is_epoch_durable(state):
         return False
-    if forbids_starts(state):
+    if forbids_starts(state) or awaits_record(state, service, me.nodeid):
         return False
     if node.own_work.dlm is DlmPhase.STARTING and service not in list_storage_exports(state.config):
         return False

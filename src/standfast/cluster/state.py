@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.maintenance.survey import Survey
+from standfast.cluster.replicas.replica_set import ReplicaRequest, ReplicaSet
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.store.durable_store import Store
@@ -241,6 +242,7 @@ OperatorRequest = (
     | LockRequest
     | MaintenanceRequest
     | DrainRequest
+    | ReplicaRequest
 )
 
 
@@ -357,6 +359,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     maintenance: Maintenance | None = None
     attributes: tuple[NodeAttribute, ...] = ()  # the transient and private ones, by node and name
     notifications: dict[ServiceName, NotifyBarrier] = {}  # by clone
+    replicas: dict[ServiceName, ReplicaSet] = {}  # by clone
 
     @property
     def current_epoch(self) -> Epoch:

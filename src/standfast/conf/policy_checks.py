@@ -21,7 +21,7 @@ from standfast.conf.policy_build import (
     parse_amount,
     read_keyword,
 )
-from standfast.conf.policy_model import Clone, Role
+from standfast.conf.policy_model import Clone, ReplicationPolicy, Role
 from standfast.conf.service_attributes import parse_dependency
 from standfast.conf.service_elements import CLONE, RULE_ELEMENTS, iter_services_with_clones, service_name
 from standfast.conf.spelling import did_you_mean
@@ -96,7 +96,7 @@ def _report_value(element: Element, name: str, expected: str) -> Finding:
     return error(
         element.locate_attribute(name),
         "I401",
-        f'{element.name}/@{name}: "{element.get(name)}" is not valid; use {expected}',
+        f'{element.name}/@{name}: "{element.get(name) or ""}" is not valid; use {expected}',
     )
 
 
@@ -154,6 +154,7 @@ def _check_clone(element: Element, node_count: int) -> Iterator[Finding]:
     yield from _check_element(element, "rm", child="service")
     if len(element.elements("service")) > 1 or not element.elements():
         yield error(element.spot, "I400", "<clone> must contain exactly one <service>")
+    yield from _check_replication_settings(element)
     counts: dict[str, int] = {}
     for name, least in (("copies", 1), ("primaries", 0)):
         if element.get(name) is not None and (text := read_keyword(element, name)) != ALL:
@@ -175,6 +176,18 @@ def _check_clone(element: Element, node_count: int) -> Iterator[Finding]:
             "I404",
             f"{label} has more copies ({copies}) than the cluster has nodes ({node_count})",
         )
+
+
+def _check_replication_settings(clone: Element) -> Iterator[Finding]:
+    standbys, lag = clone.get("sync_standbys"), clone.get("max_lag")
+    if (clone.get("replication"), standbys, lag) == (None, None, None):
+        return
+    if read_keyword(clone, "replication") not in tuple(ReplicationPolicy):
+        yield _report_value(clone, "replication", "degrade, strict or async")
+    if standbys is not None and (read_integer(standbys) or 0) < 1:
+        yield _report_value(clone, "sync_standbys", "a number of 1 or more")
+    if lag is not None and not parse_amount(lag):
+        yield _report_value(clone, "max_lag", "a positive number of bytes, such as 16M")
 
 
 def _check_rules(group: Element, clones: Mapping[str, Clone | None]) -> Iterator[Finding]:

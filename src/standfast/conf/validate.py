@@ -27,6 +27,7 @@ from standfast.conf.nodes import check_cluster_name_and_version, check_cman, che
 from standfast.conf.policy_checks import check_policy
 from standfast.conf.quorumdisk import check_lockspace_and_log_names, check_quorum_disk
 from standfast.conf.redact import redact_findings
+from standfast.conf.replication_checks import check_replication
 from standfast.conf.resource_manager import Agents, check_resource_manager
 from standfast.conf.rule_conflicts import check_rule_conflicts
 from standfast.conf.service_checks import check_dependency_cycles, check_names_of_resources
@@ -65,7 +66,11 @@ def validate(
     if has_errors(findings):
         return ValidationResult(None, findings)
     cluster = build_cluster(root)
-    if late := (*check_self_fencing(root, cluster), *check_rule_conflicts(root, cluster)):
+    if late := (
+        *check_self_fencing(root, cluster),
+        *check_rule_conflicts(root, cluster),
+        *check_replication(root, cluster),
+    ):
         findings = _sort_and_deduplicate((*findings, *redact_findings(late, document)))
     return ValidationResult(None if has_errors(late) else cluster, findings)
 

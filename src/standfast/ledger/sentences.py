@@ -43,6 +43,7 @@ _EVENT_TEMPLATES = {
     "storage.blocked": "{subject} is blocked {text}",
     "storage.failed": "{subject} failed {text}",
     "daemon.stalled": "{subject}: {text}",
+    "replication.changed": "replication of {subject}: {text}",
     "link.up": "{subject}: {text}",
     "maintenance.on": "maintenance mode is on: services are not monitored, and no node is fenced",
     "maintenance.off": "maintenance mode ended",

@@ -68,14 +68,18 @@ def get_action_timeout_s(node: ResourceNode, operation: AgentOperation, depth: i
     """Return the number of seconds after which the agent is killed.
 
     A timeout from cluster.conf applies exactly. A timeout declared by the agent can only extend the default limit,
-    unless `__enforce_timeouts` is set or the action is `notify`, for which all copies of a clone wait.
+    unless `__enforce_timeouts` is set or the action is `notify` or `replicate`, for which other copies wait.
     """
     # Differs from rgmanager, where an agent may run forever: a hung agent must result in a reported failure.
     longest_s = STATUS_S_MAX if operation is AgentOperation.STATUS else RUN_S_MAX
     action = find_action(node, operation, depth)
     if action is None or not action.timeout_s:
         return longest_s
-    is_exact = action.timeout_written or node.place.enforce_timeouts or operation is AgentOperation.NOTIFY
+    is_exact = (
+        action.timeout_written
+        or node.place.enforce_timeouts
+        or operation in (AgentOperation.NOTIFY, AgentOperation.REPLICATE)
+    )
     return action.timeout_s if is_exact else max(action.timeout_s, longest_s)
 
 

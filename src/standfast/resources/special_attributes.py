@@ -19,7 +19,7 @@ from standfast.resources.resource import Independence, SpecialAttributes
 RUN_ACTIONS = ("start", "stop", "status", "recover", "reconfig", "migrate", "can-spare")
 """The only actions that the daemon runs outside clones."""
 
-CLONE_ACTIONS = ("promote", "demote", "notify")
+CLONE_ACTIONS = ("promote", "demote", "notify", "replicate")
 
 SPECIAL_ATTRIBUTES = (
     "__independent_subtree",

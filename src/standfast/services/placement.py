@@ -191,6 +191,8 @@ def evaluate_nodes(
         scores = get_promotion_scores(service.name, context)
         for nodeid, fit in fits.items():
             refusal = fit.refusal or check_promotion_score(scores.get(nodeid))
+            if refusal and not fit.refusal and service.clone and service.clone.replication:
+                refusal = ReasonCode.REPLICA_NOT_IN_SYNC()
             fits[nodeid] = replace(fit, refusal=refusal, promotion_score=scores.get(nodeid, -1))
     return [replace(v, fit=fits[v.nodeid]) if v.nodeid in fits else v for v in verdicts]
 

@@ -65,7 +65,11 @@ def decide_primary(
         case FinishOperation(state=ServiceState.STOPPED, code=Code.FAIL | Code.DEPEND) if (
             record.intent is not None
         ):
-            if obstacle.code in (ReasonCode.PROMOTION_AWAITS_COPY, ReasonCode.PROMOTION_AWAITS_DEMOTION):
+            if obstacle.code in (
+                ReasonCode.PROMOTION_AWAITS_COPY,
+                ReasonCode.PROMOTION_AWAITS_DEMOTION,
+                ReasonCode.REPLICA_AWAITS_POSITIONS,
+            ):
                 return None
             return replace(
                 proposal, retry_at_ms=context.now_ms + RETRY_PROMOTION_MS if record.intent.tried else None
@@ -92,6 +96,7 @@ def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -
                 return ReasonCode.PROMOTION_BLOCKED(service=copy.name)
             if nodeid not in reachable or copy.state not in (ServiceState.STARTED, ServiceState.STOPPING):
                 obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)
+    obstacle = obstacle or context.replica_obstacles.get(get_configured_name(primary.name), NO_REASON)
     return obstacle or _find_surplus_primary(primary, context.placement)
 
 

@@ -15,12 +15,19 @@ _SCORE = re.compile(r"\s*([+-]?)(?:([0-9]{1,30})|inf|infinity)\s*", re.IGNORECAS
 def index_score_attributes(rm: ResourceManager) -> dict[ServiceName, tuple[str, ...]]:
     """Return the score attributes of each clone with primaries. Without an OCF resource, R is the service's name."""
     return {
-        service.name: tuple(
+        service.name: (make_replica_score_name(service.name),)
+        if service.clone.replication
+        else tuple(
             f"master-{name}" for name in list_ocf_resources(service, rm) or (service.name.partition(":")[2],)
         )
         for service in rm.services
         if service.clone is not None and service.clone.primaries
     }
+
+
+def make_replica_score_name(clone: ServiceName) -> str:
+    """Return the name of the score that the cluster computes for a replicated clone. No attribute can have this name."""
+    return f"replica {clone}"
 
 
 def parse_score(text: str) -> int | None:

@@ -8,6 +8,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.placement import PlacementContext, PlacementOrder
 from standfast.services.proposal import ServiceRequest
 from standfast.services.requests import RequestRestrictions
+from standfast.wire.reasons import Reason
 
 
 class PendingServiceIndex(Struct, frozen=True, kw_only=True):
@@ -39,6 +40,9 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     locked: bool = False  # services may start only on the node where they ran
     going: frozenset[NodeId] = frozenset()  # leaving nodes that can still stop services
     returning: bool = False  # a node's daemon is restarting and briefly cannot accept services
+    replica_obstacles: Mapping[
+        ServiceName, Reason
+    ] = {}  # why no copy of a replicated clone is safe to promote
     overview: PendingServiceIndex | None = None  # None until the context is prepared
 
     @property

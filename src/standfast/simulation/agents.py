@@ -32,6 +32,7 @@ from standfast.simulation.chronicle import (
 )
 from standfast.simulation.fault import Agents, Moment
 from standfast.simulation.machine import AgentCall, Machine, Resource
+from standfast.simulation.replicated_data import ReplicatedDatabase
 from standfast.simulation.resources import Resources
 from standfast.simulation.scenario import Scenario
 from standfast.simulation.timeline import Timeline, derive_rng
@@ -51,6 +52,7 @@ TIMEOUT = AgentOutcome(exit_code=None, timed_out=True)
 KILLED = AgentOutcome(exit_code=None, cancelled=True)
 
 _ROLE_CHANGES = (AgentOperation.PROMOTE, AgentOperation.DEMOTE)
+_MAY_OVERLAP = {AgentOperation.STATUS, AgentOperation.REPLICATE}
 
 Feed = Callable[[Machine, Incarnation, Event], None]
 See = Callable[[Moment, NodeId, NodeId], None]
@@ -73,6 +75,7 @@ class ServiceAgents:
     ) -> None:
         """`see` notifies the fault triggers; `reach` tests connectivity between two machines."""
         self.resources = Resources(time, chronicle, counts)
+        self.database: ReplicatedDatabase | None = None
         self._scenario = scenario
         self._time = time
         self._chronicle = chronicle
@@ -94,7 +97,9 @@ class ServiceAgents:
             there is not None and there.truth is ActualState.PART
         ):
             self._record_agent_call(machine, call)
-        if any(other.service == call.service for other in machine.calls):
+        if any(
+            o.service == call.service and {o.operation, call.operation} != _MAY_OVERLAP for o in machine.calls
+        ):
             text = f"{machine.name} runs two agents of {call.service} at once"
             self._chronicle.append(InvalidAction(self._time.now_ms, text))
         if call.starts and (there is None or there.truth is not ActualState.WHOLE):
@@ -132,6 +137,8 @@ class ServiceAgents:
             outcome = self._apply_role_change(machine, call, outcome)
         elif call.notice is not None and call.notice.is_pre:
             self._record_notification(call.notice)
+        if self.database is not None and call.order is not None:
+            outcome = self.database.finish_action(machine, call.operation, call.order, outcome)
         if self._time.keep_log and (
             call.operation is not AgentOperation.STATUS or outcome not in (SUCCESS, PROMOTED)
         ):
@@ -226,7 +233,7 @@ class ServiceAgents:
 
     def _draw_outcome(self, machine: Machine, call: AgentCall) -> tuple[int, AgentOutcome]:
         rng = self._get_rng(machine)
-        if call.operation in (AgentOperation.STATUS, AgentOperation.RECONFIG):
+        if call.operation in (AgentOperation.STATUS, AgentOperation.RECONFIG, AgentOperation.REPLICATE):
             return rng.randint(*LOOK_MS), SUCCESS
         fails = rng.randrange(100) < (
             machine.stop_fails if call.operation is AgentOperation.STOP else machine.start_fails

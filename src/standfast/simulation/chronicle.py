@@ -535,6 +535,15 @@ class DiskClaimWritten(Struct, frozen=True):
     excluded: tuple[NodeId, ...]
 
 
+class ReplicaPromoted(Struct, frozen=True):
+    """A copy became writable, with `missing` acknowledged writes absent and `rivals` other writable copies."""
+
+    at_ms: int
+    nodeid: NodeId
+    missing: int
+    rivals: int
+
+
 class InvalidAction(Struct, frozen=True):
     """An invalid action that the simulator could not carry out."""
 
@@ -610,5 +619,6 @@ Step = (
     | DiskVoteChanged
     | DiskClaimWritten
     | InvalidAction
+    | ReplicaPromoted
     | RecoveryPeriodEnded
 )

@@ -9,13 +9,14 @@ from msgspec.structs import replace
 from standfast.conf import model
 from standfast.conf.fencing.self_fencing import FenceDisk
 from standfast.conf.messaging import Messaging, QuorumDevice
+from standfast.conf.policy_model import Clone
 from standfast.ids import NodeId, ServiceName
 from standfast.simulation.device_wiring import AGENT, build_fence_methods
 from standfast.simulation.fault import UpdateFile
 from standfast.simulation.policy_configs import draw_policy
 from standfast.simulation.scenario import Scenario
 from standfast.simulation.structured_services import draw_services
-from standfast.simulation.trees import CHECK_S
+from standfast.simulation.trees import CHECK_S, STATEFUL
 
 FIRST_GUEST = 100
 FENCE_DISKS = tuple(FenceDisk(f"/dev/shared{n}", f"00000000-0000-0000-0000-{n:012}") for n in range(3))
@@ -51,6 +52,15 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
     services = tuple(_generate_service(rng, scenario, k) for k in range(first, first + scenario.services))
     if scenario.wires is not None:  # client outages are checked, so nothing else may keep a service down
         services = tuple(model.Service(name=s.name, element=s.element) for s in services)
+    if scenario.replication is not None:
+        server = model.ResourceElement(type=STATEFUL, attributes=(("name", "db"), ("file", "/srv/db")))
+        clone = Clone(copies=scenario.nodes, primaries=1, replication=scenario.replication)
+        services = tuple(
+            model.Service(
+                name=s.name, element=replace(s.element, children=(server,)), recovery=s.recovery, clone=clone
+            )
+            for s in services
+        )
     cluster = model.Cluster(
         name="simulated",
         config_version=version,

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import partial
 from urllib.parse import unquote
 
-from msgspec import Struct
+from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.cluster.participant_effects import (
@@ -17,6 +17,7 @@ from standfast.cluster.participant_effects import (
 from standfast.cluster.participant_events import AttributeSubmitted, CheckFailed, Event, WorkEnded
 from standfast.conf.instances import is_primary
 from standfast.conf.model import Cluster, ClusterNode, Recovery
+from standfast.decoding import from_json
 from standfast.ids import NodeId, ServiceName
 from standfast.node.agents import installed_agents
 from standfast.node.agents.concurrency_limit import AgentSlots
@@ -55,11 +56,13 @@ from standfast.simulation.timeline import Timeline
 from standfast.simulation.trees import CHECK_S, build_agent_metadata, identify_resource, list_elements
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.ledger import LedgerLine
+from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 
 UNFENCE_S = 0.1
 
 _PROGRAMS = {kind: installed_agents.AgentProgram(kind, "/") for kind in build_agent_metadata(Agents.OURS)}
 _META = "OCF_RESKEY_CRM_meta_"
+_ORDER_DECODER = json.Decoder(ReplicaOrder)
 TURNS = 64
 KILL_S = 0.04  # until an agent that is terminated is gone
 
@@ -110,6 +113,7 @@ class SimulatedAgentProcesses:
         resource = identify_resource(order.program, lambda name: environment.get(f"OCF_RESKEY_{name}"))
         if not resource:
             return SUCCESS
+        told = environment.get(ORDER_VARIABLE)
         call = AgentCall(
             service=service,
             resource=resource,
@@ -117,6 +121,7 @@ class SimulatedAgentProcesses:
             target=order.arguments[-1],
             has_other_users=environment["OCF_RESKEY_RGMANAGER_meta_refcnt"] != "0",
             notice=self._read_notice(service, environment) if operation is AgentOperation.NOTIFY else None,
+            order=from_json(told, _ORDER_DECODER, bytes_max=len(told)) if told else None,
             exited=self._loop.create_future(),
         )
 
@@ -127,7 +132,7 @@ class SimulatedAgentProcesses:
         give_up.add_done_callback(terminate)
         outcome = await call.exited
         give_up.remove_done_callback(terminate)
-        if f"{_META}promotable" in environment and outcome in (SUCCESS, PROMOTED):
+        if f"{_META}promotable" in environment and not told and outcome in (SUCCESS, PROMOTED):
             score = self._machine.score if resource in self._machine.resources else None
             self._set_attribute(f"master-{environment['OCF_RESOURCE_INSTANCE']}", score)
         return outcome
@@ -207,6 +212,8 @@ class DaemonServices:
             self._gate.close()
         else:
             self._gate.open()
+        if self._world.agents.database is not None:
+            self.loop.call_now(self._care.replicas.handle_state_change)
 
     def check_now(self, resource: str) -> None:
         """Report a resource's failure, as the kernel does for a process or an address."""

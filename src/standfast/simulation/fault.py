@@ -16,6 +16,21 @@ class Crash(Struct, frozen=True, tag=True):
     off_ms: int
 
 
+class CrashPrimary(Struct, frozen=True, tag=True):
+    """Each machine that runs a primary loses its power for `off_ms`."""
+
+    off_ms: int
+
+
+class EraseDisk(Struct, frozen=True, tag=True):
+    """A machine loses its power for `off_ms`, and its copy of the database, its durable store, or both."""
+
+    nodeid: NodeId
+    off_ms: int
+    data: bool
+    records: bool
+
+
 class PowerCut(Struct, frozen=True, tag=True):
     """All machines lose their power at once; each is switched on again after its own time, in the order of node ids."""
 
@@ -422,6 +437,8 @@ class HeuristicFails(Struct, frozen=True, tag=True):
 
 Fault = (
     Crash
+    | CrashPrimary
+    | EraseDisk
     | PowerCut
     | KillDaemon
     | NotesLost

@@ -35,6 +35,14 @@ def inject_fault(world: World, fault: Fault) -> None:
     match fault:
         case faults.Crash():
             _apply_fault_effect(world, machines[fault.nodeid], Blow.CRASH, fault.off_ms)
+        case faults.CrashPrimary():
+            for machine in machines.values():
+                if machine.roles:
+                    _apply_fault_effect(world, machine, Blow.CRASH, fault.off_ms)
+        case faults.EraseDisk():
+            assert world.agents.database is not None
+            _apply_fault_effect(world, machines[fault.nodeid], Blow.CRASH, fault.off_ms)
+            world.agents.database.erase(machines[fault.nodeid], data=fault.data, records=fault.records)
         case faults.PowerCut():
             for machine in machines.values():
                 world.power_off(machine)

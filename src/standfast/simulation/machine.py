@@ -29,6 +29,7 @@ from standfast.simulation.configs import add_foreign_node, build_initial_config
 from standfast.simulation.event_loop import VirtualLoop
 from standfast.simulation.fault import Agents
 from standfast.simulation.scenario import Scenario
+from standfast.wire.replica_agent import ReplicaOrder
 
 
 class DaemonStateMachine(Protocol):
@@ -63,6 +64,7 @@ class AgentCall(Struct, frozen=True, kw_only=True, eq=False):
     target: str
     has_other_users: bool
     notice: Notified | None = None  # what a `notify` call is told
+    order: ReplicaOrder | None = None
     exited: asyncio.Future[AgentOutcome]
 
     @property

@@ -32,6 +32,7 @@ from standfast.simulation.scenarios.clones import draw_clone_scenario
 from standfast.simulation.scenarios.faulty_fence_devices import draw_with_faulty_fence_devices
 from standfast.simulation.scenarios.maintenance import draw_maintenance_scenario
 from standfast.simulation.scenarios.quorum_disk import draw_quorum_disk_scenario
+from standfast.simulation.scenarios.replication import draw_replication_scenario
 from standfast.simulation.scenarios.self_fencing import draw_self_fencing_scenario
 from standfast.simulation.scenarios.structural import draw_config_edit_scenario, draw_failovers
 from standfast.simulation.scenarios.two_node_partition import draw_two_node_partition
@@ -66,6 +67,7 @@ class ScenarioFamily(StrEnum):
     STRUCTURE = "structure"  # services of several resources, structural edits and operators' decisions
     FAILOVERS = "failovers"  # the same clusters, which lose one node after the other
     MAINTENANCE = "maintenance"  # faults and manual moves in and around maintenance mode
+    REPLICATION = "replication"  # a replicated database, with cold starts and erased disks
     CLONES = "clones"  # clones, primaries, constraints, attributes and capacity
 
 
@@ -106,6 +108,8 @@ def generate_scenario(seed: int, kind: ScenarioFamily = ScenarioFamily.ANY) -> S
             return draw_config_edit_scenario(seed)
         case ScenarioFamily.FAILOVERS:
             return draw_failovers(seed)
+        case ScenarioFamily.REPLICATION:
+            return draw_replication_scenario(seed)
         case ScenarioFamily.CLONES:
             return draw_clone_scenario(seed)
         case ScenarioFamily.MAINTENANCE:
@@ -216,6 +220,8 @@ def _recover_with_operator(world: World) -> list[str]:
             still.append("L1 maintenance mode does not end")
         if world.policy is not None and not still and (state := _find_quorate_state(world)) is not None:
             still = world.policy.list_convergence_violations(state, world.machines.values())
+        if world.agents.database is not None:
+            still += world.agents.database.list_convergence_violations()
         if world.quorum_disk is not None:
             still += world.quorum_disk.list_convergence_violations()
         if world.scenario.locks and not still:

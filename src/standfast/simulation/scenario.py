@@ -5,6 +5,7 @@ from random import Random
 from msgspec import Struct
 
 from standfast.conf.messaging import QuorumDisk
+from standfast.conf.policy_model import Replication
 from standfast.ids import NodeId
 from standfast.simulation import fault as faults
 from standfast.simulation.client_network import NetworkTopology
@@ -53,6 +54,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
     policy: int | None = (
         None  # the seed of its clones and constraints, which updates change; requires `structural`
     )
+    replication: Replication | None = None  # the only service is a replicated database
     diskless: tuple[NodeId, ...] = ()  # machines that lose their files at power-off
     copy_version: int = 1  # config_version of the boot server's copy at first
     copy_late_ms: int | None = None  # how long after the cluster it has a new version; None: never

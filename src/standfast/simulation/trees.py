@@ -22,7 +22,7 @@ _STATEFUL_METADATA = f"""<resource-agent name="stateful">
 <parameters><parameter name="file" unique="1"/></parameters>
 <actions>
 <action name="start"/><action name="stop"/><action name="promote"/><action name="demote"/><action name="notify"/>
-<action name="monitor" interval="{CHECK_S}"/>
+<action name="replicate"/><action name="monitor" interval="{CHECK_S}"/>
 </actions>
 </resource-agent>"""
 

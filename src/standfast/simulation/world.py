@@ -56,6 +56,7 @@ from standfast.simulation.machine import Daemon, Machine, make_foreign_machine
 from standfast.simulation.operators import Operators
 from standfast.simulation.policy_observer import PolicyObserver
 from standfast.simulation.quorum_disk import SimulatedQuorumDisk
+from standfast.simulation.replicated_data import ReplicatedDatabase
 from standfast.simulation.scenario import Scenario
 from standfast.simulation.self_fencing import SimulatedSelfFencing
 from standfast.simulation.timeline import Timeline, derive_rng
@@ -117,6 +118,14 @@ class World:
         self.agents = ServiceAgents(
             *told, scenario=scenario, machines=self.machines, see=see, reach=self.links.are_connected
         )
+        if scenario.replication is not None:
+            self.agents.database = ReplicatedDatabase(
+                *told,
+                scenario=scenario,
+                machines=self.machines,
+                reach=self.links.are_connected,
+                ask=self.send_operator_request,
+            )
         self.fences = FenceAgents(
             *told, seed=scenario.seed, feed=self.deliver_event, see=see, switch=self.set_power
         )

@@ -22,6 +22,7 @@ from standfast.wire.maintenance import ChangeMaintenance, Maintenance, Maintenan
 from standfast.wire.monitoring import GetMonitoring, Monitoring
 from standfast.wire.objections import GetObjections, Objection, Objections
 from standfast.wire.operations import Code, Operation
+from standfast.wire.replicas import ChangeReplica, ReplicaStatus
 from standfast.wire.rollout import RolloutCall, RolloutStatus
 from standfast.wire.storage import NodeStorage
 from standfast.wire.storage_inspection import InspectStorage, StorageFacts
@@ -148,6 +149,7 @@ OperatorCall = (
     | PlanAttributes
     | LockServices
     | ChangeMaintenance
+    | ChangeReplica
     | DrainNode
     | SwitchManager
     | ConfigCall
@@ -290,6 +292,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     nodes: tuple[NodeStatus, ...]
     services: tuple[ServiceStatus, ...] | None
     clones: tuple[CloneStatus, ...] = ()
+    replicas: tuple[ReplicaStatus, ...] = ()
     unavailable: str = ""
     fencing: tuple[str, ...] = ()  # one message for each pending fencing victim
     alarms: tuple[str, ...] = ()  # one sentence for each fence device that would fail if it were needed

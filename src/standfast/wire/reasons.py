@@ -54,6 +54,29 @@ class ReasonCode(Enum):
     PROMOTION_AWAITS_COPY = "no copy is promoted until the copy on {node} is known to have started or stopped"
     PROMOTION_AWAITS_DEMOTION = "no copy is promoted until the surplus {service} is demoted"
     PROMOTION_BLOCKED = "no copy is promoted while {service} cannot be stopped"
+    REPLICA_AWAITS_POSITIONS = "waiting for the final log position of {nodes}"
+    REPLICA_AWAITS_PRIMARY = (
+        "waiting for the data of {node}, the only copy known to have every acknowledged write"
+    )
+    REPLICA_AWAITS_STANDBYS = (
+        "waiting for the data of the last primary {node}, or of {nodes}: others may lack writes"
+    )
+    REPLICA_AWAITS_ALL = (
+        "waiting for {nodes}: without a current replication record, all copies must be compared"
+    )
+    REPLICA_DIVERGED = (
+        "the data on {nodes} have diverged; choose a copy with: standfast replica promote --force"
+    )
+    REPLICA_NO_DATA = "no copy has any data; create or restore the database on one node"
+    REPLICA_NOT_IN_SYNC = "the copy is not streaming or has not caught up; see: standfast replica status"
+    REPLICA_UNUSABLE = (
+        "the copy on {node} is not running, not ready, or has changed; see: standfast replica status"
+    )
+    REPLICA_NO_SOURCE = "a reseed needs a running primary on another node"
+    REPLICA_MAY_HAVE_PRIMARY = (
+        "a primary may still be running; use standfast move, or wait until its node is fenced"
+    )
+    REPLICA_FORCE_NEEDLESS = "{nodes} can be promoted without force; see: standfast why"
     NOT_PROMOTABLE = "the copy on {node} cannot be promoted: {text}"
     PRIMARY_CONFLICT = "{nodes} were both found as primary; compare their data, then run: {command}"
 

@@ -6,6 +6,7 @@ from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import ATTRIBUTE, Store, StoredRecord
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
+from standfast.services.promotion_score import make_replica_score_name
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 
 PlacementAttributes = Mapping[NodeId, Mapping[str, str]]
@@ -47,6 +48,9 @@ def build_placement_attributes(state: ClusterState, last: PlacementAttributes) -
         value = attribute.value if attribute.damped_value is None else attribute.damped_value
         if attribute.kind is not AttributeKind.PRIVATE and attribute.node in nodeids and value is not None:
             found.setdefault(nodeids[attribute.node], {})[attribute.name] = value
+    for clone, replicas in state.replicas.items():
+        for node in sorted(replicas.scores.keys() & nodeids.keys()):
+            found.setdefault(nodeids[node], {})[make_replica_score_name(clone)] = str(replicas.scores[node])
     if found == last:
         return last
     return {nodeid: last[nodeid] if last.get(nodeid) == new else new for nodeid, new in found.items()}

@@ -67,6 +67,7 @@ _REPLICATED_EVENTS = frozenset(
         "node.manager-stopped",
         "node.synced",
         "node.undrained",
+        "replication.changed",
         "services.added",
         "services.locked",
         "services.unlocked",

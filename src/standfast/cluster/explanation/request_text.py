@@ -2,6 +2,7 @@
 
 from typing import assert_never
 
+from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.state import (
     CheckRequest,
     ClusterState,
@@ -21,6 +22,7 @@ from standfast.cluster.state import (
 )
 from standfast.services.proposal import ServiceRequest
 from standfast.wire.maintenance import MaintenanceAction
+from standfast.wire.replicas import ReplicaAction
 
 
 def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:
@@ -34,6 +36,8 @@ def get_request_subject(request: OperatorRequest, state: ClusterState) -> str:
             return state.name_of(nodeid)
         case KillRequest(nodeid=nodeid) | DrainRequest(nodeid=nodeid) | VotesRequest(nodeid=nodeid):
             return state.name_of(nodeid)
+        case ReplicaRequest(change=change):
+            return change.service
         case LeaveRequest(asked_by=nodeid):
             return state.name_of(nodeid)
         case (
@@ -81,6 +85,9 @@ def describe_request(request: OperatorRequest, state: ClusterState) -> str:
             return "probe all services"
         case MaintenanceRequest(action=action, purpose=purpose):
             return f"turn maintenance mode {action}{f' ({purpose})' if purpose else ''}"
+        case ReplicaRequest(change=change):
+            verb = "reseed" if change.action is ReplicaAction.RESEED else "force the promotion of"
+            return f"{verb} {name} on {change.node}"
         case LockRequest(locked=locked):
             return "start no service" if locked else "start services again"
         case DrainRequest(drained=drained):

@@ -3,12 +3,13 @@
 Event names are for programs, texts for people.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Entry, Observation
+from standfast.cluster.explanation.replica_status import describe_record
 from standfast.cluster.explanation.victim_text import describe_fencing_remedy
 from standfast.cluster.participant_effects import LogEvent
 from standfast.cluster.replication.replica import Session
@@ -87,6 +88,8 @@ def list_state_changes(before: ClusterState, after: ClusterState) -> tuple[State
         lines.extend(_list_fencing_changes(before, after))
     if before.services is not after.services:
         lines.extend(_list_service_changes(before, after))
+    if before.replicas is not after.replicas:
+        lines.extend(_list_replication_changes(before, after))
     if before.config is not after.config:
         text = f"version {before.config.config_version} to {after.config.config_version}"
         lines.append(StateChange("config.activated", after.config.name, text))
@@ -105,6 +108,13 @@ def list_state_changes(before: ClusterState, after: ClusterState) -> tuple[State
     if before.halt is not after.halt:
         lines.append(_describe_full_cluster_stop(after))
     return tuple(lines)
+
+
+def _list_replication_changes(before: ClusterState, after: ClusterState) -> Iterator[StateChange]:
+    for name in sorted(before.replicas.keys() & after.replicas.keys()):
+        old, new = before.replicas[name].record, after.replicas[name].record
+        if old is not new and (text := describe_record(new)) != describe_record(old):
+            yield StateChange("replication.changed", name, text)
 
 
 def list_stop_warnings(before: ClusterState | None, entry: Entry) -> tuple[StateChange, ...]:

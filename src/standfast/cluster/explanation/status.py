@@ -8,6 +8,7 @@ from standfast.cluster.explanation.cman_status import (
     build_quorum_status,
     compute_cluster_id,
 )
+from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.explanation.service_reason import (
     explain_service_state,
     find_awaited_event,
@@ -99,6 +100,7 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         services=services,
         capacity=capacity,
         clones=clones,
+        replicas=list_replica_statuses(state) if state is not None and clones else (),
         unavailable=unavailable,
         fencing=fencing,
         alarms=() if state is None else _list_fence_alarms(state, time_s),

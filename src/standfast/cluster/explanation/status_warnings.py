@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from standfast.cluster.explanation.replica_status import list_replica_warnings
 from standfast.cluster.explanation.service_reason import describe_handover_wait
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant import Participant
@@ -73,6 +74,7 @@ def list_status_warnings(session: Session, time_s: int) -> tuple[str, ...]:
     remarks = _list_store_and_peer_warnings(state, session.me.nodeid)
     return (
         *_list_repeated_failures(state, time_s),
+        *list_replica_warnings(state),
         *_list_handover_wait_warnings(state),
         *remarks,
         *list_disk_mismatches(group_storage_items(reports)),

@@ -20,6 +20,7 @@ from standfast.cluster.entry import (
 )
 from standfast.cluster.locks.table import LockMessage
 from standfast.cluster.proposal import Evict, Kill, Refuse
+from standfast.cluster.replicas.replica_state import update_replica_sets
 from standfast.cluster.replication.feature_level import find_stored_feature_level
 from standfast.cluster.replication.ledger_sharing_entries import LedgerPage, LedgerRequested
 from standfast.cluster.replication.query_entries import (
@@ -254,7 +255,7 @@ def _apply_entry(session: Session, sender: NodeId, entry: Entry, local_ms: int) 
             folded = folding.enqueue_operator_request(state, entry)
         case _:
             return session
-    return _commit_state(session, record_changes(state, folded))
+    return _commit_state(session, update_replica_sets(record_changes(state, folded)))
 
 
 def _admit_joiners(session: Session, snapshot: Snapshot, local_ms: int) -> Session:
@@ -262,6 +263,7 @@ def _admit_joiners(session: Session, snapshot: Snapshot, local_ms: int) -> Sessi
     assert session.view is not None
     folded = folding.admit_snapshot_joiners(session.state, snapshot)
     folded = merge_joiner_stores(record_changes(session.state, folded), snapshot.joiners)
+    folded = update_replica_sets(folded, snapshot.joiners)
     joined = {j.nodeid for j in snapshot.joiners if j.nodeid in session.view.members}
     synced = tuple(sorted({*session.synced, *joined}))
     return _commit_state(replace(session, synced=synced, anchor_ms=local_ms), folded)

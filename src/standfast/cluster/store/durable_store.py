@@ -24,6 +24,8 @@ ATTRIBUTE = "attribute"  # by "NODE NAME": "=" and the value of a durable node a
 CONFIG = "config"  # the last config_version that was activated
 LOCK = "lock"  # YES
 MAINTENANCE = "maintenance"  # JSON of wire.maintenance.Maintenance
+REPLICATION = "replication"  # by clone: JSON of its ReplicationRecord
+UNVERIFIED = "unverified"  # by "CLONE NODEID": YES if that node may once have had a newer replication record
 ROLLOUT = "rollout"  # JSON of the last rollout
 TOKENS = "tokens"  # the number of the last block of fencing tokens
 BASELINE = "baseline"  # its version is the time at which the store was last rebuilt from the state

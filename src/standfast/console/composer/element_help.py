@@ -60,6 +60,9 @@ POLICY_ELEMENTS = {
                 "1 with primaries, otherwise 0",
             ),
             "ordered": ("Start and stop the copies one at a time", "0"),
+            "replication": ("Promote only copies with current data: degrade, strict or async", ""),
+            "sync_standbys": ("The number of standbys that must confirm each write", "1"),
+            "max_lag": ("How many bytes a standby may be behind and still count as caught up", "16M"),
         },
     ),
     "service/colocate": ElementDescription(

@@ -17,6 +17,7 @@ from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import Event
+from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.replication.releases import CLEANUP_SINCE, MAINTENANCE_SINCE, STORE_SINCE
 from standfast.cluster.state import (
@@ -69,6 +70,7 @@ from standfast.wire.monitoring import GetMonitoring
 from standfast.wire.objections import GetObjections
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import ReasonCode
+from standfast.wire.replicas import ChangeReplica
 from standfast.wire.rollout import BeginRollout, ChangeRollout, GetRollout
 from standfast.wire.storage_inspection import InspectStorage
 from standfast.wire.support import GatherSupport
@@ -201,6 +203,8 @@ class CallHandler:
                 reply(build_exiting_failure())
             case control.LeaveCluster() if get_maintenance(self._get_participant().session):
                 self._detach(call, reply)
+            case ChangeReplica():
+                self._change_replica(call, reply)
             case ChangeMaintenance():
                 self._change_maintenance(call, reply)
             case control.LeaveCluster():
@@ -331,6 +335,14 @@ class CallHandler:
         self._leave_waiters.append(reply)
         reply(control.Progress("maintenance mode: the services on this node keep running"))
         self._daemon.exit_without_leaving()
+
+    def _change_replica(self, call: ChangeReplica, reply: ReplyCallback) -> None:
+        state = self._get_participant().session.state
+        if state is None or call.service not in state.replicas or len(call.node) > SERVICE_CHARS_MAX:
+            reply(build_invalid_value_failure("no such replicated copy; see: standfast replica status"))
+            return
+        request = ReplicaRequest(id=self.requests.allocate_id(), asked_by=self._nodeid, change=call)
+        self.requests.submit(request, lambda outcome: reply(build_acknowledgement(outcome)))
 
     def _change_maintenance(self, call: ChangeMaintenance, reply: ReplyCallback) -> None:
         state = self._get_participant().session.state

@@ -442,6 +442,7 @@ class Daemon:
         self._manager_switch.start_if_old_release_present()
         self._locks.advance()
         self._attributes.handle_state_change()
+        self._services.replicas.handle_state_change()
         self._call_handler.status_watch.handle_state_change()
         if self._corosync is not None:
             self._corosync.handle_state_change()

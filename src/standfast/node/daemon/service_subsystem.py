@@ -29,6 +29,7 @@ from standfast.node.files.node_paths import NodePaths
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.linkwatch import LinkWatch, is_affected_by_link_change
+from standfast.node.services.replica_driver import ReplicaDriver
 from standfast.node.services.runner_context import RecordEventCallback
 from standfast.node.services.trees import ServiceDefinitions, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor, get_systemd_unit
@@ -88,6 +89,8 @@ class ServiceSubsystem:
             is_frozen=lambda service: is_service_frozen(get_participant(), service),
             is_check_suspended=lambda service: is_check_suspended(get_participant().session.state, service),
         )
+        self.replicas = ReplicaDriver(self.service_manager, get_participant)
+        self.service_manager.walker.get_replica_order = self.replicas.get_order
         self.links = LinkWatch(
             lambda gone: self.service_manager.check_now(lambda node: is_affected_by_link_change(gone, node))
         )

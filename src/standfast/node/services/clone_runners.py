@@ -11,6 +11,7 @@ from msgspec import structs
 from standfast.cluster.participant_events import CheckFailed, NotifyEnded
 from standfast.conf.policy_model import Role
 from standfast.ids import ServiceName
+from standfast.node.agents.replica_report import parse_replica_report
 from standfast.node.services.runner import ServiceRunner
 from standfast.node.services.runner_context import RunnerContext
 from standfast.node.services.status_monitor import ROUND_GRACE_S
@@ -23,6 +24,7 @@ from standfast.resources.roles import begin_clone_walk, list_promotable
 from standfast.resources.walk import Walk, WalkKind, WalkTransition, make_step
 from standfast.services.clone_plan import CloneAction, ClonePlan
 from standfast.services.tasks import NotifyCopy
+from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport
 
 CHECK_GRACE_S = 20.0  # how long a promotion or notification waits for a round of status checks
 
@@ -37,7 +39,9 @@ class CopyRunner(ServiceRunner):
     ) -> None:
         super().__init__(service, context, stored)
         self._lock = asyncio.Lock()
-        self._notifications: list[asyncio.Future[None]] = []  # each cancels one pending notification
+        self._notifications: list[
+            asyncio.Future[None]
+        ] = []  # each cancels one pending `notify` or `replicate`
         self._is_role_known = False  # otherwise a probe precedes the next stop
         self._was_seen_promoted = False  # by a probe, and neither demoted nor stopped since
         self._has_demote_failed = False  # the next stop does not try again
@@ -89,6 +93,29 @@ class CopyRunner(ServiceRunner):
         cancel = self._loop.create_future()
         self._notifications.append(cancel)
         self._context.tasks.create_task(self._notify(task, cancel))
+
+    async def replicate(self, order: ReplicaOrder, is_outdated: Callable[[], bool]) -> ReplicaReport | None:
+        """Call `replicate` and return the report, or None if another operation or a newer order has intervened."""
+        async with self._lock:
+            root, role = self.tree.root, Role.PRIMARY if order.is_primary else Role.SECONDARY
+            if (
+                root is None
+                or self.tree.phase is not TreePhase.STARTED
+                or self.tree.role is not role
+                or is_outdated()
+            ):
+                return None
+            steps = [make_step(node, AgentOperation.REPLICATE) for node in list_promotable(root)]
+            if len(steps) != 1 or not steps[0].declared:
+                return ReplicaReport(
+                    problem="the clone needs exactly one promotable resource, with the action replicate"
+                )
+            cancel = self._loop.create_future()
+            self._notifications.append(cancel)
+            context = structs.replace(self._make_walk_context(root, cancel), order=order)
+            outcome = await self._context.walker.query(context, steps[0].call)
+            self._notifications.remove(cancel)
+            return None if outcome is None or outcome.cancelled else parse_replica_report(outcome)
 
     def distrust_role(self) -> None:
         """Probe the role before the next stop, because an operator may have promoted the copy."""

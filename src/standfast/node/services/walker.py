@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Protocol
 
-from msgspec import Struct, structs
+from msgspec import Struct, json, structs
 
 from standfast.conf.model import Arguments
 from standfast.conf.policy_model import Role
@@ -46,6 +46,7 @@ from standfast.wire.agent_calls import (
     PRECAUTION_VARIABLE,
 )
 from standfast.wire.paths import PREFIX_VARIABLE, quote_file_name
+from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 
 TRIES_MAX = 2  # attempts for an agent that is lost when the fork server dies
 # how long an agent is retried while the machine lacks memory, processes or descriptors
@@ -98,6 +99,7 @@ class WalkContext(Struct, frozen=True, kw_only=True):
     tracker: StartedResourceTracker | None = None
     change: ClonePlan | NotifyCopy | None = None  # what the agents of a clone are told
     primary: ServiceName | None = None  # the instance whose start permission a promotion needs
+    order: ReplicaOrder | None = None  # for `replicate`; other actions get the order that is current
 
 
 class WalkResult(Struct, frozen=True, kw_only=True):
@@ -142,6 +144,7 @@ class ResourceTreeWalker:
         self._prefix = prefix
         self._nodename = nodename
         self.nodes: Mapping[str, int] = {}  # the id of each configured node, in file order
+        self.get_replica_order: Callable[[ServiceName], ReplicaOrder] | None = None  # None outside a cluster
         self.resource_warnings = ResourceWarnings()
         self._slow_s = slow_s
         self._path = append_own_bin_directory(agent_call.AGENT_PATH)
@@ -371,6 +374,9 @@ class ResourceTreeWalker:
         if node.clone is not None:
             change = None if call.operation is agent_call.AgentOperation.STATUS else context.change
             surroundings += build_clone_environment(node, self._nodename, tuple(self.nodes), change)
+            if node.clone.replication is not None and self.get_replica_order is not None:
+                order = context.order or self.get_replica_order(context.service)
+                surroundings += ((ORDER_VARIABLE, json.encode(order).decode()),)
         addresses = " ".join(_list_service_addresses(context.root))
         if addresses:
             surroundings = (*surroundings, (ADDRESSES_VARIABLE, addresses))

@@ -22,6 +22,7 @@ from standfast.simulation.rules import (
     ownership,
     quorate,
     quorum_disk,
+    replicas,
     resources,
 )
 from standfast.simulation.rules.instances import evaluate_instance_rules
@@ -36,6 +37,7 @@ RULES = (
     resources.interrupted_starts_are_repeated,
     decisions.check_decisions_persist,
     decisions.check_recovery_policy,
+    replicas.check_no_stale_promotion,
     locks.check_one_lock_holder,
     maintenance.check_no_action_in_maintenance,
     quorum_disk.check_one_partition_has_disk,

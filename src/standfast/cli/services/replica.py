@@ -1,0 +1,138 @@
+"""standfast replica: shows replicated clones, forces a promotion, and reseeds a copy."""
+
+from collections.abc import Iterator
+
+from msgspec import json
+
+from standfast.cli.client import describe_unexpected_response, extract_status, make_daemon_client
+from standfast.cli.services.clustat_text import replace_unprintable
+from standfast.cli.services.service_state import qualify_service_name
+from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
+from standfast.conf.instances import get_configured_name
+from standfast.errors import StandfastError
+from standfast.ids import ServiceName
+from standfast.wire.control import Acknowledged, GetStatus
+from standfast.wire.replica_agent import ReplicaReport
+from standfast.wire.replicas import ChangeReplica, CopyStatus, ReplicaAction, ReplicaStatus
+
+PROGRAM = "standfast replica"
+ANSWER_S_MAX = 30.0
+_COPY = (Argument("<service>", "A clone with replication"), Argument("<node>", "The node of the copy"))
+
+Command(PROGRAM, exit_status="0 on success, 1 if refused or not confirmed, 2 for a usage error.")
+
+
+@Command(f"{PROGRAM} status", Argument("[<service>]", "Show only this clone"), JSON)
+def _show_status(args: Invocation) -> int:
+    clones = _fetch_clones(args)
+    if args.json:
+        args.print_line(json.encode(clones).decode())
+    else:
+        args.print_line("\n\n".join(map(format_replica_status, clones)) or "No clone has replication.")
+    return 0
+
+
+@Command(
+    f"{PROGRAM} promote",
+    *_COPY,
+    Option("--force", "Accept the loss of acknowledged writes (required)"),
+    YES,
+    description="Use this only if the data that the cluster is waiting for will not return. It does not bypass fencing.",
+)
+def _force_promotion(args: Invocation) -> int:
+    if not args.force:
+        raise UsageError(
+            "this can lose acknowledged writes and needs --force; for a switchover, use: standfast move"
+        )
+    risk = (
+        f"Every write that {args.node} lacks will be LOST, even if it was acknowledged.\n"
+        "The other copies will be rewound to match it, including those that return later."
+    )
+    _change_copy(args, ReplicaAction.FORCE, risk)
+    args.print_line(f"The copy on {args.node} is now eligible for promotion; see: {PROGRAM} status")
+    return 0
+
+
+@Command(f"{PROGRAM} reseed", *_COPY, YES)
+def _reseed_copy(args: Invocation) -> int:
+    risk = f"The data on {args.node} will be REPLACED with the primary's, even if they belong to another database."
+    _change_copy(args, ReplicaAction.RESEED, risk)
+    args.print_line(f"The reseed of {args.node} is requested; see its progress with: {PROGRAM} status")
+    return 0
+
+
+def format_replica_status(clone: ReplicaStatus) -> str:
+    """Return the table of a clone's copies, and what a failover would mean."""
+    rows = [("Node", "Role", "State", "Timeline", "Position", "Lag (bytes)", "Notes")]
+    for copy in clone.copies:
+        report = copy.report or ReplicaReport()
+        role = "primary" if copy.is_primary else "sync standby" if copy.is_synchronous else "standby"
+        state = report.state if report.progress is None else f"{report.state} {report.progress}%"
+        rows.append(
+            (
+                copy.node,
+                role if copy.report else "-",
+                state if copy.report else "not running",
+                report.history[-1].name if report.history else "-",
+                f"{report.position >> 32:X}/{report.position & 0xFFFFFFFF:X}" if report.history else "-",
+                "-" if copy.lag is None else f"{copy.lag:,}",
+                "; ".join(_list_notes(clone, report)),
+            )
+        )
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    lines = (
+        f"{clone.service}: policy {clone.policy}, term {clone.term}",
+        *("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows),
+        f"Failover {clone.failover}: {clone.text}" if clone.primary else f"No primary: {clone.text}",
+    )
+    return "\n".join(map(replace_unprintable, lines))
+
+
+def _list_notes(clone: ReplicaStatus, report: ReplicaReport) -> Iterator[str]:
+    if report.identity not in ("", clone.identity):
+        yield f"holds {'another ' if clone.identity else ''}database {report.identity}"
+    if report.replay_lag:
+        yield f"{report.replay_lag:,} bytes to replay"
+    if report.pending_restart:
+        yield f"restart pending for {', '.join(report.pending_restart)}"
+    if report.problem:
+        yield report.problem
+
+
+def _fetch_clones(args: Invocation) -> tuple[ReplicaStatus, ...]:
+    """Return the selected clone, or all. Raises StandfastError."""
+    status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
+    if status.services is None:
+        raise StandfastError(f"{status.unavailable}; see: standfast status", code="request-failed")
+    if args.service is None:
+        return status.replicas
+    name = get_configured_name(ServiceName(qualify_service_name(args.service)))
+    if found := tuple(clone for clone in status.replicas if clone.service == name):
+        return found
+    raise StandfastError(
+        f"{args.service!r} is not a clone with replication; see: {PROGRAM} status", code="request-failed"
+    )
+
+
+def _find_copy(clone: ReplicaStatus, node: str) -> CopyStatus:
+    for copy in clone.copies:
+        if copy.node.lower() == node.lower():
+            return copy
+    names = ", ".join(copy.node for copy in clone.copies)
+    raise StandfastError(
+        f"{clone.service} has no copy on {node!r}; choose one of {names}", code="node-unknown"
+    )
+
+
+def _change_copy(args: Invocation, action: ReplicaAction, risk: str) -> None:
+    """State the risk, ask for confirmation, and send the request. Raises StandfastError."""
+    (clone,) = _fetch_clones(args)
+    copy = _find_copy(clone, args.node)
+    args.print_line(f"{format_replica_status(clone)}\n\n{risk}")
+    if not args.confirm("Continue?"):
+        raise StandfastError("not confirmed, so nothing was changed", code="request-failed")
+    data_id = copy.report.data_id if copy.report else ""
+    call = ChangeReplica(action=action, service=clone.service, node=copy.node, data_id=data_id)
+    answer = make_daemon_client(args.environ)(call, timeout_s=ANSWER_S_MAX)
+    if not isinstance(answer, Acknowledged):
+        raise StandfastError(describe_unexpected_response(answer), code="request-failed")

@@ -1,0 +1,100 @@
+"""Describes replicated clones: the state of each copy, and what a failover would mean."""
+
+from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.promotion_rule import has_enough_standbys, has_final_position, join_nodes
+from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet, ReplicationRecord
+from standfast.cluster.state import ClusterState
+from standfast.conf.policy_model import ReplicationPolicy
+from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
+
+_NO_RECORD = ReplicationRecord(primary=DataCopy("", ""))
+
+
+def list_replica_statuses(state: ClusterState) -> tuple[ReplicaStatus, ...]:
+    """Return the status of each replicated clone."""
+    names = (name for name in index_replicated_clones(state.config) if name in state.replicas)
+    return tuple(_build_status(state, CloneView(state, name)) for name in names)
+
+
+def list_replica_warnings(state: ClusterState) -> list[str]:
+    """Return a warning for each primary that no standby could replace."""
+    clones = list_replica_statuses(state) if state.maintenance is None else ()
+    return [f"{c.service}: {c.text}" for c in clones if c.primary and c.failover is FailoverRisk.UNAVAILABLE]
+
+
+def describe_record(record: ReplicationRecord | None) -> str:
+    """Describe the guarantee of a record for the event log."""
+    if record is None:
+        return ""
+    text, nodes = (
+        f"term {record.term}, primary {record.primary.node}",
+        join_nodes(c.node for c in record.standbys),
+    )
+    if record.guaranteed:
+        return f"{text}; every acknowledged write is also on {record.guaranteed} of {nodes}"
+    return f"{text}; asynchronous standbys: {nodes}" if nodes else f"{text}; no standby can take over"
+
+
+def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
+    replicas = state.replicas[view.name]
+    record, primary = replicas.record or _NO_RECORD, view.owner if view.is_promoted else None
+    reports = {node: fact.report for node, fact in replicas.reports.items()}
+    lags = {
+        link.node: link.lag for node, report in reports.items() if node == primary for link in report.links
+    }
+    present = {
+        DataCopy(node, report.data_id) for node, report in reports.items() if has_final_position(report)
+    }
+    synchronous = {copy.node for copy in record.standbys if record.guaranteed and copy in present}
+    failover, text = FailoverRisk.UNAVAILABLE, _describe_wait(state, replicas, view)
+    if not text:
+        failover, text = _assess_failover(record, present, view)
+    return ReplicaStatus(
+        service=view.name,
+        policy=view.settings.policy.value,
+        identity=record.identity,
+        term=record.term,
+        primary=primary,
+        failover=failover,
+        text=text,
+        copies=tuple(
+            CopyStatus(
+                node=node,
+                is_primary=node == primary,
+                is_synchronous=node in synchronous,
+                is_eligible=node in replicas.scores and node != primary,
+                lag=lags.get(node),
+                report=reports.get(node),
+            )
+            for node in view.nodes
+        ),
+    )
+
+
+def _describe_wait(state: ClusterState, replicas: ReplicaSet, view: CloneView) -> str:
+    errors = [f"{state.name_of(m.nodeid)}: {m.store_error}" for m in state.members if m.store_error]
+    if errors and not replicas.is_durable:
+        return f"the replication record cannot be stored ({'; '.join(errors)})"
+    if state.maintenance is not None:
+        return "the cluster is in maintenance mode"
+    if view.is_promoted:
+        return ""
+    return str(replicas.obstacle) or f"no copy is promoted; see: standfast why {view.name.partition(':')[2]}"
+
+
+def _assess_failover(
+    record: ReplicationRecord, present: set[DataCopy], view: CloneView
+) -> tuple[FailoverRisk, str]:
+    if len(record.wait_for) < record.wait_count:
+        text = (
+            f"writes are blocked: {len(record.wait_for)} of {record.wait_count} required standbys are in sync"
+        )
+        return FailoverRisk.UNAVAILABLE, text
+    if has_enough_standbys(record, present):
+        return FailoverRisk.SAFE, "a failover would lose no acknowledged write"
+    if view.settings.policy is ReplicationPolicy.ASYNC and present.intersection(record.standbys):
+        return FailoverRisk.LOSSY, "a failover would lose the writes that no standby has received"
+    return (
+        FailoverRisk.UNAVAILABLE,
+        f"too few standbys are in sync: if {view.owner} fails, the cluster waits for it",
+    )

@@ -1,0 +1,1 @@
+"""Clones with replicated data: the replication record and the promotion rule."""

@@ -1,0 +1,85 @@
+"""Derives from the cluster state what a node tells the agent of its copy."""
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.promotion_rule import contains_log, has_final_position
+from standfast.cluster.replicas.replica_set import ReplicaSet
+from standfast.cluster.state import ClusterState
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.ids import NodeId, ServiceName
+from standfast.wire.replica_agent import ReplicaOrder
+
+
+class Assignment(Struct, frozen=True):
+    """An order for `replicate`, and the key for its reports. `is_urgent`: the cluster is waiting for a change."""
+
+    key: str
+    order: ReplicaOrder
+    is_urgent: bool
+
+
+def build_assignment(state: ClusterState, name: ServiceName, me: NodeId) -> Assignment | None:
+    """Return the assignment of this node's copy, or None if its server must be left as it is."""
+    replicas, view, node = state.replicas[name], CloneView(state, name), state.name_of(me)
+    key, order = view.get_key(replicas, node), build_order(state, view, me)
+    if key is None or order is None or state.maintenance is not None or view.copies[node].frozen:
+        return None
+    record = replicas.record
+    is_settled = record and (record.standbys, record.guaranteed) == (record.wait_for, record.wait_count)
+    return Assignment(
+        key, order, replicas.is_electing or not is_settled or len(replicas.scores) < len(view.running)
+    )
+
+
+def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrder | None:
+    """Return the order for this node's copy, or None while the record or the primary is uncertain."""
+    replicas, node = state.replicas[view.name], state.name_of(me)
+    record = replicas.record if replicas.is_verified else None
+    order = ReplicaOrder(node=node, nodes=view.nodes)
+    if record is not None:
+        if not _is_record_stored(state, replicas, me):
+            return None
+        order = replace(order, identity=record.identity, term=record.term, revision=record.revision)
+    if replicas.is_electing:
+        return replace(order, source=_find_catch_up_source(replicas, node))
+    if record is None or record.primary.node != view.owner:
+        return None
+    if node == view.owner:
+        return replace(
+            order,
+            is_primary=True,
+            wait_for=tuple(copy.node for copy in record.wait_for if record.wait_count),
+            wait_count=record.wait_count,
+            is_relied_on=record.guaranteed > 0,
+        )
+    may_rebuild = view.is_promoted and view.owner in view.running and bool(record.identity)
+    discard = next((copy.data_id for copy in replicas.discards if copy.node == node and may_rebuild), "")
+    return replace(order, source=record.primary.node, may_rebuild=may_rebuild, discard=discard)
+
+
+def awaits_record(state: ClusterState, instance: ServiceName, me: NodeId) -> bool:
+    """Return True for a primary role that this node must not take yet, because no durable record gives it that role."""
+    name = get_configured_name(instance)
+    if name not in state.replicas or not is_primary(instance):
+        return False
+    order = build_order(state, CloneView(state, name), me)
+    return order is None or not order.is_primary
+
+
+def _is_record_stored(state: ClusterState, replicas: ReplicaSet, me: NodeId) -> bool:
+    """With an arbiter this includes the own disk, on which the node relies if it boots alone."""
+    member = state.member(me)
+    is_local = member is not None and member.store_index >= replicas.store_index and not member.store_error
+    return replicas.is_durable and (is_local or not state.ballot.table.arbiter)
+
+
+def _find_catch_up_source(replicas: ReplicaSet, node: str) -> str:
+    """Return a candidate that is ahead of this copy, in case constraints keep all candidates from being promoted."""
+    own = replicas.reports.get(node)
+    if own is None or node in replicas.scores or not has_final_position(own.report):
+        return ""
+    return min(
+        (n for n in replicas.scores if contains_log(replicas.reports[n].report, own.report)), default=""
+    )

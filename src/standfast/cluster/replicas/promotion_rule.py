@@ -1,0 +1,86 @@
+"""The promotion rule: which copies are known to hold every acknowledged write."""
+
+from collections.abc import Collection, Iterable, Mapping
+
+from msgspec import Struct
+
+from standfast.cluster.replicas.replica_set import DataCopy, ReplicationRecord
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
+from standfast.wire.replica_agent import ReplicaReport, ReplicaState
+
+Reports = Mapping[str, ReplicaReport]
+"""By node. All were measured after the last primary had stopped or was fenced."""
+
+_WITHOUT_DATA = (ReplicaState.EMPTY, ReplicaState.SEEDING, ReplicaState.REWINDING)
+
+
+class Election(Struct, frozen=True):
+    """The nodes whose copies may be promoted, or the reason why there are none."""
+
+    candidates: tuple[str, ...] = ()
+    obstacle: Reason = NO_REASON
+
+
+def has_final_position(report: ReplicaReport) -> bool:
+    """Return True if a copy is read-only and has described its data completely."""
+    is_standby = report.state in (ReplicaState.STANDBY, ReplicaState.STREAMING)
+    return is_standby and bool(report.identity and report.data_id and report.history)
+
+
+def contains_log(copy: ReplicaReport, other: ReplicaReport) -> bool:
+    """Return True if the log of `other` is a prefix of the log of `copy`. Both need a history."""
+    last = next((b for b in reversed(other.history) if b.start < other.position), other.history[0])
+    if copy.identity != other.identity or last not in copy.history:
+        return False
+    later = copy.history[copy.history.index(last) + 1 :]
+    return other.position <= min([copy.position, *(branch.start for branch in later)])
+
+
+def has_enough_standbys(record: ReplicationRecord, present: Collection[DataCopy]) -> bool:
+    """Return True if every acknowledged write is on at least one of the recorded standbys that are present."""
+    return sum(copy in present for copy in record.standbys) + record.guaranteed > len(record.standbys)
+
+
+def elect_by_record(record: ReplicationRecord, reports: Reports, *, accepts_loss: bool) -> Election:
+    """Apply the rule to the newest record. With `accepts_loss`, any one recorded standby is enough."""
+    answers = {
+        DataCopy(node, report.data_id): report
+        for node, report in reports.items()
+        if has_final_position(report) and report.identity == record.identity
+    }
+    known = [copy for copy in (record.primary, *record.standbys) if copy in answers]
+    if record.primary in answers or has_enough_standbys(record, answers) or (accepts_loss and known):
+        return _select_most_advanced(reports, [copy.node for copy in known])
+    if missing := [copy.node for copy in record.standbys if copy not in answers]:
+        return Election(
+            (), ReasonCode.REPLICA_AWAITS_STANDBYS(node=record.primary.node, nodes=join_nodes(missing))
+        )
+    return Election((), ReasonCode.REPLICA_AWAITS_PRIMARY(node=record.primary.node))
+
+
+def elect_by_comparison(nodes: Collection[str], reports: Reports) -> Election:
+    """Apply the rule without a usable record: all copies must answer, and one must contain all the others."""
+    with_data = [node for node in nodes if node not in reports or reports[node].state not in _WITHOUT_DATA]
+    if missing := [
+        node for node in with_data if node not in reports or not has_final_position(reports[node])
+    ]:
+        return Election((), ReasonCode.REPLICA_AWAITS_ALL(nodes=join_nodes(missing)))
+    return (
+        _select_most_advanced(reports, with_data) if with_data else Election((), ReasonCode.REPLICA_NO_DATA())
+    )
+
+
+def join_nodes(nodes: Iterable[str]) -> str:
+    """Format node names for a message."""
+    return ", ".join(sorted(set(nodes)))
+
+
+def _select_most_advanced(reports: Reports, required: Collection[str]) -> Election:
+    candidates = tuple(
+        node
+        for node, report in sorted(reports.items())
+        if has_final_position(report) and all(contains_log(report, reports[other]) for other in required)
+    )
+    return Election(
+        candidates, NO_REASON if candidates else ReasonCode.REPLICA_DIVERGED(nodes=join_nodes(required))
+    )

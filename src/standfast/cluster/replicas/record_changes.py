@@ -1,0 +1,102 @@
+"""The transitions of a replication record.
+
+A new setting first weakens the guarantee to what holds under both settings. The primary is told once that is durable,
+and only its barrier strengthens the guarantee again.
+"""
+
+from collections.abc import Collection, Mapping
+
+from msgspec.structs import replace
+
+from standfast.cluster.replicas.promotion_rule import Reports, contains_log, has_final_position
+from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicationRecord
+from standfast.conf.policy_model import Replication, ReplicationPolicy
+from standfast.wire.replica_agent import ReplicaState
+
+
+def begin_term(last: ReplicationRecord | None, primary: DataCopy, identity: str) -> ReplicationRecord:
+    """Return a record that guarantees only the primary's data."""
+    record = ReplicationRecord(identity=identity, term=1, primary=primary)
+    if last is None:
+        return record
+    return replace(record, term=last.term + 1, revision=last.revision, epoch_offset=last.epoch_offset)
+
+
+def record_promotion(
+    last: ReplicationRecord | None, node: str, reports: Reports, settings: Replication
+) -> ReplicationRecord:
+    """Return the record that must be durable before the elected copy on `node` is promoted."""
+    own = reports[node]
+    followers = [
+        DataCopy(name, report.data_id)
+        for name, report in reports.items()
+        if name != node and has_final_position(report) and contains_log(own, report)
+    ]
+    record = begin_term(last, DataCopy(node, own.data_id), own.identity)
+    if last is not None and last.primary == record.primary:
+        record = replace(last, term=record.term, is_forced=False)
+    return change_setting(record, followers, settings)
+
+
+def change_setting(
+    record: ReplicationRecord, standbys: Collection[DataCopy], settings: Replication
+) -> ReplicationRecord:
+    """Return the record in which the primary is to use these standbys."""
+    record = replace(record, wait_for=tuple(sorted(standbys)), is_sole=record.is_sole and not standbys)
+    if settings.policy is ReplicationPolicy.ASYNC:
+        kept = tuple(copy for copy in record.standbys if copy in standbys)
+        return replace(record, wait_count=0, guaranteed=0, standbys=kept)
+    count = settings.sync_standbys
+    if settings.policy is ReplicationPolicy.DEGRADE:
+        count = min(count, len(standbys))
+    guaranteed = min(record.guaranteed, count)
+    holders = tuple(sorted({*record.standbys, *standbys})) if guaranteed else ()
+    return replace(record, wait_count=count, guaranteed=guaranteed, standbys=holders)
+
+
+def apply_primary_report(record: ReplicationRecord, fact: ReplicaReported) -> ReplicationRecord:
+    """Return the record after a report that the primary has made under this revision."""
+    report = fact.report
+    if report.state is not ReplicaState.PRIMARY:
+        return record
+    if not record.identity:
+        return replace(
+            record, identity=report.identity, primary=replace(record.primary, data_id=report.data_id)
+        )
+    if report.has_drifted and record.wait_count:
+        return replace(record, standbys=(), guaranteed=0)
+    if not report.has_passed_barrier or len(record.wait_for) < record.wait_count:
+        return record
+    return replace(
+        record, standbys=record.wait_for, guaranteed=record.wait_count, is_sole=not record.wait_for
+    )
+
+
+def select_standbys(
+    record: ReplicationRecord,
+    facts: Mapping[str, ReplicaReported],
+    running: Collection[str],
+    settings: Replication,
+) -> list[DataCopy]:
+    """Return the standbys that the primary should use.
+
+    A standby is not dropped merely because it has stopped streaming: that is also the first sign of a failed primary.
+    """
+    own = facts.get(record.primary.node)
+    if own is None or own.report.state is not ReplicaState.PRIMARY:
+        return list(record.wait_for)
+    lags = {link.node: link.lag for link in own.report.links}
+    selected = [copy for copy in record.wait_for if copy.node in running and copy.node not in facts]
+    for node, fact in facts.items():
+        report, copy = fact.report, DataCopy(node, fact.report.data_id)
+        is_close = lags.get(node, own.report.position - report.position) <= settings.max_lag
+        if report.state is ReplicaState.UNKNOWN:
+            copy = next((old for old in record.wait_for if old.node == node), copy)
+        if copy in record.wait_for:
+            is_selected = is_close or settings.policy is not ReplicationPolicy.ASYNC
+        else:
+            is_streaming = report.state is ReplicaState.STREAMING and node in lags
+            is_selected = is_streaming and is_close and report.identity == record.identity
+        if is_selected:
+            selected.append(copy)
+    return [copy for copy in selected if copy.node not in own.lost]

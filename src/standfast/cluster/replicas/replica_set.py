@@ -1,0 +1,70 @@
+"""The replicated state of a clone with `replication`. Nodes are given by name."""
+
+from msgspec import Struct
+
+from standfast.cluster.store.durable_store import RecordVersion
+from standfast.ids import NodeId, ServiceName
+from standfast.wire.reasons import NO_REASON, Reason
+from standfast.wire.replica_agent import ReplicaReport
+from standfast.wire.replicas import ChangeReplica
+
+
+class DataCopy(Struct, frozen=True, order=True):
+    """The data on one node. After a wipe, seed or rewind it is another DataCopy."""
+
+    node: str
+    data_id: str
+
+
+class ReplicationRecord(Struct, frozen=True, kw_only=True):
+    """The durable record. Every acknowledged write is on `primary` and on at least `guaranteed` of `standbys`.
+
+    In asynchronous replication, `guaranteed` is 0 and `standbys` are those within the lag limit.
+    """
+
+    identity: str = ""
+    term: int = 0
+    revision: int = 0
+    primary: DataCopy
+    standbys: tuple[DataCopy, ...] = ()
+    guaranteed: int = 0
+    # The primary's setting, which becomes the guarantee at the next barrier.
+    wait_for: tuple[DataCopy, ...] = ()
+    wait_count: int = 0
+    is_sole: bool = False  # no other copy can be promoted before the primary's node has stored a newer record
+    is_forced: bool = False  # an operator has chosen `primary`, which is not promoted yet
+    epoch_offset: int = 0  # added to the epoch in the record's version
+
+
+class ReplicaReported(Struct, frozen=True, tag=True, kw_only=True):
+    """Report: the result of a `replicate` call that began under the assignment `key`."""
+
+    service: ServiceName  # the clone
+    key: str
+    report: ReplicaReport
+    lost: tuple[str, ...] = ()  # standbys that have been disconnected from this primary for too long
+
+
+class ReplicaRequest(Struct, frozen=True, tag=True, kw_only=True):
+    """An operator's request for a forced promotion or a reseed."""
+
+    id: str
+    asked_by: NodeId
+    change: ChangeReplica
+
+
+class ReplicaSet(Struct, frozen=True, kw_only=True):
+    """What the cluster knows about the copies of one clone."""
+
+    record: ReplicationRecord | None = None
+    witnesses: tuple[NodeId, ...] = ()  # nodes that have contributed a record and have never lost theirs
+    is_verified: bool = False  # no absent node can have acted on a newer record
+    version: RecordVersion | None = None  # of the record, once this cluster state has written it
+    store_index: int = 0  # of that write
+    is_durable: bool = False
+    is_electing: bool = False  # no copy can be a primary, so positions are final
+    key: str = ""  # changes with the record and with `is_electing`, which outdates all reports
+    reports: dict[str, ReplicaReported] = {}  # the last one of each running copy
+    discards: tuple[DataCopy, ...] = ()  # to be reseeded
+    scores: dict[str, int] = {}
+    obstacle: Reason = NO_REASON  # why the election has no candidate

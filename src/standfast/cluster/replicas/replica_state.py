@@ -1,0 +1,161 @@
+"""Advances the record, the election and the promotion scores of each replicated clone. Part of `apply`."""
+
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
+from standfast.cluster.entry import Joiner
+from standfast.cluster.replicas import record_changes
+from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.promotion_rule import (
+    Election,
+    elect_by_comparison,
+    elect_by_record,
+    join_nodes,
+)
+from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicaSet
+from standfast.cluster.replicas.stored_record import (
+    load_record,
+    make_report_key,
+    may_write_record,
+    put_replica_set,
+    store_record,
+)
+from standfast.cluster.state import ClusterState
+from standfast.cluster.store.durable_store import REPLICATION, StoredRecord
+from standfast.cluster.store.store_replication import is_store_durable, write_record
+from standfast.conf.policy_model import ReplicationPolicy
+from standfast.ids import NodeId
+from standfast.wire.reasons import NO_REASON, ReasonCode
+from standfast.wire.replica_agent import ReplicaState
+
+
+def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -> ClusterState:
+    """Bring all replica sets up to date after a log entry."""
+    clones = index_replicated_clones(state.config)
+    if not clones and not state.replicas:
+        return state
+    for name in sorted(state.replicas.keys() - clones.keys()):  # its record would become outdated
+        kept = {other: replicas for other, replicas in state.replicas.items() if other != name}
+        state = write_record(replace(state, replicas=kept), StoredRecord(REPLICATION, name))
+    for name in clones:
+        if joiners or name not in state.replicas:
+            state = load_record(state, name, joiners)
+        view = CloneView(state, name)
+        state = put_replica_set(state, name, _drop_obsolete_entries(state.replicas[name], view))
+        if may_write_record(state) and state.maintenance is None:
+            state = _advance_record(state, view)
+        state = put_replica_set(state, name, _update_scores(state, view))
+    return state
+
+
+def apply_replica_report(state: ClusterState, fact: ReplicaReported, sender: NodeId) -> ClusterState:
+    """Store a copy's report, unless it is outdated."""
+    if not is_report_needed(state, fact, sender):
+        return state
+    replicas = state.replicas[fact.service]
+    reports = replicas.reports | {state.name_of(sender): fact}
+    return put_replica_set(state, fact.service, replace(replicas, reports=reports))
+
+
+def is_report_needed(state: ClusterState, fact: ReplicaReported, sender: NodeId) -> bool:
+    """Return True if a report is current and not yet in the state."""
+    replicas, node = state.replicas.get(fact.service), state.name_of(sender)
+    if replicas is None or replicas.reports.get(node) == fact:
+        return False
+    return fact.key == CloneView(state, fact.service).get_key(replicas, node)
+
+
+def _drop_obsolete_entries(replicas: ReplicaSet, view: CloneView) -> ReplicaSet:
+    reports = {node: fact for node, fact in replicas.reports.items() if node in view.running}
+    discards = tuple(
+        copy
+        for copy in replicas.discards
+        if view.is_promoted
+        and (copy.node not in reports or reports[copy.node].report.data_id == copy.data_id)
+    )
+    return replace(replicas, reports=reports, discards=discards)
+
+
+def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
+    replicas, owner = state.replicas[view.name], view.owner
+    record, reports = replicas.record, view.select_current_reports(replicas)
+    if owner is not None and view.is_promoting and replicas.is_electing and owner in replicas.scores:
+        if record is not None and not replicas.is_verified:
+            record = replace(record, standbys=(), guaranteed=0, is_sole=False)
+        record = record_changes.record_promotion(record, owner, reports, view.settings)
+        return store_record(state, view.name, record, overrides=not replicas.is_verified)
+    is_serving = view.is_promoted and owner in view.running
+    if (
+        owner is not None
+        and is_serving
+        and not (replicas.is_verified and record and record.primary.node == owner)
+    ):
+        # It was found running, after maintenance or a restart of the daemons. Its first report completes the record.
+        standbys = record.wait_for if record and record.primary.node == owner else ()
+        record = record_changes.begin_term(record, DataCopy(owner, ""), "")
+        record = record_changes.change_setting(record, standbys, view.settings)
+        return store_record(state, view.name, record, overrides=True)
+    if record is None or not replicas.is_verified:
+        return state
+    if is_serving:
+        if record.primary.node in reports:
+            record = record_changes.apply_primary_report(record, replicas.reports[record.primary.node])
+        selected = record_changes.select_standbys(record, replicas.reports, view.running, view.settings)
+        selected = [copy for copy in selected if copy not in replicas.discards]
+        record = record_changes.change_setting(record, selected, view.settings)
+    elif replicas.is_electing and reports.keys() - {record.primary.node}:
+        record = replace(record, is_sole=False)
+    # A record that was read from a disk may be on that disk only.
+    is_stored = record == replicas.record and replicas.version is not None
+    return state if is_stored else store_record(state, view.name, record)
+
+
+def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
+    replicas = state.replicas[view.name]
+    if not replicas.is_durable and replicas.version and is_store_durable(state, replicas.store_index):
+        replicas = replace(replicas, is_durable=True)
+    is_vacant = view.role is not None and view.owner is None and not view.role.may_run_on
+    is_electing = is_vacant and state.maintenance is None
+    if is_electing != replicas.is_electing:
+        replicas = replace(replicas, is_electing=is_electing, key=make_report_key(state))
+    if not is_electing:
+        return replace(replicas, scores=_score_for_switchover(replicas, view), obstacle=NO_REASON)
+    election, record = _hold_election(state, replicas, view), replicas.record
+    forced = record.primary.node if record and record.is_forced else None
+    scores = {node: 1 + (node == forced) for node in election.candidates}
+    return replace(replicas, scores=scores, obstacle=election.obstacle)
+
+
+def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -> Election:
+    if not may_write_record(state):
+        return Election(
+            (), ReasonCode.PROMOTION_AWAITS_FENCING(node=state.name_of(state.fence.victims[0].nodeid))
+        )
+    record, reports = replicas.record, view.select_current_reports(replicas)
+    if silent := [node for node in view.running if node not in reports and not view.copies[node].frozen]:
+        return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(silent)))
+    expected = [node for node, report in reports.items() if report.state is ReplicaState.RECOVERING]
+    expected += [node for node, copy in view.copies.items() if copy.intent and node not in reports]
+    if record is None or not replicas.is_verified or not record.identity:
+        election = elect_by_comparison(view.nodes, reports)
+    else:
+        accepts_loss = view.settings.policy is ReplicationPolicy.ASYNC and record.primary.node not in expected
+        election = elect_by_record(record, reports, accepts_loss=accepts_loss)
+    if election.obstacle and expected:
+        return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(expected)))
+    return election
+
+
+def _score_for_switchover(replicas: ReplicaSet, view: CloneView) -> dict[str, int]:
+    """Score the copies that can be expected to win the election after a demotion."""
+    record = replicas.record
+    if view.owner is None or record is None or record.primary.node != view.owner:
+        return {}
+    scores, own = {view.owner: 1}, replicas.reports.get(view.owner)
+    for link in () if own is None else own.report.links:
+        if (fact := replicas.reports.get(link.node)) and fact.report.state is ReplicaState.STREAMING:
+            copy, lag = DataCopy(link.node, fact.report.data_id), link.lag + fact.report.replay_lag
+            if copy in record.standbys and copy in record.wait_for and lag <= view.settings.max_lag:
+                scores[link.node] = 1
+    return scores

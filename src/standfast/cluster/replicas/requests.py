@@ -1,0 +1,51 @@
+"""Forced promotions and reseeds. Part of `apply`."""
+
+from msgspec.structs import replace
+
+from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
+from standfast.cluster.replicas.record_changes import begin_term
+from standfast.cluster.replicas.replica_set import DataCopy, ReplicaRequest
+from standfast.cluster.replicas.stored_record import may_write_record, put_replica_set, store_record
+from standfast.cluster.state import ClusterState, finish_request
+from standfast.ids import ServiceName
+from standfast.wire.operations import Code
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
+from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.replicas import ChangeReplica, ReplicaAction
+
+
+def apply_replica_request(state: ClusterState, request: ReplicaRequest) -> ClusterState:
+    """Carry out or refuse a request that has just been queued."""
+    change, name = request.change, ServiceName(request.change.service)
+    if refusal := _find_refusal(state, change):
+        return finish_request(state, request.id, Code.FAIL, text=refusal)
+    replicas, copy = state.replicas[name], DataCopy(change.node, change.data_id)
+    if change.action is ReplicaAction.RESEED:
+        state = put_replica_set(
+            state, name, replace(replicas, discards=tuple(sorted({*replicas.discards, copy})))
+        )
+    else:
+        record = begin_term(replicas.record, copy, replicas.reports[copy.node].report.identity)
+        state = store_record(state, name, replace(record, is_forced=True), overrides=True)
+    return finish_request(state, request.id, Code.SUCCESS)
+
+
+def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
+    if state.maintenance is not None:
+        return ReasonCode.IN_MAINTENANCE()
+    name, unusable = ServiceName(change.service), ReasonCode.REPLICA_UNUSABLE(node=change.node)
+    replicas = state.replicas.get(name)
+    fact = None if replicas is None else replicas.reports.get(change.node)
+    if replicas is None or fact is None or not change.data_id or fact.report.data_id != change.data_id:
+        return unusable
+    view = CloneView(state, name)
+    if change.action is ReplicaAction.RESEED:
+        source = replicas.reports.get(view.owner or "")
+        has_source = view.is_promoted and source and source.report.state is ReplicaState.PRIMARY
+        return NO_REASON if has_source and view.owner != change.node else ReasonCode.REPLICA_NO_SOURCE()
+    if not replicas.is_electing or not may_write_record(state):
+        return ReasonCode.REPLICA_MAY_HAVE_PRIMARY()
+    if replicas.scores:
+        return ReasonCode.REPLICA_FORCE_NEEDLESS(nodes=join_nodes(replicas.scores))
+    return NO_REASON if has_final_position(fact.report) else unusable

@@ -1,0 +1,108 @@
+"""Keeps replication records in the durable store, and decides whether one from the nodes' disks is the newest.
+
+Part of `apply`. Source: docs/decisions/0058-replicated-data.md.
+"""
+
+from collections.abc import Collection
+
+from msgspec import json
+from msgspec.structs import replace
+
+from standfast.cluster.entry import Joiner
+from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
+from standfast.cluster.state import ClusterState
+from standfast.cluster.store.durable_store import (
+    REPLICATION,
+    UNVERIFIED,
+    YES,
+    RecordVersion,
+    StoredRecord,
+    decode_value,
+    get_record,
+    put_record,
+)
+from standfast.cluster.store.store_replication import write_record_if_changed
+from standfast.ids import NodeId, ServiceName
+
+
+def put_replica_set(state: ClusterState, name: ServiceName, replicas: ReplicaSet) -> ClusterState:
+    """Return the state with this replica set; the same object if nothing changes."""
+    is_same = state.replicas.get(name) == replicas
+    return state if is_same else replace(state, replicas=state.replicas | {name: replicas})
+
+
+def make_report_key(state: ClusterState) -> str:
+    """Return a key that no earlier log position has."""
+    return f"{state.epoch}.{state.begun_view}.{state.index}"
+
+
+def may_write_record(state: ClusterState) -> bool:
+    """Return False while another partition may be quorate too. Only the winner of a fence race writes in a new epoch."""
+    return not (state.ballot.table.arbiter and state.fence.victims)
+
+
+def store_record(
+    state: ClusterState, name: ServiceName, record: ReplicationRecord, *, overrides: bool = False
+) -> ClusterState:
+    """Write the next revision. With `overrides`, it also outranks the unknown records of absent nodes."""
+    last = get_record(state.store, REPLICATION, name).version
+    offset = max(record.epoch_offset, last.epoch - state.epoch, state.wall_s * 1000 if overrides else 0)
+    record = replace(record, revision=record.revision + 1, epoch_offset=offset)
+    stored = StoredRecord(REPLICATION, name, permanent=json.encode(record).decode())
+    store = put_record(state.store, stored, RecordVersion(state.epoch + offset))
+    replicas = replace(
+        state.replicas[name],
+        record=record,
+        is_verified=True,
+        version=get_record(store, REPLICATION, name).version,
+        store_index=state.index,
+        is_durable=False,
+        key=make_report_key(state),
+    )
+    state = put_replica_set(replace(state, store=store, store_index=state.index), name, replicas)
+    return _mark_unverified_disks(state, name)
+
+
+def load_record(state: ClusterState, name: ServiceName, joiners: Collection[Joiner]) -> ClusterState:
+    """Take the record from the store, into which those of the joiners have been merged."""
+    replicas, stored = state.replicas.get(name, ReplicaSet()), get_record(state.store, REPLICATION, name)
+    if stored.version != replicas.version:
+        record = decode_value(stored, ReplicationRecord)
+        replicas = replace(
+            replicas, record=record, version=None, is_durable=False, key=make_report_key(state)
+        )
+    witnesses = set(replicas.witnesses)
+    if replicas.is_verified:
+        witnesses = {m.nodeid for m in state.members} - {joiner.nodeid for joiner in joiners}
+    witnesses.update(
+        joiner.nodeid
+        for joiner in joiners
+        if decode_value(get_record(joiner.store, REPLICATION, name), ReplicationRecord)
+        and not get_record(joiner.store, UNVERIFIED, f"{name} {joiner.nodeid}").value
+    )
+    is_verified = _is_newest_record(state, replicas, witnesses)
+    replicas = replace(replicas, witnesses=tuple(sorted(witnesses)), is_verified=is_verified)
+    return _mark_unverified_disks(put_replica_set(state, name, replicas), name)
+
+
+def _is_newest_record(state: ClusterState, replicas: ReplicaSet, witnesses: Collection[NodeId]) -> bool:
+    record, table = replicas.record, state.ballot.table
+    if record is None:
+        return False
+    if not table.arbiter:
+        return 2 * sum(votes for n, votes in table.votes if n in witnesses) > sum(dict(table.votes).values())
+    if record.is_sole and record.primary.node in map(state.name_of, witnesses):
+        return True
+    return replicas.is_verified or all(node.nodeid in witnesses for node in state.config.nodes)
+
+
+def _mark_unverified_disks(state: ClusterState, name: ServiceName) -> ClusterState:
+    """Keep a node that has lost its record from vouching, after its next boot, for the one that it receives now."""
+    replicas = state.replicas[name]
+    for member in state.members:
+        is_unverified = (
+            replicas.record and not replicas.is_verified and member.nodeid not in replicas.witnesses
+        )
+        mark = StoredRecord(UNVERIFIED, f"{name} {member.nodeid}", permanent=YES if is_unverified else "")
+        state = write_record_if_changed(state, mark)
+    return state

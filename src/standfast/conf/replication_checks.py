@@ -1,0 +1,52 @@
+"""Checks that the rest of the configuration can support a clone with `replication`."""
+
+from collections.abc import Iterator
+
+from standfast.conf.document import Element
+from standfast.conf.fencing.fence_agent_quirks import agent_name
+from standfast.conf.findings import Finding, error
+from standfast.conf.model import Cluster, Service
+from standfast.conf.service_elements import iter_services_with_clones, service_name
+
+_STORAGE_AGENTS = frozenset(
+    f"fence_{name}"
+    for name in ("scsi", "mpath", "brocade", "cisco_mds", "mcdata", "sanbox2", "vixel", "gnbd")
+)
+
+
+def list_replica_nodes(service: Service, config: Cluster) -> tuple[str, ...]:
+    """Return the nodes that may hold a copy: all, or those of the clone's restricted failover domain."""
+    domain = next((d for d in config.rm.domains if d.name == service.domain and d.restricted), None)
+    return tuple(
+        n.name for n in config.nodes if domain is None or any(m.name == n.name for m in domain.members)
+    )
+
+
+def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:
+    """Yield the findings about all replicated clones."""
+    for service in config.rm.services:
+        if (clone := service.clone) is None or clone.replication is None:
+            continue
+        name, nodes = service.name.partition(":")[2], list_replica_nodes(service, config)
+        spot = next(
+            element.locate_attribute("replication")
+            for one, element in iter_services_with_clones(root.get_section("rm"))
+            if element is not None and service_name(one) == name
+        )
+        if clone.primaries != 1 or clone.copies < len(nodes):
+            yield error(
+                spot, "I460", f"replicated clone {name} needs one primary, and a copy on each of its nodes"
+            )
+        if (count := clone.replication.sync_standbys) >= len(nodes):
+            yield error(
+                spot, "I461", f"replicated clone {name} needs {count + 1} nodes, but has {len(nodes)}"
+            )
+        for node in config.nodes:
+            for method in node.methods if node.name in nodes else ():
+                if method.steps and all(agent_name(step.agent) in _STORAGE_AGENTS for step in method.steps):
+                    yield error(
+                        spot,
+                        "I462",
+                        f'fence method "{method.name}" of {node.name} only cuts off shared storage, '
+                        f"which does not stop the primary of {name}",
+                    )

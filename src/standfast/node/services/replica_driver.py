@@ -1,0 +1,96 @@
+"""Calls `replicate` on this node's copies of replicated clones, and passes their reports to the cluster."""
+
+import asyncio
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from standfast.cluster.participant import Participant, compute_permission
+from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.orders import Assignment, build_assignment, build_order
+from standfast.cluster.replicas.replica_set import ReplicaReported
+from standfast.conf.instances import get_configured_name
+from standfast.ids import ServiceName
+from standfast.node.services.all_services import LocalServiceManager
+from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaState
+
+POLL_S = 2.0
+URGENT_POLL_S = 0.1  # the first interval while the cluster waits for a change; it grows towards POLL_S
+BACKOFF = 1.3
+STANDBY_TIMEOUT_S = (
+    10.0  # how long a running standby may be disconnected before the primary continues without it
+)
+
+
+class ReplicaDriver:
+    """Runs one loop for each replicated clone."""
+
+    def __init__(self, services: LocalServiceManager, get_participant: Callable[[], Participant]) -> None:
+        self._services = services
+        self._get_participant = get_participant
+        self._loop = asyncio.get_running_loop()
+        self._state: object = None
+        self._may_act = False
+        self._assignments: dict[ServiceName, Assignment | None] = {}
+        self._wakeups: dict[ServiceName, asyncio.Event] = {}  # of the loops that are running
+        self._missing_since: dict[ServiceName, dict[tuple[int, str], float]] = {}  # by term and standby
+
+    def get_order(self, instance: ServiceName) -> ReplicaOrder:
+        """Return the order for an action other than `replicate`."""
+        session, name = self._get_participant().session, get_configured_name(instance)
+        if session.state is None or name not in session.state.replicas:
+            return ReplicaOrder(node=session.me.name)
+        view = CloneView(session.state, name)
+        order = build_order(session.state, view, session.me.nodeid)
+        return order or ReplicaOrder(node=session.me.name, nodes=view.nodes)
+
+    def handle_state_change(self) -> None:
+        """Start or wake the loops whose assignments have changed."""
+        node = self._get_participant()
+        state, before = node.session.state, self._assignments
+        if not before and (state is None or not state.replicas):
+            return
+        may_act = not node.ended and compute_permission(node).may_act
+        if state is self._state and may_act == self._may_act:
+            return
+        self._state, self._may_act, self._assignments = state, may_act, {}
+        if state is not None and may_act:
+            self._assignments = {
+                n: build_assignment(state, n, node.session.me.nodeid) for n in state.replicas
+            }
+        for name in sorted(before.keys() | self._assignments.keys()):
+            if name in self._wakeups:
+                if before.get(name) != self._assignments.get(name):
+                    self._wakeups[name].set()
+            elif self._assignments.get(name) is not None:
+                self._wakeups[name] = asyncio.Event()
+                self._services.tasks.create_task(self._follow_assignments(name))
+
+    async def _follow_assignments(self, name: ServiceName) -> None:
+        wakeup, pause_s = self._wakeups[name], URGENT_POLL_S
+        while (assignment := self._assignments.get(name)) is not None:
+            wakeup.clear()
+            runner = self._services.get_copy_runner(name)
+            if (report := await runner.replicate(assignment.order, wakeup.is_set)) is not None:
+                self._submit_report(name, assignment, report)
+            if not wakeup.is_set():
+                timer = self._loop.call_later(pause_s if assignment.is_urgent else POLL_S, wakeup.set)
+                await wakeup.wait()
+                timer.cancel()
+            is_same = assignment == self._assignments.get(name)
+            pause_s = min(pause_s * BACKOFF, POLL_S) if is_same else URGENT_POLL_S
+        del self._wakeups[name]
+
+    def _submit_report(self, name: ServiceName, assignment: Assignment, report: ReplicaReport) -> None:
+        order, now_s = assignment.order, self._loop.time()
+        fact = ReplicaReported(service=name, key=assignment.key, report=report)
+        before = self._missing_since.pop(name, {})
+        if report.state is ReplicaState.PRIMARY:
+            linked = {order.node, *(link.node for link in report.links)}
+            keys = [(order.term, node) for node in order.nodes if node not in linked]
+            since = self._missing_since[name] = {key: before.get(key, now_s) for key in keys}
+            fact = replace(
+                fact, lost=tuple(n for (_, n), at_s in since.items() if now_s - at_s >= STANDBY_TIMEOUT_S)
+            )
+        if fact != self._get_participant().replica_reports.get(name):
+            self._services.dispatch(fact)

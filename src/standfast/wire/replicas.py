@@ -1,0 +1,55 @@
+"""The calls and answers of `standfast replica`."""
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+from standfast.wire.replica_agent import ReplicaReport
+
+
+class ReplicaAction(StrEnum):
+    """An operator's action that can discard data."""
+
+    FORCE = "force"
+    RESEED = "reseed"
+
+
+class ChangeReplica(Struct, frozen=True, tag="change-replica", kw_only=True):
+    """Force the promotion of a copy, or replace its data. It is refused unless the copy still has `data_id`."""
+
+    action: ReplicaAction
+    service: str
+    node: str
+    data_id: str
+
+
+class FailoverRisk(StrEnum):
+    """What the loss of the primary's node would mean now."""
+
+    SAFE = "safe"  # no acknowledged write is lost
+    LOSSY = "lossy"
+    UNAVAILABLE = "unavailable"  # the cluster would wait, or is waiting
+
+
+class CopyStatus(Struct, frozen=True, kw_only=True):
+    """One copy. It has no report while it is not running."""
+
+    node: str
+    is_primary: bool = False
+    is_synchronous: bool = False
+    is_eligible: bool = False  # for a switchover, or in the current election
+    lag: int | None = None  # bytes, as the primary sees it
+    report: ReplicaReport | None = None
+
+
+class ReplicaStatus(Struct, frozen=True, kw_only=True):
+    """One replicated clone. `text` explains `failover`."""
+
+    service: str
+    policy: str
+    identity: str
+    term: int
+    primary: str | None
+    failover: FailoverRisk
+    text: str
+    copies: tuple[CopyStatus, ...]
