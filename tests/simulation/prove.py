@@ -86,7 +86,9 @@ def _try(
                 first=seeds.start,
                 count=len(seeds),
                 scenes=breakage.scenes,
-                at_random=at_random or breakage.kind in (ScenarioFamily.STRUCTURE, ScenarioFamily.CLONES),
+                at_random=at_random
+                or breakage.kind
+                in (ScenarioFamily.STRUCTURE, ScenarioFamily.CLONES, ScenarioFamily.REPLICATION),
                 rule=breakage.rule,
                 kind=breakage.kind,
                 shorten_s=0 if parts else shorten_s,

@@ -32,7 +32,9 @@ def test_core_passes_the_schedule_and_its_ledger_tells_each_interruption(breakag
     assert run_world(world).violations == ()
     if world.scenario.maintenance:  # outages go undetected there by design
         return
-    if world.scenario.structural:  # the rule knows no interruptions of single resources
+    if (
+        world.scenario.structural or world.scenario.replication
+    ):  # the rule knows no interruptions of single resources
         return
     assert (
         check_outages_reported(world.chronicle, world.ledgers.merged_log(), world.time.now_ms).because == ""

@@ -134,3 +134,10 @@ def test_maintenance_seeds_break_no_rule() -> None:
 
     assert [(result.seed, result.violations) for result in results if result.violations] == []
     assert sum(result.counts.get("moves: by hand", 0) for result in results) > 0
+
+
+def test_replication_seeds_break_no_rule() -> None:
+    results = [run_seed(seed, ScenarioFamily.REPLICATION) for seed in range(1, 9)]
+
+    assert [(result.seed, result.violations) for result in results if result.violations] == []
+    assert sum(result.counts.get("moves: taken over", 0) for result in results) > 30

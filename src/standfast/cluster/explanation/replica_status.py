@@ -18,7 +18,7 @@ def list_replica_statuses(state: ClusterState) -> tuple[ReplicaStatus, ...]:
 
 def list_replica_warnings(state: ClusterState) -> list[str]:
     """Return a warning for each primary that no standby could replace."""
-    clones = list_replica_statuses(state) if state.maintenance is None else ()
+    clones = list_replica_statuses(state) if state.replicas and state.maintenance is None else ()
     return [f"{c.service}: {c.text}" for c in clones if c.primary and c.failover is FailoverRisk.UNAVAILABLE]
 
 
