@@ -229,9 +229,7 @@ class ReasonCode(Enum):
     # Membership and votes
     NEW_VIEW = "view {number}"
     OLDEST_PROTOCOL = "the oldest node speaks protocol version {version}"
-    JOIN_WHILE_HALTING = (
-        "the cluster is being stopped for another configuration; start it when all nodes have left"
-    )
+    JOIN_WHILE_HALTING = "the cluster is being stopped; start it when all nodes have left"
     NODE_NOT_CONFIGURED = 'node "{name}" with id {number} is not in cluster.conf version {version}'
     NODE_NAME_DIFFERS = 'node id {number} is "{node}" in cluster.conf, not "{name}"'
     PROTOCOL_MISMATCH = "it speaks protocol versions {low} to {high}, the cluster speaks version {version}"
@@ -276,7 +274,7 @@ class ReasonCode(Enum):
     ALL_ANSWERED = "every member has answered"
     DISTRIBUTION_TIMED_OUT = "the timeout has expired"
     HALT_REQUESTED = "an operator requested a full stop for version {version}"
-    HALTING = "the cluster is being stopped for another configuration"
+    HALTING = "the cluster is being stopped"
     FENCING_PENDING = "{node} has not been fenced yet; wait until it is"
     SERVICE_FROZEN = "{service} is frozen; unfreeze it first with: clusvcadm -U {service}"
 

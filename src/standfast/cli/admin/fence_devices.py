@@ -66,14 +66,7 @@ def _set_device(args: Invocation, *_: object) -> int:
     spec = _parse_device(args)
     if not spec.nodes and (spec.method or not spec.settings):
         raise UsageError("--method needs --node" if spec.method else "give a setting or --node")
-
-    def edit(conf: Document) -> Document:
-        agent = spec.settings.get("agent") or fence_edits.require_fence_device(conf, spec.name).element.get(
-            "agent"
-        )
-        return fence_edits.set_fence_device(conf, _add_agent_details(args, spec, agent or ""))
-
-    return run_edit(args, edit)
+    return run_edit(args, lambda conf: update_fence_device(args, conf, spec))
 
 
 @Command(
@@ -101,6 +94,13 @@ def _list_devices(args: Invocation, *_: object) -> int:
                 )
         data.append({"name": name, "agent": agent, "settings": settings, "nodes": steps})
     return print_listing(args, data, rows)
+
+
+def update_fence_device(args: Invocation, conf: Document, spec: FenceDeviceSpec) -> Document:
+    """Change an existing device or attach nodes to it, with unfencing if its agent needs that."""
+    device = fence_edits.require_fence_device(conf, spec.name).element
+    agent = spec.settings.get("agent") or device.get("agent") or ""
+    return fence_edits.set_fence_device(conf, _add_agent_details(args, spec, agent))
 
 
 def resolve_fence_agent(args: Invocation, spec: FenceDeviceSpec, agent: str) -> FenceDeviceSpec:

@@ -18,15 +18,15 @@ from standfast.cli.cluster.maintenance import (
     print_progress,
     probe_services,
 )
+from standfast.cli.cluster.provisioning import load_cluster
 from standfast.cli.cluster.remote import NodeAccess
 from standfast.cli.config.conf_file import read_file
 from standfast.cli.config.plan import describe_refusal
 from standfast.command_line.declaration import Invocation
-from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.stack_restart import describe_stack_dependency
-from standfast.errors import ConfError, RefusedError, StandfastError, UnreachableError
+from standfast.errors import RefusedError, StandfastError, UnreachableError
 from standfast.wire import node_steps
 from standfast.wire.config import ReconfigureInMaintenance, UpdateRejected
 from standfast.wire.control import Acknowledged, Status
@@ -64,7 +64,7 @@ def apply_with_stack_restart(args: Invocation, access: NodeAccess, document: str
 
     A new node must have its files and be stopped. A removed node must have left. `purpose` reads like "adding node3".
     """
-    cluster, status = load_cluster(document.encode()), fetch_status(args)
+    cluster, status = load_cluster("cluster.conf", document.encode()), fetch_status(args)
     check_stack_restart(status, cluster)
     access.connect(node.name for node in cluster.nodes)
     with hold_maintenance(args, purpose):
@@ -135,15 +135,7 @@ def distribute_key(access: NodeAccess, nodes: Sequence[str], key: bytes) -> None
 def list_configured_nodes(args: Invocation) -> list[str]:
     """Return the node names in the local cluster.conf. Raises ConfError."""
     path = paths_under(args.environ.get(PREFIX_VARIABLE, "")).cluster_conf
-    return [node.name for node in load_cluster(read_file(path, BYTES_MAX)).nodes]
-
-
-def load_cluster(data: bytes) -> Cluster:
-    """Parse and validate a cluster.conf. Raises ConfError."""
-    loaded = load("cluster.conf", data)
-    if loaded.cluster is None:
-        raise ConfError("\n".join(loaded.lines), code="conf-invalid")
-    return loaded.cluster
+    return [node.name for node in load_cluster(path, read_file(path, BYTES_MAX)).nodes]
 
 
 def await_status(args: Invocation, describe_problem: Callable[[Status], str], timeout_s: float) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Collection
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.cli.admin.arguments import parse_settings
 from standfast.cli.admin.change import (
     FILE_OPTION,
     Edit,
@@ -13,6 +14,7 @@ from standfast.cli.admin.change import (
     read_config,
     render_redacted_diff,
 )
+from standfast.cli.admin.fence_devices import update_fence_device
 from standfast.cli.client import extract_status, make_daemon_client
 from standfast.cli.cluster import preflight, provisioning
 from standfast.cli.cluster.live_change import (
@@ -27,6 +29,7 @@ from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
 from standfast.conf.edit.ccs_tool_edits import make_edit_error
+from standfast.conf.edit.fence_edits import FenceDeviceSpec
 from standfast.conf.edit.node_edits import append_node, delete_node, find_node
 from standfast.conf.parse import parse
 from standfast.conf.spelling import did_you_mean
@@ -65,6 +68,7 @@ def add_node(args: Invocation) -> int:
     """Add a node, or complete an earlier addition."""
     if args.parameters and not args.fence:
         raise UsageError("add one node at a time; fence parameters require --fence")
+    settings = parse_settings(args, args.parameters)
 
     def edit(document: Document) -> str:
         if find_node(document, args.node) is not None:
@@ -77,9 +81,11 @@ def add_node(args: Invocation) -> int:
             raise make_edit_error(
                 f"the cluster has {links} additional link(s); give one --link ADDRESS for each"
             )
-        return append_node(
-            document, args.node, links=args.link or (), fence=args.fence, fence_parameters=args.parameters
-        )
+        text = append_node(document, args.node, links=args.link or ())
+        if not args.fence:
+            return text
+        spec = FenceDeviceSpec(name=args.fence, settings={}, nodes={args.node: settings})
+        return update_fence_device(args, parse(_FILE, text.encode()), spec).text
 
     if args.conf_file is not None:
         return change_config(args, edit)

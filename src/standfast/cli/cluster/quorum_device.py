@@ -12,6 +12,7 @@ from standfast.cli.admin.change import (
 )
 from standfast.cli.cluster import live_change
 from standfast.cli.cluster.maintenance import fetch_status, print_progress
+from standfast.cli.cluster.provisioning import load_cluster
 from standfast.cli.cluster.quorum_certificates import issue_certificate, start_quorum_server
 from standfast.cli.cluster.remote import ACCESS_OPTIONS, NodeAccess, parse_node_name
 from standfast.command_line.declaration import Argument, Command, Invocation, Option
@@ -69,7 +70,7 @@ def _change_device(args: Invocation, edit: Edit) -> int:
     with NodeAccess(args) as access:
         is_resumed = live_change.finish_interrupted_change(args, access)
         text, result = prepare_change(args, read_config(args, for_edit=True), edit, ())
-        cluster = live_change.load_cluster(text.encode())
+        cluster = load_cluster("cluster.conf", text.encode())
         nodes, device = [node.name for node in cluster.nodes], cluster.messaging.device
         if result.changed:
             live_change.check_stack_restart(fetch_status(args), cluster)

@@ -146,6 +146,8 @@ def _plan_transition(
 ) -> ServicePlan:
     """Return the plan for a service that is started, stopped, moved or released."""
     before = None if record is None or record.state is not ServiceState.STARTED else record.owner
+    if planned[0].service in forecast.in_transition and planned[0].action is not Action.START:
+        before = planned[0].nodeid  # where it runs once its start or recovery has finished
     last = forecast.after.service(planned[0].service)
     after = None if last is None or last.state is not ServiceState.STARTED else last.owner
     actions = {action.action for action in planned}

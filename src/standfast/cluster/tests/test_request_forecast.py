@@ -97,6 +97,11 @@ def test_service_that_is_on_its_way_makes_a_plan_uncertain() -> None:
     )
 
 
+def test_deleting_a_service_in_transition_is_an_interruption() -> None:
+    state = known_after("service web", "agents by hand", "begin")
+    assert short(planned(state, "drop=web")) == [("web", "stop", "node1", "")]
+
+
 def test_daemon_that_is_away_keeps_a_configuration_from_being_taken() -> None:
     plan = planned(known_after("service web", "begin", "daemon 3 dies"), "add=new")
     assert (plan.services, plan.refusals) == ((), ("a member is not responding; see: clustat",))

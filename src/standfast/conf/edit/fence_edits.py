@@ -95,7 +95,7 @@ def _attach_node(
         )
         values = {"name": spec.name, **settings}
         document, _ = named.append_element(document, method, ("device",), values)
-        if spec.needs_unfencing:
+        if spec.needs_unfencing or _is_used_for_unfencing(document, spec.name):
             document, _ = named.append_element(
                 document, node.place, ("unfence", "device"), {**values, "action": "on"}
             )
@@ -113,6 +113,11 @@ def _attach_node(
             )
         document = named.update_element(document, step.place, values)
     return document
+
+
+def _is_used_for_unfencing(document: Document, name: str) -> bool:
+    steps = document.root.find_all("clusternodes", "clusternode", "unfence", "device")
+    return any(step.get("name") == name for step in steps)
 
 
 def _match_spelling(element: Element, settings: Settings, spec: FenceDeviceSpec) -> dict[str, str]:

@@ -8,7 +8,6 @@ from standfast.conf.edit.amend import set_config_version
 from standfast.conf.edit.ccs_tool_edits import AddNodeOptions, Draft, find_named_child, make_edit_error
 from standfast.conf.nodes import read_node_votes
 from standfast.conf.parse import parse
-from standfast.conf.spelling import did_you_mean
 from standfast.conf.values import read_integer
 
 _FILE = "cluster.conf"
@@ -27,23 +26,10 @@ def find_node(document: Document, name: str) -> Element | None:
     return find_named_child(document.root.get_section("clusternodes"), "clusternode", name)
 
 
-def append_node(
-    document: Document,
-    name: str,
-    *,
-    links: Sequence[str] = (),
-    fence: str | None = None,
-    fence_parameters: Sequence[str] = (),
-) -> str:
+def append_node(document: Document, name: str, *, links: Sequence[str] = ()) -> str:
     """Return the next version with a new node, whose ID is one above the highest. `links` are its other addresses."""
-    devices = [one.get("name") or "" for one in document.root.find_all("fencedevices", "fencedevice")]
-    if fence is not None and fence not in devices:
-        hint = did_you_mean(fence, devices) or "; list them with: standfast fence device list"
-        raise make_edit_error(f'there is no fence device "{fence}"{hint}')
     ids = [read_integer(one.get("nodeid") or "") or 0 for one in _list_nodes(document)]
-    options = AddNodeOptions(
-        name=name, nodeid=max(ids, default=0) + 1, fence=fence, arguments=fence_parameters
-    )
+    options = AddNodeOptions(name=name, nodeid=max(ids, default=0) + 1)
     text = ccs_tool_edits.add_node(Draft(_FILE, document), options)
     for link in links:
         draft, altname = _parse_draft(text), Element(name="altname", attributes=(("name", link),))

@@ -157,3 +157,16 @@ def test_same_name_with_another_key_is_another_cluster() -> None:
     facts = {"a": FACTS, "b": replace(FACTS, has_conf=True, cluster="shop", key_digest="1")}
     assert not list(list_foreign_nodes(facts, "shop", "1"))
     assert "with a different key" in next(list_foreign_nodes(facts, "shop", "2"))
+
+
+def test_added_node_is_unfenced_like_the_others(tmp_path: Path) -> None:
+    path = tmp_path / "new.conf"
+    step = '<device name="san" port="1"/>'
+    path.write_text(
+        '<cluster name="shop" config_version="1"><clusternodes><clusternode name="a" nodeid="1">'
+        f'<fence><method name="san">{step}</method></fence><unfence>{step}</unfence></clusternode></clusternodes>'
+        '<fencedevices><fencedevice name="san" agent="fence_switch"/></fencedevices></cluster>'
+    )
+    status, _, error = run(tmp_path, f"node add b --fence san port=2 -f {path}")
+    assert status == 0, error
+    assert '<device name="san" port="2" action="on"/>' in path.read_text().split("<unfence>")[2]
