@@ -1,6 +1,7 @@
 """Plans and executes the steps of a cluster test through the local daemon."""
 
 import time
+from collections import Counter
 from collections.abc import Callable, Collection
 from contextlib import suppress
 
@@ -117,20 +118,23 @@ class StepRunner:
                     self._wait_for_rejoin(step.node)
         wait_until_settled(self._args, is_quiet=True)
         errors: dict[tuple[str, str], str] = {}
+        moves: Counter[tuple[str, str]] = Counter()  # a dependent may move again when its dependency does
         wanted = [(service, node) for service, nodes in record.placement.items() for node in nodes]
 
         def list_misplaced() -> list[tuple[str, str]]:
             placement = _collect_placement(self.cluster.fetch_status())
             return [(service, node) for service, node in wanted if node not in placement.get(service, ())]
 
-        while remaining := [one for one in list_misplaced() if one not in errors]:
+        while remaining := [
+            one for one in list_misplaced() if one not in errors and moves[one] < len(wanted)
+        ]:
             # A service may have to wait for the one that it follows, or for one that occupies its node.
             service, node = next(
                 (one for one in remaining if not self._find_move_obstacle(*one, record.placement[one[0]])),
                 remaining[0],
             )
             self._report(f"  moving {service} back to {node}")
-            errors[service, node] = "it did not stay there"
+            moves[service, node] += 1
             try:
                 self._move_service(service, node, record.placement[service])
             except StandfastError as error:
@@ -138,7 +142,10 @@ class StepRunner:
             wait_until_settled(self._args, is_quiet=True)
         if failed := list_misplaced():
             raise _make_failure(
-                "; ".join(f"{s} is not back on {n}: {errors.get((s, n), 'it moved')}" for s, n in failed)
+                "; ".join(
+                    f"{s} is not back on {n}: {errors.get((s, n), 'it did not stay there')}"
+                    for s, n in failed
+                )
             )
 
     def _runs_on(self, service: str, node: str) -> bool:
