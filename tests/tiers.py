@@ -74,8 +74,10 @@ REPRESENTATIVE = (
 """The sample of SLOW that belongs to the default tier."""
 
 LONGEST = (
+    "test_everyday_tasks",
     "test_up_and_down",
     "test_cluster_commands",
+    "test_ansible",
     "test_emulated_machines",
     "test_booted_nodes",
     "test_adopted_servers",

@@ -1,26 +1,23 @@
-"""standfast cluster and standfast node on booted machines with the package, sshd and sudo.
+"""Refusals, rollbacks and repeated runs of standfast cluster and standfast node, on booted machines with sshd and sudo.
 
-One test follows a cluster through its life, because installing the machines takes as long as most stages.
+test_everyday_tasks.py covers their ordinary use with the package.
 """
 
 import os
 import pty
-import re
 import signal
 import subprocess
 from pathlib import Path
 
 import pytest
 from tests.corosync.administered import (
-    AS_ADMIN,
     COMMAND_S_MAX,
-    administered_machines,
-    build_package,
-    install_machine,
+    boot_with_ssh,
+    get_ssh_key,
     run_json,
     run_refused,
 )
-from tests.corosync.booted import CONF, HOSTS, BootedMachine, eventually
+from tests.corosync.booted import CONF, HOSTS, BootedMachine, eventually, some_machines
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
@@ -40,15 +37,16 @@ FIREWALL = "table inet test { chain input { type filter hook input priority 0; u
 
 
 def test_cluster_life_cycle(tmp_path: Path) -> None:
-    package = build_package(tmp_path)
-    with administered_machines(package, 4) as (*machines, vapp4):
+    with some_machines(4) as (*machines, vapp4):
+        for machine in (*machines, vapp4):
+            machine.install_free()
+            boot_with_ssh(machine, get_ssh_key(tmp_path / "key"))
         check_preflight(*machines)
         check_rollback(*machines)
         check_setup(*machines)
         check_full_stop(*machines)
         check_restore(*machines)
-        check_fourth_node(machines[0], vapp4, package)
-        check_removal_and_addition(*machines)
+        check_fourth_node(machines[0], vapp4)
 
 
 def assert_unconfigured(*machines: BootedMachine) -> None:
@@ -156,6 +154,7 @@ def check_setup(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine
         for name in ("db", "app"):
             machine.write(f"/etc/cluster/{name}", SCRIPT, 0o755)
     assert "standfast node remove" in run_refused(vapp1, "cluster setup shop vapp1 vapp2")
+    run_json(vapp1, "config set token=10000")
     run_json(vapp1, "fence device add person fence_manual")
     run_json(vapp1, "service create db --resource script name=db file=/etc/cluster/db")
     run_json(
@@ -190,41 +189,18 @@ def check_restore(vapp1: BootedMachine, *others: BootedMachine) -> None:
     change_once(vapp1, "cluster start --wait")
     assert take_actions(vapp1, *others) == ["start db", "start app"]
     conf = vapp1.must("cat", CONF_PATH)
-    assert ("max_restarts" in conf, 'config_version="6"' in conf) == (False, True)
+    assert ("max_restarts" in conf, 'config_version="7"' in conf) == (False, True)
     assert not run_json(vapp1, "node standby vapp2 --dry-run")["changed"]
     change_once(vapp1, "node unstandby vapp2 --yes")
 
 
-def check_removal_and_addition(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine) -> None:
-    run_json(vapp1, "node standby vapp3 --yes")
-    run_json(vapp1, "wait")
-    take_actions(vapp1, vapp2, vapp3)
-    change_once(vapp1, "node remove vapp3")
-    assert_unconfigured(vapp3)
-    assert re.search(r"Flags:.*2node", vapp2.must("cman_tool", "status"))
-    change_once(vapp1, "node add vapp3 --fence person")
-    assert run_json(vapp3, "wait")["healthy"]
-    assert take_actions(vapp1, vapp2, vapp3) == []
-
-
-def check_fourth_node(vapp1: BootedMachine, vapp4: BootedMachine, package: Path) -> None:
+def check_fourth_node(vapp1: BootedMachine, vapp4: BootedMachine) -> None:
     vapp4.must("systemctl", "mask", "--now", "corosync")
     assert 'vapp4: "standfast up" failed' in run_refused(vapp1, "node add vapp4 --fence person")
     assert "vapp4" not in vapp1.must("cat", CONF_PATH)
     assert_unconfigured(vapp4)
     vapp4.must("systemctl", "unmask", "corosync")
     change_once(vapp1, "node add vapp4 --fence person")
-
-    vapp4.erase_disk()
-    install_machine(vapp4, package)
-    vapp1.must("ip", "neighbour", "flush", "all")  # the new machine has another MAC address
-    eventually(
-        "vapp4 awaits fencing", lambda: "fence_ack_manual vapp4" in vapp1.run("standfast", "status").stdout
-    )
-    assert "it has not been fenced" in run_refused(vapp1, "node replace vapp4")
-    assert_unconfigured(vapp4)
-    vapp1.must(*AS_ADMIN, "sh", "-c", "echo absolutely | sudo fence_ack_manual vapp4")
-    change_once(vapp1, "node replace vapp4")
     vapp1.must("standfast", "move", "app", "vapp4")
     assert take_actions(vapp4) == ["start app"]
 

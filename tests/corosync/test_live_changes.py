@@ -85,10 +85,3 @@ def test_live_changes_interrupt_no_service(tmp_path):
         assert "client certificate verified" in third.must("corosync-qnetd-tool", "-lv")
         assert not run_json(first, "quorum device add vapp3")["changed"]
         assert_uninterrupted("adding a quorum device, after a failure")
-
-        for command, votes in (("quorum device remove", 2), ("node add vapp3", 3), ("node remove vapp3", 2)):
-            run_json(first, f"{command} --yes")
-            quorum = second.must("corosync-quorumtool", "-s")
-            assert f"Total votes:      {votes}" in quorum
-            assert ("2Node" in quorum) == (votes == 2)
-            assert_uninterrupted(command)
