@@ -41,7 +41,8 @@ name=$(basename "$0")
 case $1 in
 start) touch /run/$name.up ;;
 stop) rm /run/$name.up 2>/dev/null || exit 0 ;;
-*) echo >>/run/$name.checks; exec test -e /run/$name.up ;;
+status) echo >>/run/$name.checks; exec test -e /run/$name.up ;;
+*) exit 0 ;;
 esac
 echo "$(date +%s%N) $1 $name" >>/run/actions
 """

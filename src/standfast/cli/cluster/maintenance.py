@@ -104,7 +104,7 @@ def print_progress(args: Invocation, text: str) -> None:
 
 def enter_maintenance(args: Invocation, purpose: str = "") -> None:
     """Turn maintenance mode on, and wait until all members have confirmed it. Raises StandfastError."""
-    answer = _send_request(args, ChangeMaintenance(action=MaintenanceAction.ON, purpose=purpose))
+    answer = send_request(args, ChangeMaintenance(action=MaintenanceAction.ON, purpose=purpose))
     if isinstance(answer, Acknowledged) and answer.text:
         raise StandfastError(
             f"{answer.text}; fix this and repeat the command before stopping any node", code="request-failed"
@@ -115,7 +115,7 @@ def probe_services(args: Invocation) -> MaintenancePlan:
     """Probe all nodes, and print the plan. Its ID is "" outside maintenance mode. Raises StandfastError."""
     if fetch_status(args).maintenance is not None:
         print_progress(args, "Probing all services on all nodes")
-    plan = _send_request(args, ChangeMaintenance(action=MaintenanceAction.PROBE))
+    plan = send_request(args, ChangeMaintenance(action=MaintenanceAction.PROBE))
     if not isinstance(plan, MaintenancePlan):
         raise StandfastError(describe_unexpected_response(plan), code="request-failed")
     if plan.id:
@@ -136,13 +136,13 @@ def leave_maintenance(args: Invocation, plan: MaintenancePlan, *, force: bool, m
         obstacle = "the plan was not confirmed; accept it with: standfast maintenance off --yes"
     if obstacle:
         raise StandfastError(f"maintenance mode is still on: {obstacle}", code="in-maintenance")
-    answer = _send_request(args, ChangeMaintenance(action=MaintenanceAction.OFF, plan=plan.id, force=force))
+    answer = send_request(args, ChangeMaintenance(action=MaintenanceAction.OFF, plan=plan.id, force=force))
     if isinstance(answer, Acknowledged) and answer.text:
         args.print_error(f"warning: {answer.text}")
     print_progress(args, "Maintenance mode is off")
 
 
-def _send_request(args: Invocation, call: ChangeMaintenance) -> Answer:
+def send_request(args: Invocation, call: ChangeMaintenance) -> Answer:
     """Send a request, and repeat it while the cluster is busy. Raises StandfastError."""
     ask, deadline, shown = make_daemon_client(args.environ), time.monotonic() + BUSY_S_MAX, ""
     while isinstance(answer := ask(call, timeout_s=PROBE_S_MAX), Failure):
