@@ -13,6 +13,7 @@ SSH = """#!/bin/sh
 while [ "$1" != -- ]; do shift; done
 STANDFAST_PREFIX="$(dirname "$STANDFAST_PREFIX")/$2" exec sh -c "%s ${3#* sh standfast}"
 """
+HOLD_START = 'while [ "$1" = start ] && [ -e "$place.hold" ]; do sleep 0.1; done'
 REPORT = "cluster-test.html"
 
 
@@ -22,7 +23,7 @@ def cluster(tmp_path, monkeypatch):
     (tmp_path / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     with town() as made:
-        made.start(made.conf(made.service("web", FAIL_ON_REQUEST), join_s=120))
+        made.start(made.conf(made.service("web", f"{FAIL_ON_REQUEST}\n{HOLD_START}"), join_s=120))
         eventually(lambda: not made.owner("web").service("web").under_way)
         yield made
 
@@ -44,6 +45,7 @@ def test_every_node_is_fenced_including_the_one_that_started_the_test(cluster):
             else lambda: node.daemon is None and other.runs("web"),
             within_s=240,
         )
+        assert f"a cluster test is running on {survivor.name}" in run(survivor, "rollout -- true", 1)
         victim.boot_id += "-next"
         victim.power_on()
         victim.start()
@@ -58,6 +60,8 @@ def test_every_node_is_fenced_including_the_one_that_started_the_test(cluster):
     assert failover["target"] == failover["forecast"]["target"] == other.name
     assert failover["outage_ms"] > 0
     assert (node.runs("web"), other.runs("web")) == (True, False)
+    assert run(other, "cluster test --result").endswith("back on its original node\n")
+    assert not node.status().attributes
     assert ": passed</h1>" in (node.state_dir / REPORT).read_text()
 
 
@@ -75,14 +79,24 @@ def test_failure_or_interrupt_ends_the_test_and_restores_the_placement(cluster):
 
     hold = other.root / "service-web.hold"
     hold.touch()
-    cluster.script("web", 'while [ "$1" = start ] && [ -e "$place.hold" ]; do sleep 0.1; done')
+    (other.root / "service-web.fail-start").unlink()
     command = start_test(node)
     eventually(lambda: node.service("web").owner == other.name)
+    assert f"a cluster test is running on {node.name}" in run(other, "cluster test --yes", 1)
     command.send_signal(signal.SIGINT)
     hold.unlink()
     assert command.wait() == 130
     assert (node.runs("web"), other.runs("web"), node.has_seen_a_fencing()) == (True, False, False)
     assert "the test was interrupted" in (node.state_dir / REPORT).read_text()
+    assert not node.status().attributes
+
+    hold.touch()
+    command = start_test(node)
+    eventually(lambda: other.status().attributes)
+    command.kill()
+    command.wait()
+    run(other, run(other, "cluster test --dry-run", 1).partition("killed, run: standfast ")[2])
+    assert not other.status().attributes
 
 
 def test_interrupt_waits_for_a_fenced_node_to_get_its_services_back(cluster):

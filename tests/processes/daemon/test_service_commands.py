@@ -66,6 +66,18 @@ def test_ban_survives_a_cold_start_and_expires(cluster):
     assert [run(node, "service clear web --json")["changed"] for _ in range(2)] == [True, False]
 
 
+def test_restart_replaces_the_process_on_the_same_node(cluster):
+    node = cluster.owner("web")
+    other = cluster.other(node)
+    eventually(lambda: not node.service("web").under_way and node.runs("web"))
+    pid = node.pid_of("web")
+    assert f"is running on {node.name}" in run(other, "service restart web --wait")
+    assert node.runs("web")
+    assert node.pid_of("web") != pid
+    assert "start" not in other.calls("web")
+    assert node.service("web").restarts == 0
+
+
 def test_cleanup_resets_failures_but_never_skips_a_failed_stop(cluster):
     node = cluster.owner("web")
     for count in (1, 2):

@@ -3,7 +3,7 @@
 import fcntl
 import signal
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 from msgspec import json
@@ -18,10 +18,13 @@ from standfast.cli.fencing.standfast_fence import REJOIN_S_MAX, FenceRefusedErro
 from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.ledger.query_context import make_query_context
 from standfast.cli.ledger.report import build_report_document
+from standfast.cli.rollout.obstacles import TEST_ATTRIBUTE
+from standfast.cli.services.attribute import write_attribute
 from standfast.cli.services.clustat import fetch_raw_status
 from standfast.cli.services.wait import TIMEOUT
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.errors import StandfastError
+from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.paths import paths_under
 
 PROGRAM = "standfast cluster test"
@@ -59,7 +62,9 @@ def _test_cluster(args: Invocation) -> int:
     if args.peer:
         _AcceptanceTest(Operation(args), result).serve_peer()
         return 0
-    return run_operation(args, lambda operation: _AcceptanceTest(operation, result).run(), result)
+    return run_operation(
+        args, lambda operation: _AcceptanceTest(operation, result).run(), result, is_query=args.result
+    )
 
 
 class _AcceptanceTest:
@@ -74,7 +79,8 @@ class _AcceptanceTest:
 
     def run(self) -> str:
         """Run a test, or fetch the last one's result, and return a summary. Raises StandfastError unless it passed."""
-        with self._lock(waits=self._args.result):
+        is_query = self._args.result or self._args.dry_run
+        with self._lock(waits=self._args.result), nullcontext() if is_query else self._announce_test():
             if self._args.result:
                 record = self._fetch_result()
             else:
@@ -104,7 +110,8 @@ class _AcceptanceTest:
             if self._args.peer == "resume":
                 record = parse_record(self._args.stdin.read(BYTES_MAX) if self._args.stdin else "")
                 self._save(record)
-                self._run_steps(record, leaves_last=False)
+                with self._announce_test():
+                    self._run_steps(record, leaves_last=False)
                 self._write_report(record)
             text = self._path.read_text(errors="replace")
         self._args.print_line(text)
@@ -123,6 +130,22 @@ class _AcceptanceTest:
         except OSError as error:
             text = f"{error.filename or 'cannot write'}: {error.strerror}; check the path, and run as root on a node"
             raise StandfastError(text, code="step-failed") from error
+
+    @contextmanager
+    def _announce_test(self) -> Iterator[None]:
+        """Set the attribute that blocks rollouts and other nodes' tests. It disappears if this node is fenced.
+
+        A test sets it before it checks for others, so at most one of two simultaneous tests proceeds.
+        """
+        node = next(one.name for one in self._runner.cluster.fetch_status().nodes if one.local)
+        try:
+            write_attribute(self._args, NodeAttribute(node, TEST_ATTRIBUTE, "running", AttributeKind.PRIVATE))
+            yield
+        finally:
+            try:
+                write_attribute(self._args, NodeAttribute(node, TEST_ATTRIBUTE, None, AttributeKind.PRIVATE))
+            except StandfastError as error:
+                self._operation.report(f"Cannot delete the attribute {TEST_ATTRIBUTE}: {error}")
 
     def _connect_peer(self, record: RunRecord) -> str:
         """Return the node that will fence this one, or "" if this one is excluded."""

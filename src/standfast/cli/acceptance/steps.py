@@ -53,6 +53,7 @@ class StepRunner:
             self.cluster.send_rollout_request().rollout,
         )
         problems = (
+            obstacles.describe_running_test(status, except_on=next(n.name for n in status.nodes if n.local)),
             *health.problems,
             *health.pending,
             *(f"{one.name} is frozen; unfreeze it" for one in status.services or () if one.frozen),

@@ -86,7 +86,11 @@ class Operation:
 
 
 def run_operation(
-    args: Invocation, work: Callable[[Operation], str], result: OperationResult | None = None
+    args: Invocation,
+    work: Callable[[Operation], str],
+    result: OperationResult | None = None,
+    *,
+    is_query: bool = False,
 ) -> int:
     """Run `work`, which returns a summary. Print the result and return the exit status."""
     operation, status = Operation(args), 0
@@ -96,7 +100,7 @@ def run_operation(
     try:
         with operation.access:
             summary = work(operation)
-        if not result.changed:
+        if not result.changed and not is_query:
             summary = f"{summary}\nNothing was changed"
         operation.report("Dry run: nothing was changed" if args.dry_run and result.changed else summary)
     except (StandfastError, KeyboardInterrupt) as error:

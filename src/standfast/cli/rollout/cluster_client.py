@@ -62,7 +62,10 @@ class ClusterClient:
 
     def find_drain_obstacle(self, name: str, order: RolloutOrder) -> str:
         """Return why this node cannot be taken out now."""
-        for node in self.fetch_status().nodes:
+        status = self.fetch_status()
+        if found := obstacles.describe_running_test(status):
+            return found
+        for node in status.nodes:
             if node.name == name and (found := obstacles.describe_unusable_node(node)):
                 return found
         return self.explain_why_node_is_needed(name, order) or obstacles.predict_service_loss(

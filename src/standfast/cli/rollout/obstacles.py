@@ -14,6 +14,19 @@ from standfast.wire.health import Check
 from standfast.wire.maintenance import MAINTENANCE_NOTE
 from standfast.wire.rollout import RolloutOrder, RolloutStatus
 
+TEST_ATTRIBUTE = "standfast-cluster-test"  # set on a node while it runs `standfast cluster test`
+
+
+def describe_running_test(status: Status, *, except_on: str = "") -> str:
+    """Describe a cluster test that is in progress, or return ""."""
+    for one in status.attributes:
+        if one.name == TEST_ATTRIBUTE and one.node != except_on:
+            return (
+                f"a cluster test is running on {one.node}; wait for it, or if it was killed, run: "
+                f"standfast attribute delete {TEST_ATTRIBUTE} --node {one.node}"
+            )
+    return ""
+
 
 def describe_node_absence(node: NodeStatus) -> str:
     """Return why a node is not an active member, or ""."""
