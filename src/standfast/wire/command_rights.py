@@ -46,6 +46,7 @@ _READ_ONLY_SUBCOMMANDS = frozenset(
     }
 )  # read-only
 
+_DENIED_FENCE_WORDS = frozenset({"device", "disk"})  # they change cluster.conf or a shared disk
 _FILE_WORDS = frozenset(
     {"apply", "check", "place", "plan", "ports", "reconfigure", "report"}
 )  # accept a file
@@ -65,8 +66,8 @@ def get_required_permission(arguments: Sequence[str]) -> Right | None:
     match arguments:
         case ["standfast", "fence", "check", "--last", *_]:
             return _VIEW
-        case ["standfast", "fence", word, *rest] if word == "disk" or (
-            word.startswith("-") and "disk" in rest
+        case ["standfast", "fence", word, *rest] if not _DENIED_FENCE_WORDS.isdisjoint(
+            rest if word.startswith("-") else [word]
         ):
             return None
         case ["standfast", "boot", "status", "--json"]:

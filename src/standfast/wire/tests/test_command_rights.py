@@ -1,5 +1,6 @@
 import pytest
 
+from standfast.command_line.table import list_subcommands
 from standfast.wire.command_rights import (
     allows_slashes_in_arguments,
     get_required_permission,
@@ -36,6 +37,11 @@ from standfast.wire.ricci import Right
         ("standfast support", None),
         ("standfast fence disk init sdb", None),
         ("standfast fence --json disk init sdb", None),
+        ("standfast fence device set pdu ip=10.1.4.9", None),
+        ("standfast fence --json device remove pdu", None),
+        ("standfast fence --json", Right.NODE_CMD),
+        ("standfast node step", None),
+        ("standfast maintenance on", None),
         ("standfast storage create a b c", None),
         ("standfast storage enable dlm", None),
         ("standfast lock a -- true", None),
@@ -55,3 +61,9 @@ def test_commands_that_take_files_take_no_names_with_a_slash() -> None:
     commands = ["standfast plan -", "standfast move a/b", "clusvcadm -e a/b", "fence_node x", ""]
     assert [takes_file_argument(c.split()) for c in commands] == [True, False, False, False, False]
     assert [allows_slashes_in_arguments(c.split()) for c in commands] == [False, True, True, False, False]
+
+
+def test_new_fence_subcommand_does_not_inherit_a_permission_unnoticed() -> None:
+    words = list_subcommands("standfast fence", with_hidden=True)
+    allowed = {word for word in words if get_required_permission(("standfast", "fence", word))}
+    assert allowed == {"check", "confirm", "drill", "history", "node", "why"}
