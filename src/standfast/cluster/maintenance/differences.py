@@ -7,8 +7,10 @@ from functools import reduce
 from msgspec.structs import replace
 
 from standfast.cluster.state import ClusterState, digest_document
+from standfast.conf.fencing.fence_agent_quirks import CUT_ACCESS, agent_name
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
+from standfast.conf.model import Cluster
 from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import Stop
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState, add_possible_host
@@ -56,9 +58,9 @@ class SurveyComparison:
 
     def _report_victim(self, nodeid: NodeId) -> None:
         name = self._state.name_of(nodeid)
-        if is_fenced_by_watchdog(self._state.config, nodeid):
+        if gap := _describe_fencing_gap(self._state.config, nodeid):
             text = (
-                "is absent, and its watchdog does not cover services that were started manually; "
+                f"is absent, and {gap}; "
                 f"run standfast up there, or power it off and run: fence_ack_manual {name}"
             )
             self._report(DifferenceKind.CONFLICT, name, text)
@@ -151,6 +153,18 @@ class SurveyComparison:
 
     def _join_names(self, nodes: Iterable[NodeId]) -> str:
         return " and ".join(map(self._state.name_of, nodes))
+
+
+def _describe_fencing_gap(config: Cluster, nodeid: NodeId) -> str:
+    """Return why fencing a node may not stop the services that it kept during maintenance, or ""."""
+    if is_fenced_by_watchdog(config, nodeid):
+        return "its watchdog does not cover services that were started manually"
+    for node in (one for one in config.nodes if one.nodeid == nodeid):
+        fabric = CUT_ACCESS.union(agent_name(step.agent) for step in node.unfence)
+        for method in node.methods:
+            if method.steps and all(agent_name(step.agent) in fabric for step in method.steps):
+                return "fabric fencing would leave its services and virtual IPs running"
+    return ""
 
 
 def _is_adoptable(record: ServiceRecord) -> bool:

@@ -112,3 +112,14 @@ def test_stack_restart_is_refused_if_services_would_stop_or_be_forgotten(state):
     assert "GFS2 mounts" in requests.describe_halt_obstacle(with_dlm, request)
     smaller = replace(request, cluster=replace(state.config, nodes=state.config.nodes[:2]))
     assert "node3 may be running" in requests.describe_halt_obstacle(state, smaller)
+
+
+@pytest.mark.parametrize(
+    ("agents", "may_end"), [(["fence_scsi"], False), (["fence_scsi", "fence_ipmilan"], True)]
+)
+def test_fabric_fencing_alone_does_not_stop_the_services_of_an_absent_node(state, agents, may_end):
+    steps = tuple(FenceStep(device=agent, agent=agent, arguments=()) for agent in agents)
+    nodes = tuple(replace(node, methods=(FenceMethod(name="1", steps=steps),)) for node in state.config.nodes)
+    state = replace(state, config=replace(state.config, nodes=nodes))
+    state = membership.mark_member_lost(state, state.members[-1], NO_REASON)
+    assert (run_request(state, "off", force=True).maintenance is None) == may_end
