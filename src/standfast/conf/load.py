@@ -9,6 +9,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.parse import parse_or_report
 from standfast.conf.resource_manager import Agents
 from standfast.conf.validate import ValidationResult, restrict_to_services, validate
+from standfast.errors import ConfError
 
 
 class LoadedConfig(Struct, frozen=True):
@@ -36,6 +37,14 @@ def load(
     `machine` enables checks against the local machine; `agents` supplies only its resource types.
     """
     return load_document(name, parse_or_report(data), agents, machine)
+
+
+def load_cluster(name: str, data: bytes) -> Cluster:
+    """Parse and validate a file that must be valid. Raises ConfError."""
+    loaded = load(name, data)
+    if loaded.cluster is None:
+        raise ConfError("\n".join(loaded.lines), code="conf-invalid")
+    return loaded.cluster
 
 
 def load_document(

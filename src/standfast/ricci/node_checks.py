@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.maintenance.requests import read_stored_maintenance
 from standfast.conf.corosync.ports import list_link_ports
+from standfast.conf.load import load_cluster
 from standfast.conf.own_node import find_own_node, require_own_node
 from standfast.errors import RefusedError, StandfastError
 from standfast.ids import BootId
@@ -22,7 +23,7 @@ from standfast.node.files.store_files import read_store
 from standfast.node.startstop.daemon_call import fetch_daemon_status, find_lock_holder
 from standfast.node.startstop.systemctl import DAEMON_UNIT
 from standfast.release import release
-from standfast.ricci.node_files import find_unit_manager, load_valid_conf, read_conf_and_key
+from standfast.ricci.node_files import find_unit_manager, read_conf_and_key
 from standfast.this_machine.node_settings import DEFAULTS, NAME_VARIABLE
 from standfast.wire.node_steps import Inspect, NodeFacts, ProbeLinks, compute_key_digest
 from standfast.wire.paths import list_config_versions
@@ -69,7 +70,7 @@ def inspect_node(paths: NodePaths, step: Inspect, name_override: str) -> NodeFac
 
 
 def _check_suitability(facts: NodeFacts, step: Inspect, name_override: str) -> NodeFacts:
-    cluster, hostname = load_valid_conf(step.conf), os.uname().nodename
+    cluster, hostname = load_cluster("cluster.conf", step.conf.encode()), os.uname().nodename
     me = require_own_node(cluster, step.node or name_override, hostname, _FILE)
     problems: list[str] = []
     if find_own_node(cluster, name_override, hostname) != me:
@@ -102,7 +103,7 @@ def probe_links(step: ProbeLinks) -> None:
 
     A node that is not among the peers has a running corosync. It only sends, from another port.
     """
-    cluster = load_valid_conf(step.conf)
+    cluster = load_cluster("cluster.conf", step.conf.encode())
     addresses = corosync_process.resolve_addresses(cluster, _FILE)
     me, *peers = (require_own_node(cluster, name, "", _FILE) for name in (step.node, *step.peers))
     with ExitStack() as stack:

@@ -8,10 +8,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from standfast.conf.document import Document
-from standfast.conf.load import load
+from standfast.conf.load import load, load_cluster
 from standfast.conf.model import Cluster
 from standfast.conf.parse import parse_or_report
-from standfast.errors import ConfError, RefusedError
+from standfast.errors import RefusedError
 from standfast.node.files.cluster_conf import write_config
 from standfast.node.files.files import read_file, remove_file, replace_file_durably
 from standfast.node.files.lock import take_lock
@@ -27,14 +27,6 @@ from standfast.ricci.cluster_files import (
 from standfast.wire import node_steps
 from standfast.wire.node_steps import FILES_BYTES_MAX, NodeFiles, SiteFile, compute_key_digest, is_site_path
 from standfast.wire.ricci import FoundCluster
-
-
-def load_valid_conf(text: str) -> Cluster:
-    """Parse a cluster.conf. Raises ConfError."""
-    loaded = load("cluster.conf", text.encode())
-    if loaded.cluster is None:
-        raise ConfError("\n".join(loaded.lines), code="conf-invalid")
-    return loaded.cluster
 
 
 def read_conf_and_key(paths: NodePaths) -> tuple[str, Cluster | None, bytes]:
@@ -55,7 +47,7 @@ def find_unit_manager(paths: NodePaths) -> Systemd | None:
 def export_files(paths: NodePaths) -> NodeFiles:
     """Return this node's files. Raises RefusedError if they are too large."""
     conf, cluster, key = read_conf_and_key(paths)
-    root, site_files, size = Path(paths.prefix or "/"), [], len(conf)
+    root, site_files, size = Path(paths.prefix or "/"), [], len(conf.encode())
     for path in sorted(path for name in node_steps.SITE_DIRECTORIES for path in (root / name).rglob("*")):
         relative = str(path.relative_to(root))
         if is_site_path(relative) and path.is_file() and path != find_key_path(paths, cluster):
@@ -70,7 +62,7 @@ def export_files(paths: NodePaths) -> NodeFiles:
 
 def install_files(paths: NodePaths, step: node_steps.InstallFiles) -> bool:
     """Install the files, and return whether anything changed. cluster.conf is written last. Raises StandfastError."""
-    files, cluster = step.files, load_valid_conf(step.files.conf)
+    files, cluster = step.files, load_cluster("cluster.conf", step.files.conf.encode())
     call = FoundCluster(cluster_conf=files.conf, key=b64encode(files.key).decode(), user="")
     decode_key(call.key)
     _check_site_paths(file.path for file in files.site_files)

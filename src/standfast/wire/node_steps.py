@@ -22,6 +22,7 @@ PEERS_DIRECTORY = "peers"  # in the state directory: one NODE.json for each pair
 ALERTS_FILE = "etc/cluster/alerts.toml"
 CERTIFICATE_FILES = ("cert9.db", "key4.db")
 SITE_DIRECTORIES = ("etc/cluster", "etc/corosync/qdevice")
+_NAME_BYTES_MAX, _PATH_BYTES_MAX = 255, 4094  # the limits of Linux, without the leading slash
 _EXCLUDED = ("cluster.conf", "authkey", "boot.toml", "overlay/", "dnsmasq.d/")  # prefixes, below etc/cluster
 
 
@@ -197,5 +198,8 @@ def is_site_path(path: str) -> bool:
         path.isprintable()
         and path.startswith(tuple(f"{directory}/" for directory in SITE_DIRECTORIES))
         and not path.removeprefix("etc/cluster/").startswith(_EXCLUDED)
-        and all(part and not part.startswith(".") for part in path.split("/"))
+        and len(path.encode()) <= _PATH_BYTES_MAX
+        and all(
+            0 < len(part.encode()) <= _NAME_BYTES_MAX and not part.startswith(".") for part in path.split("/")
+        )
     )

@@ -14,6 +14,7 @@ from standfast.cli.cluster.start_stop import WITHOUT, inspect_cluster
 from standfast.cli.config.conf_file import read_file
 from standfast.cli.support.archive import check_destination, write_new_file
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation
+from standfast.conf.load import load_cluster
 from standfast.conf.parse import parse
 from standfast.errors import StandfastError
 from standfast.this_machine.node_settings import find_node_name
@@ -68,7 +69,7 @@ def _back_up_cluster(operation: Operation) -> str:
 def _restore_cluster(operation: Operation) -> str:
     name = operation.args.file
     files = _read_backup(name)
-    cluster = provisioning.load_cluster(f"{name}: cluster.conf", files.conf.encode())
+    cluster = load_cluster(f"{name}: cluster.conf", files.conf.encode())
     facts = inspect_cluster(operation, cluster)
     valid = {node: found for node, found in facts.items() if found.cluster}
     preflight.refuse_problems(preflight.list_foreign_nodes(valid, cluster.name))

@@ -4,9 +4,10 @@ import gzip
 import io
 import tarfile
 import zlib
+from pathlib import PurePosixPath
 
 from standfast.errors import StandfastError
-from standfast.wire.node_steps import MESSAGE_BYTES_MAX, NodeFiles, SiteFile, is_site_path
+from standfast.wire.node_steps import FILES_BYTES_MAX, MESSAGE_BYTES_MAX, NodeFiles, SiteFile, is_site_path
 
 BYTES_MAX = MESSAGE_BYTES_MAX  # compressed or not
 _CONF, _KEY, _DECISIONS = "etc/cluster/cluster.conf", "etc/cluster/authkey", "var/lib/standfast/store.json"
@@ -75,4 +76,9 @@ def _read_archive(data: bytes) -> NodeFiles:
     conf, key, decisions = (files.pop(path, SiteFile(path, b"")).data for path in (_CONF, _KEY, _DECISIONS))
     if not conf or not key:
         raise ValueError(f"{_KEY if conf else _CONF} is missing")
+    if len(conf) + sum(len(file.data) for file in files.values()) > FILES_BYTES_MAX:
+        raise ValueError(f"its files exceed {FILES_BYTES_MAX >> 20} MiB")
+    for path in files:
+        if any(str(parent) in files for parent in PurePosixPath(path).parents):
+            raise ValueError(f"{path[:100]!r} is inside another file")
     return NodeFiles(conf=conf.decode(), key=key, decisions=decisions, site_files=tuple(files.values()))

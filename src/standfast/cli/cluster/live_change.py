@@ -1,14 +1,16 @@
 """Changes corosync's configuration or key beneath running services, in maintenance mode.
 
-A marker file records that a change has begun on this node. The next command finds it, brings all nodes to the
-local key and the newest stored cluster.conf, and ends the maintenance.
+A marker file records the period of maintenance in which a change has begun on this node. The next command in that
+period brings all nodes to the local key and the newest stored cluster.conf, and ends the maintenance.
 """
 
 import fcntl
+import os
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
+from typing import BinaryIO
 
 from standfast.cli.client import make_daemon_client
 from standfast.cli.cluster.maintenance import (
@@ -18,15 +20,16 @@ from standfast.cli.cluster.maintenance import (
     print_progress,
     probe_services,
 )
-from standfast.cli.cluster.provisioning import load_cluster
 from standfast.cli.cluster.remote import NodeAccess
 from standfast.cli.config.conf_file import read_file
 from standfast.cli.config.plan import describe_refusal
 from standfast.command_line.declaration import Invocation
+from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.stack_restart import describe_stack_dependency
 from standfast.errors import RefusedError, StandfastError, UnreachableError
+from standfast.this_machine.node_settings import find_node_name
 from standfast.wire import node_steps
 from standfast.wire.config import ReconfigureInMaintenance, UpdateRejected
 from standfast.wire.control import Acknowledged, Status
@@ -81,11 +84,10 @@ def finish_interrupted_change(args: Invocation, access: NodeAccess) -> bool:
     marker = _get_marker_path(args)
     if args.values.get("dry_run") or not marker.exists():
         return False
-    with _lock_marker(marker):
-        with suppress(UnreachableError):
-            if fetch_status(args).maintenance is None:
-                marker.unlink()
-                return False
+    with _lock_marker(marker) as file:
+        if not _is_change_pending(args, access, file.readline()):
+            marker.unlink()
+            return False
         print_progress(args, "Finishing an interrupted change")
         nodes = list_configured_nodes(args)
         access.connect(nodes)
@@ -104,16 +106,26 @@ def finish_interrupted_change(args: Invocation, access: NodeAccess) -> bool:
 def hold_maintenance(args: Invocation, purpose: str) -> Iterator[None]:
     """Run a change in maintenance mode. The mode stays on after an exception, or if an operator has turned it on."""
     marker = _get_marker_path(args)
-    purpose += f" from {next(node.name for node in fetch_status(args).nodes if node.local)}"
-    with _lock_marker(marker):
+    purpose += _describe_origin(fetch_status(args))
+    with _lock_marker(marker) as file:
         print_progress(args, "Entering maintenance mode")
         enter_maintenance(args, purpose)
-        if (current := fetch_status(args).maintenance) and current.purpose not in ("", purpose):
+        if (current := fetch_status(args).maintenance) is None:
+            raise RefusedError(
+                "maintenance mode was turned off meanwhile; repeat the command", code="live-change"
+            )
+        if current.purpose not in ("", purpose):
             marker.unlink()
             raise RefusedError(
                 f"another change has not finished ({current.purpose}); wait for it, or repeat it there",
                 code="live-change",
             )
+        try:
+            file.truncate()
+            file.write(b"%d" % current.since_s)
+            os.fsync(file)
+        except OSError as error:
+            raise RefusedError(f"{marker}: {error.strerror}; {_RESUME}", code="live-change") from error
         try:
             yield
         except StandfastError as error:
@@ -151,6 +163,25 @@ def await_status(args: Invocation, describe_problem: Callable[[Status], str], ti
         if time.monotonic() > deadline:
             raise StandfastError(problem, code="live-change")
         time.sleep(POLL_S)
+
+
+def _describe_origin(status: Status) -> str:
+    return f" from {next(node.name for node in status.nodes if node.local)}"
+
+
+def _is_change_pending(args: Invocation, access: NodeAccess, period: bytes) -> bool:
+    """Return True if the marker, which contains `period`, belongs to the current period of maintenance."""
+    try:
+        status = fetch_status(args)
+    except UnreachableError:
+        access.connect([node := find_node_name(args.environ)])
+        facts = access.run_step(node, node_steps.Inspect()).facts
+        return bool(period and facts and facts.in_maintenance)
+    if (current := status.maintenance) is None:
+        return False
+    if current.purpose:
+        return current.purpose.endswith(_describe_origin(status))
+    return period == b"%d" % current.since_s
 
 
 def _restart_outdated_nodes(args: Invocation, access: NodeAccess) -> None:
@@ -192,7 +223,13 @@ def _end_own_maintenance(args: Invocation, *, is_resumed: bool) -> None:
     # Unless the change was interrupted, a duplicate comes from an agent that reports "running" on every node.
     force = not is_resumed and all(one.kind is not DifferenceKind.ABSENT for one in plan.differences)
     interrupts = any(not action.startswith("start ") for action in plan.actions)
-    leave_maintenance(args, plan, force=force, must_ask=interrupts or (is_resumed and bool(plan.differences)))
+    must_ask = interrupts or (is_resumed and bool(plan.differences))
+    try:
+        leave_maintenance(args, plan, force=force, must_ask=must_ask)
+    except StandfastError as error:
+        if error.code == "in-maintenance":
+            enter_maintenance(args)  # the change is complete, so the mode passes to the operator
+        raise
 
 
 def _get_marker_path(args: Invocation) -> Path:
@@ -200,18 +237,18 @@ def _get_marker_path(args: Invocation) -> Path:
 
 
 @contextmanager
-def _lock_marker(marker: Path) -> Iterator[None]:
+def _lock_marker(marker: Path) -> Iterator[BinaryIO]:
     try:
-        marker.touch(mode=0o600)
+        descriptor = os.open(marker, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
         raise RefusedError(
             f"{marker}: {error.strerror}; run as root, and check the disk", code="live-change"
         ) from error
-    with marker.open("a") as file:
+    with os.fdopen(descriptor, "r+b", buffering=0) as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             raise RefusedError(
                 "another change is in progress on this node; wait for it", code="live-change"
             ) from error
-        yield
+        yield file

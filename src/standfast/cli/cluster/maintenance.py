@@ -64,12 +64,19 @@ def _turn_on(args: Invocation) -> int:
 
 @Command(
     "standfast maintenance off",
-    Option("--force", "Fence absent nodes, and stop services that run twice on all nodes but one"),
+    Option("--force", "Fence absent nodes, stop duplicates of a service, and abandon an unfinished change"),
     *WAIT_OPTIONS,
     description="Probes every service on every node, shows the differences and what the cluster will do, and asks for "
     "confirmation if there is anything to show.",
 )
 def _turn_off(args: Invocation) -> int:
+    current = fetch_status(args).maintenance
+    if current is not None and current.purpose and not (args.force or args.dry_run):
+        raise StandfastError(
+            f"a change has not finished ({replace_unprintable(current.purpose)}), so the nodes' keys or configurations "
+            "may differ; wait for it, repeat its command there, or abandon it with --force",
+            code="in-maintenance",
+        )
     plan = probe_services(args)
     if not plan.id:
         print_progress(args, "Maintenance mode is already off")

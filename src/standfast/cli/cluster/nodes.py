@@ -31,6 +31,7 @@ from standfast.conf.document import Document
 from standfast.conf.edit.ccs_tool_edits import make_edit_error
 from standfast.conf.edit.fence_edits import FenceDeviceSpec
 from standfast.conf.edit.node_edits import append_node, delete_node, find_node
+from standfast.conf.load import load_cluster
 from standfast.conf.parse import parse
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import NotQuorateError, StandfastError
@@ -251,6 +252,11 @@ def _remove_node(operation: Operation) -> str:
 
 
 def _check_removal(status: Status, node: NodeStatus, reachable: Collection[str], error: str) -> None:
+    if status.maintenance is not None and node.online:
+        raise StandfastError(
+            f"{node.name} cannot hand over its services in maintenance mode; run first: standfast maintenance off",
+            code="in-maintenance",
+        )
     if node.online and not reachable:
         preflight.refuse_problems(
             filter(None, (error, f'{node.name}: it is online; run "standfast down" there first'))
@@ -289,7 +295,7 @@ def _plan_change(
     text = edit(document)
     if text == document.text:
         return None
-    cluster = provisioning.load_cluster(_FILE, text.encode())
+    cluster = load_cluster(_FILE, text.encode())
     answer = make_daemon_client(operation.args.environ)(GetChanges(text), timeout_s=ANSWER_S_MAX)
     if not isinstance(answer, Changes):
         raise make_edit_error("\n".join(describe_refusal(_FILE, answer)))

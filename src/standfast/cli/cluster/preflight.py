@@ -78,6 +78,11 @@ def list_foreign_nodes(facts: Facts, cluster: str, key_digest: str | None = None
     for node, found in facts.items():
         if found.has_conf and not found.cluster:
             yield f'{node}: its cluster.conf is invalid; run "standfast check" there, and fix or delete the file'
+        elif found.in_maintenance and found.cluster == cluster and key_digest not in (None, found.key_digest):
+            yield (
+                f'{node}: it has a different key; if "standfast cluster rotate-key" was interrupted, repeat it on the '
+                "same node"
+            )
         elif found.has_conf and (found.cluster != cluster or key_digest not in (None, found.key_digest)):
             detail = " with a different key" if found.cluster == cluster else ""
             yield (

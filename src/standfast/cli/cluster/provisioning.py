@@ -8,7 +8,7 @@ from standfast.cli.cluster.operation import Operation
 from standfast.cli.cluster.preflight import Facts, find_node_status, inspect_nodes
 from standfast.cli.config.conf_file import read_file
 from standfast.cli.services.wait import QUIET_S, assess_status
-from standfast.conf.load import load
+from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
 from standfast.errors import ConfError, StandfastError
@@ -16,14 +16,6 @@ from standfast.wire.node_steps import ExportFiles, InstallFiles, NodeFiles, Reve
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 POLL_S = 0.5
-
-
-def load_cluster(name: str, data: bytes) -> Cluster:
-    """Parse and validate a cluster.conf. Raises ConfError."""
-    loaded = load(name, data)
-    if loaded.cluster is None:
-        raise ConfError("\n".join(loaded.lines), code="conf-invalid")
-    return loaded.cluster
 
 
 def read_local_cluster(operation: Operation) -> Cluster:

@@ -12,12 +12,12 @@ from standfast.cli.admin.change import (
 )
 from standfast.cli.cluster import live_change
 from standfast.cli.cluster.maintenance import fetch_status, print_progress
-from standfast.cli.cluster.provisioning import load_cluster
 from standfast.cli.cluster.quorum_certificates import issue_certificate, start_quorum_server
 from standfast.cli.cluster.remote import ACCESS_OPTIONS, NodeAccess, parse_node_name
 from standfast.command_line.declaration import Argument, Command, Invocation, Option
 from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.edit.quorum_device_edits import add_quorum_device, remove_quorum_device
+from standfast.conf.load import load_cluster
 from standfast.conf.messaging import QuorumDevice, Tls
 from standfast.conf.model import Cluster
 from standfast.wire import node_steps

@@ -141,8 +141,13 @@ class NodeAccess:
 
     def try_connect(self, nodes: Iterable[str]) -> dict[str, str]:
         """Connect to the nodes, prompting on a terminal if necessary. Return the errors by node."""
-        errors = {}
-        attempts = self.map([node for node in nodes if node not in self._routes], self._find_route)
+        errors, names = {}, []
+        for node in nodes:
+            try:  # cluster.conf accepts any name, and ssh may pass it to a shell
+                names.append(node if self.is_local(node) else parse_node_name(node))
+            except ValueError as invalid:
+                errors[node] = f"cannot connect to {node!r}: {invalid}; correct the name in cluster.conf"
+        attempts = self.map([node for node in names if node not in self._routes], self._find_route)
         is_terminal = self._args.stdin is not None and self._args.stdin.isatty()
         for node, attempt in attempts.items():
             route, error = self._prompt_for_access(node, *attempt) if is_terminal else attempt

@@ -13,6 +13,7 @@ from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.cli.support.archive import check_destination, write_new_file
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.edit.node_edits import render_initial_conf
+from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
 from standfast.wire.node_steps import KEY_BYTES, NODES_MAX, NodeFiles, compute_key_digest
 
@@ -50,7 +51,7 @@ def _set_up_cluster(operation: Operation) -> str:
             "",
         )
         preflight.refuse_problems(preflight.list_foreign_nodes(facts, name, compute_key_digest(files.key)))
-        _require_same_cluster(operation, source, provisioning.load_cluster(source, files.conf.encode()))
+        _require_same_cluster(operation, source, load_cluster(source, files.conf.encode()))
         if status := facts[source].status:
             for node in new:
                 preflight.refuse_active_predecessor(status, node)
@@ -82,7 +83,7 @@ def _set_up_cluster(operation: Operation) -> str:
 def _write_conf_file(operation: Operation) -> str:
     path, conf = Path(operation.args.conf_file), _render_conf(operation)
     if path.is_file():
-        cluster = provisioning.load_cluster(str(path), read_config(operation.args).text.encode())
+        cluster = load_cluster(str(path), read_config(operation.args).text.encode())
         _require_same_cluster(operation, str(path), cluster)
         operation.result.diff = ""
     else:
@@ -94,7 +95,7 @@ def _write_conf_file(operation: Operation) -> str:
 
 def _render_conf(operation: Operation) -> str:
     conf = render_initial_conf(operation.args.name, operation.args.node)
-    provisioning.load_cluster("cluster.conf", conf.encode())
+    load_cluster("cluster.conf", conf.encode())
     operation.result.diff = "".join(f"+{line}\n" for line in conf.splitlines())
     return conf
 

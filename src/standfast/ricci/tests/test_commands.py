@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from standfast.command_line.table import list_subcommands
 from standfast.ricci.commands import CommandRunner, RefusedCommandError, Requester, RunningCommand
+from standfast.wire.command_rights import get_required_permission
 from standfast.wire.ricci import CommandExited, Output, Right, RunCommand
 
 ANNA = Requester("anna", "", "10.1.4.5")
@@ -112,3 +114,9 @@ def test_what_changes_something_goes_on_however_much_it_says(tmp_path: Path) -> 
 
     asyncio.run(story())
     assert (tmp_path / "result").read_text() == "done\n"
+
+
+def test_new_fence_subcommand_does_not_inherit_a_permission_unnoticed() -> None:
+    words = list_subcommands("standfast fence", with_hidden=True)
+    allowed = {word for word in words if get_required_permission(("standfast", "fence", word))}
+    assert allowed == {"check", "confirm", "drill", "history", "node", "why"}

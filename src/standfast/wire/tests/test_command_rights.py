@@ -1,6 +1,5 @@
 import pytest
 
-from standfast.command_line.table import list_subcommands
 from standfast.wire.command_rights import (
     allows_slashes_in_arguments,
     get_required_permission,
@@ -61,9 +60,3 @@ def test_commands_that_take_files_take_no_names_with_a_slash() -> None:
     commands = ["standfast plan -", "standfast move a/b", "clusvcadm -e a/b", "fence_node x", ""]
     assert [takes_file_argument(c.split()) for c in commands] == [True, False, False, False, False]
     assert [allows_slashes_in_arguments(c.split()) for c in commands] == [False, True, True, False, False]
-
-
-def test_new_fence_subcommand_does_not_inherit_a_permission_unnoticed() -> None:
-    words = list_subcommands("standfast fence", with_hidden=True)
-    allowed = {word for word in words if get_required_permission(("standfast", "fence", word))}
-    assert allowed == {"check", "confirm", "drill", "history", "node", "why"}

@@ -55,6 +55,28 @@ def test_oversized_backup_is_refused() -> None:
         decode_backup("b", gzip.compress(bytes(BYTES_MAX + 1), 1))
 
 
+def test_backup_that_nodes_cannot_install_is_refused() -> None:
+    large = steps.SiteFile("etc/cluster/a", bytes(steps.FILES_BYTES_MAX))
+    nested = (steps.SiteFile("etc/cluster/a/b/c", b"x"), steps.SiteFile("etc/cluster/a", b"x"))
+    long = steps.SiteFile("etc/cluster/" + "a" * 256, b"x")
+    for site_files in ((large,), nested, (long,)):
+        with pytest.raises(StandfastError, match="use another copy"):
+            decode_backup("b", encode_backup(replace(FILES, site_files=site_files), 0))
+
+
+def test_invalid_node_name_in_a_backup_does_not_reach_ssh(tmp_path: Path) -> None:
+    conf = FILES.conf.replace('name="a"', 'name="admin@a"').replace('name="b"', 'name="b;c"')
+    (path := tmp_path / "shop.tar.gz").write_bytes(encode_backup(replace(FILES, conf=conf), 0))
+    status, _, error = run(tmp_path, f"cluster restore {path}")
+    assert (status, error.count("expected a host name")) == (1, 2)
+
+
+def test_interrupted_key_rotation_is_not_mistaken_for_another_cluster() -> None:
+    found = replace(FACTS, has_conf=True, cluster="shop", key_digest="old", in_maintenance=True)
+    (error,) = list_foreign_nodes({"b": found}, "shop", "new")
+    assert "rotate-key" in error
+
+
 @pytest.mark.parametrize("path", ["etc/other", "etc/cluster/../other", "etc/cluster/authkey"])
 def test_only_cluster_files_are_restored(tmp_path: Path, path: str) -> None:
     files = replace(FILES, site_files=(steps.SiteFile(path, b"x"),))
