@@ -1,4 +1,4 @@
-"""The readers of node attributes and of Pacemaker command lines."""
+"""The readers of node attributes, Pacemaker command lines and replica reports."""
 
 from functools import cache
 
@@ -8,11 +8,14 @@ from tests.fuzz.reader import Reader, made
 from tests.fuzz.reading import BOOT, from_file, plain
 
 from standfast.cluster.tests.test_durable_store import THREE, Cluster
+from standfast.node.agents.executor import AgentOutcome
+from standfast.node.agents.replica_report import REPORT_BYTES_MAX, parse_replica_report
 from standfast.node.attributes.pacemaker_commands import COMMAND_CHARS_MAX, CommandError, interpret_command
 from standfast.node.files import files
 from standfast.node.files.attribute_file import SavedAttributes, read_saved_attributes
 from standfast.node.files.node_paths import build_node_paths
 from standfast.wire.attributes import NodeAttribute, RunPacemakerCommand
+from standfast.wire.replica_agent import REPORT_PREFIX
 
 LINES = (
     b"crm_attribute -l reboot -n a -G -q -d 0",
@@ -35,7 +38,21 @@ def _interpret_line(data):
     return interpret_command(call, session, (NodeAttribute(session.me.name, "a", "1"),))
 
 
+def _parse_report(data):
+    return parse_replica_report(
+        AgentOutcome(exit_code=0, output=REPORT_PREFIX + data.decode(errors="replace"))
+    )
+
+
 ATTRIBUTE_READERS = (
+    Reader(
+        name="a replica report",
+        writer="a resource agent",
+        bytes_max=REPORT_BYTES_MAX,
+        sound=st.just(b'{"state":"primary","history":[["1",0]],"position":9,"links":[{"node":"b","lag":1}]}'),
+        read=plain(_parse_report),
+        covers=("node/agents/replica_report.py:parse_replica_report",),
+    ),
     Reader(
         name="a Pacemaker command line",
         writer="any local user",

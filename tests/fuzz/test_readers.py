@@ -21,6 +21,7 @@ NOT_LISTED = {
     "boot/identity/identities.py": "a note of its own; a damaged one counts as missing",
     "boot/own_address.py": "a report of iproute2, by from_json alone",
     "boot/running_nodes.py": "a command's output, by from_json alone",
+    "simulation/daemon_services.py": "a replica order that the simulated daemon has just encoded",
     "cli/events.py": "an event script's input, which the daemon writes",
     "this_machine/facts.py": "a report of iproute2, by from_json alone",
     "node/control/storage_inspector.py": "a Standfast program",

@@ -21,11 +21,13 @@ from standfast.cluster.replicas.stored_record import (
     put_replica_set,
     store_record,
 )
+from standfast.cluster.roles.role_state import begin_demotion
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import REPLICATION, StoredRecord
 from standfast.cluster.store.store_replication import is_store_durable, write_record
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId
+from standfast.services.record import Goal
 from standfast.wire.reasons import NO_REASON, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
 
@@ -46,6 +48,7 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
         if may_write_record(state) and state.maintenance is None:
             state = _advance_record(state, view)
         state = put_replica_set(state, name, _update_scores(state, view))
+        state = _cancel_unrecorded_promotion(state, view)
     return state
 
 
@@ -66,13 +69,22 @@ def is_report_needed(state: ClusterState, fact: ReplicaReported, sender: NodeId)
     return fact.key == CloneView(state, fact.service).get_key(replicas, node)
 
 
+def _cancel_unrecorded_promotion(state: ClusterState, view: CloneView) -> ClusterState:
+    """End a promotion that would wait for its record forever, because a joining node has brought a different one."""
+    replicas = state.replicas[view.name]
+    is_recorded = replicas.is_verified and replicas.record and replicas.record.primary.node == view.owner
+    if view.role is None or not view.is_promoting or is_recorded:
+        return state
+    return begin_demotion(state, view.role, Goal.RELOCATE, ReasonCode.REPLICA_NOT_IN_SYNC())
+
+
 def _drop_obsolete_entries(replicas: ReplicaSet, view: CloneView) -> ReplicaSet:
     reports = {node: fact for node, fact in replicas.reports.items() if node in view.running}
     discards = tuple(
         copy
         for copy in replicas.discards
         if view.is_promoted
-        and (copy.node not in reports or reports[copy.node].report.data_id == copy.data_id)
+        and (copy.node not in reports or reports[copy.node].report.data_id in ("", copy.data_id))
     )
     return replace(replicas, reports=reports, discards=discards)
 

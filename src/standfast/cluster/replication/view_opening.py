@@ -12,7 +12,7 @@ from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.replication.releases import CONTENT_SINCE, SERVES_SINCE
 from standfast.cluster.replication.replica import Session, get_quorum_votes
 from standfast.cluster.state import PROTOCOL_VERSION
-from standfast.cluster.store.durable_store import merge_stores
+from standfast.cluster.store.durable_store import REPLICATION, UNVERIFIED, merge_stores
 from standfast.cluster.store.stored_decisions import find_cleanly_stopped_nodes, restore_at_cluster_formation
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
@@ -145,6 +145,8 @@ def create_founding_snapshot(session: Session, wall_s: int) -> Snapshot | None:
                 boot_id=h.boot_id,
                 protocol=h.protocol,
                 attributes=h.attributes,
+                # The stores are merged already, but for these records it matters which nodes have them.
+                store=tuple(r for r in h.store if r.kind in (REPLICATION, UNVERIFIED)),
             )
             for h in admitted
         ),

@@ -107,7 +107,7 @@ def disable_conflicting_primaries(
                 nodes=f"{state.name_of(record.owner)} and {state.name_of(sender)}",
                 command=f"{format_clusvcadm_command('-e', record.name)} -m NODE",
             )
-            state = _begin_stop(state, record, Goal.DISABLE, because)
+            state = begin_demotion(state, record, Goal.DISABLE, because)
     return state
 
 
@@ -139,11 +139,12 @@ def _demote_failed_copies(state: ClusterState, clone: ServiceName) -> ClusterSta
         if primary.owner is not None and primary.state in _UP:
             copy = find_copy(state, clone, primary.owner)
             if copy is not None and copy.state is ServiceState.RECOVERABLE:
-                state = _begin_stop(state, primary, Goal.RECOVER, copy.because)
+                state = begin_demotion(state, primary, Goal.RECOVER, copy.because)
     return state
 
 
-def _begin_stop(state: ClusterState, record: ServiceRecord, goal: Goal, because: Reason) -> ClusterState:
+def begin_demotion(state: ClusterState, record: ServiceRecord, goal: Goal, because: Reason) -> ClusterState:
+    """Mark a primary role as stopping, without a decision by the coordinator."""
     request = None if record.intent is None else record.intent.request
     intent = Intent(goal=goal, origin=record.owner, request=request)
     stop = Stop(service=record.name, generation=record.generation, intent=intent, because=because)
