@@ -2,10 +2,13 @@
 
 from collections.abc import Callable, Iterator
 
+from msgspec.structs import replace
+
 from standfast.conf.instances import get_copy_node
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
 from standfast.services.dependencies import Dependency, iter_dependencies, iter_providers
+from standfast.services.occupancy import reserve_node
 from standfast.services.placement import find_unmet_dependency, get_counts
 from standfast.services.proposal import ServiceProposal, Start
 from standfast.services.record import Goal, ServiceRecord, ServiceState
@@ -33,12 +36,17 @@ def find_awaited_start(start: Start, context: SchedulerContext, decide: Decide) 
 
 
 def _is_about_to_start(wanted: Dependency, start: Start, context: SchedulerContext, decide: Decide) -> bool:
-    """Return True if the dependency, or what it waits for, is starting or will start without an operator."""
-    placement = context.placement
+    """Return True if the dependency, or what it waits for, is starting or will start without an operator.
+
+    One that could start only in the place of the waiting service does not count: it would be displaced again.
+    """
+    counts = reserve_node(get_counts(context.placement), start.service, start.owner)
+    placement = replace(context.placement, places=counts)
+    context = replace(context, placement=placement)
     pending, seen = list(_iter_instances(wanted, start.owner, context)), {start.service}
     while pending:
         name = pending.pop()
-        record, service = get_counts(placement).get_record(name), placement.services.get(name)
+        record, service = counts.get_record(name), placement.services.get(name)
         if record is None or service is None or name in seen:
             continue
         seen.add(name)

@@ -144,6 +144,29 @@ def test_new_health_check_moves_nothing_before_its_first_result(rule):
     assert cluster.placed == {"web": 2}
 
 
+@pytest.mark.parametrize(("cpus", "first"), [(1, "service:app"), (2, "service:cache")])
+def test_service_awaits_a_preferred_dependency_only_if_both_fit(cpus, first):
+    cluster = ConstrainedCluster(
+        define("app", CPU, '<after service="cache" required="0"/>'),
+        define("cache", CPU, options='priority="1"'),
+        nodes=list_nodes(cpus, 0, 0),
+        setup=["agents by hand"],
+    )
+    assert cluster.world.machines[1].at_work == {first: True}
+
+
+def test_service_displaces_its_preferred_dependency_once():
+    cluster = ConstrainedCluster(
+        define("app", CPU, UPLINK, '<after service="cache" required="0"/>'),
+        define("cache", CPU, options='priority="1"'),
+        nodes=list_nodes(1, 0, 0),
+    )
+    cluster.tell("agents by hand")
+    cluster.write(1, "uplink", "1")
+    cluster.tell("ended 1 service:cache ok")
+    assert cluster.world.machines[1].at_work == {"service:app": True}
+
+
 def test_important_service_displaces_only_the_least_important_one():
     services = [define(name, CPU, options=f'priority="{n}"') for n, name in enumerate(("db", "b", "a"))]
     cluster = ConstrainedCluster(*services, nodes=list_nodes(0, 1, 2))
