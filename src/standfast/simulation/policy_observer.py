@@ -32,6 +32,7 @@ class PolicyObserver:
         """Record a step of a daemon's core, before its effects are performed."""
         session, now_ms = daemon.participant.session, self._time.now_ms
         if (state := session.state) is None:
+            self._record_membership(nodeid, daemon, is_active=False)
             return
         if self._configs.get(daemon) is not state.config:
             if self._time.keep_log and state.config not in self._configs.values():
@@ -44,15 +45,18 @@ class PolicyObserver:
             daemon.incarnation,
         )
         is_active = is_member and session.quorate is not False and not session.evicted
-        if is_active != (daemon in self._active):
-            self._active ^= {daemon}
-            self._time.log_line(f"node{nodeid} is {'' if is_active else 'not '}a quorate member")
-            self._chronicle.append(steps.MembershipChanged(now_ms, nodeid, is_active))
+        self._record_membership(nodeid, daemon, is_active=is_active)
         for effect in effects:
             if isinstance(effect, Send) and isinstance(effect.entry, Decision):
                 for proposal in effect.entry.proposals:
                     if isinstance(proposal, Start | Stop):
                         self._record_decision(proposal, state)
+
+    def _record_membership(self, nodeid: NodeId, daemon: Daemon, *, is_active: bool) -> None:
+        if is_active != (daemon in self._active):
+            self._active ^= {daemon}
+            self._time.log_line(f"node{nodeid} is {'' if is_active else 'not '}a quorate member")
+            self._chronicle.append(steps.MembershipChanged(self._time.now_ms, nodeid, is_active))
 
     def list_convergence_violations(self, state: ClusterState, machines: Collection[Machine]) -> list[str]:
         """Return what is wrong with the placement in a complete cluster."""

@@ -251,9 +251,11 @@ class LocalServiceManager:
         for stored in self._load_stored_trees():
             if stored.service not in self._runners:
                 self._runners[stored.service] = self._create_runner(stored.service, stored)
-        primaries = filter(
-            is_primary, self._order.dependents
-        )  # they link a copy to the dependents of its role
+        for primary in [runner.tree.primary for runner in self._runners.values()]:
+            if primary is not None:
+                self.get_runner(primary)  # a role that an earlier daemon left has its own place in the order
+        # Roles that are held elsewhere still link a copy to their dependents.
+        primaries = filter(is_primary, self._order.dependents)
         await stop_in_order(
             dict.fromkeys((*self._runners, *primaries)), self._order, partial(self._stop_for_exit, results)
         )
