@@ -149,7 +149,7 @@ def _find_service_problems(status: Status) -> Iterator[Problem]:
                 severity=Severity.DANGER,
                 text=f"{service.name} is frozen and will not be recovered if it fails",
                 place=place,
-                cure=("clusvcadm", "-U", service.name),
+                cure=("clusvcadm", "-U", service.unfreeze_name),
             )
         if service.remark:
             yield Problem(severity=Severity.DANGER, text=f"{service.name}: {service.remark}", place=place)

@@ -13,7 +13,11 @@ from standfast.cluster.configuration.update_policy import (
 from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.forecast.fence_forecast import forecast_fencing
 from standfast.cluster.forecast.redundancy import would_keep_quorum
-from standfast.cluster.leaving import describe_frozen_service, describe_leave_obstacle
+from standfast.cluster.leaving import (
+    describe_drain_obstacle,
+    describe_frozen_service,
+    describe_leave_obstacle,
+)
 from standfast.cluster.maintenance.requests import find_due_request
 from standfast.cluster.membership import may_still_run_services
 from standfast.cluster.proposal import (
@@ -288,12 +292,7 @@ def _decide_cluster_requests(state: ClusterState, view: CoordinatorView, now_ms:
             because = ReasonCode.LOCK_REQUESTED() if request.locked else ReasonCode.UNLOCK_REQUESTED()
             proposals.append(SetLock(request=request.id, locked=request.locked, because=because))
         elif isinstance(request, cluster_state.DrainRequest):
-            because = ReasonCode.DRAIN_REQUESTED() if request.drained else ReasonCode.UNDRAIN_REQUESTED()
-            proposals.append(
-                SetDrained(
-                    request=request.id, nodeid=request.nodeid, drained=request.drained, because=because
-                )
-            )
+            proposals.append(_decide_drain(state, request))
     return tuple(proposals)
 
 
@@ -306,6 +305,13 @@ def _decide_manual_fence_ack(
         return Answer(request=request.id, code=Code.INVALID, because=text, text=text)
     because = ReasonCode.OWNER_DECLARED_OFF()
     return Override(request=request.id, victim=request.victim, because=because)
+
+
+def _decide_drain(state: ClusterState, request: cluster_state.DrainRequest) -> SetDrained | Answer:
+    if request.drained and (text := describe_drain_obstacle(state, request.nodeid)):
+        return Answer(request=request.id, code=Code.DEPEND, because=text, text=text)
+    because = ReasonCode.DRAIN_REQUESTED() if request.drained else ReasonCode.UNDRAIN_REQUESTED()
+    return SetDrained(request=request.id, nodeid=request.nodeid, drained=request.drained, because=because)
 
 
 def _decide_leave(state: ClusterState, request: cluster_state.LeaveRequest) -> Proposal:

@@ -8,12 +8,15 @@ from msgspec.structs import replace
 from standfast.cluster.membership import reevaluate_placement, replace_member
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.replication.releases import MANAGER_SINCE
+from standfast.cluster.service_order import get_dependency_graph
 from standfast.cluster.state import ClusterState, Drained
+from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
 from standfast.membership.quorum import MemberRemoved, apply_quorum_event
 from standfast.services import transitions
-from standfast.services.operator_advice import format_clusvcadm_command
+from standfast.services.operator_advice import format_clusvcadm_command, format_unfreeze_command
 from standfast.services.record import ServiceState
+from standfast.services.targets import is_stuck
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -96,6 +99,23 @@ def describe_leave_obstacle(state: ClusterState, nodeid: NodeId) -> Reason:
     return NO_REASON
 
 
+def describe_drain_obstacle(state: ClusterState, nodeid: NodeId) -> Reason:
+    """Return which service a drain would stop although a frozen or failed follower keeps it off all other nodes."""
+    for name, followers in get_dependency_graph(state).followers.items():
+        leader = state.service(name)
+        if leader is None or leader.owner != nodeid or leader.frozen:
+            continue
+        for follower in filter(None, (state.service(other) for other, _ in followers)):
+            if follower.frozen and follower.owner == nodeid:
+                advice = f"is frozen; unfreeze it first with: {format_unfreeze_command(follower.name)}"
+            elif is_stuck(follower) and follower.last_owner == nodeid:
+                advice = f"has failed; stop it first with: {format_clusvcadm_command('-d', follower.name)}"
+            else:
+                continue
+            return ReasonCode.TEXT(text=f"{name} must stay with {follower.name}, which {advice}")
+    return NO_REASON
+
+
 def find_manager_stop_obstacle(state: ClusterState, nodeid: NodeId) -> str:
     """Return why a node's service manager cannot stop, or "" if it can."""
     if unmet := describe_unmet_requirement(Requirement(MANAGER_SINCE, "membership without rgmanager"), state):
@@ -105,5 +125,5 @@ def find_manager_stop_obstacle(state: ClusterState, nodeid: NodeId) -> str:
 
 def describe_frozen_service(state: ClusterState, nodeid: NodeId) -> Reason:
     """Return which frozen service cannot be taken off a node, if any."""
-    name = next((r.name for r in state.services if r.owner == nodeid and r.frozen), "")
+    name = next((get_configured_name(r.name) for r in state.services if r.owner == nodeid and r.frozen), "")
     return ReasonCode.FROZEN_ON_NODE(service=name) if name else NO_REASON

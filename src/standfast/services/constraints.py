@@ -16,6 +16,7 @@ from standfast.services.attribute_rules import Rank, describe_condition, rank_va
 from standfast.services.bans import find_ban, has_ban
 from standfast.services.claims import NO_USAGE, get_active_node
 from standfast.services.occupancy import PlacementCounts
+from standfast.services.operator_advice import format_unfreeze_command
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.targets import is_stuck
 from standfast.wire.capacity import format_amount
@@ -89,7 +90,8 @@ class Constraints:
         for copy in self._list_records(get_configured_name(name), Role.ANY) if is_primary(name) else ():
             node = copy.owner
             if copy.frozen and node is not None and node in nodes and not self._is_on(name, node):
-                refusals.setdefault(node, ReasonCode.SERVICE_FROZEN(service=copy.name))
+                text = f"{copy.name} is frozen; unfreeze it first with: {format_unfreeze_command(name)}"
+                refusals.setdefault(node, ReasonCode.TEXT(text=text))
         return refusals
 
     def rank_preferences(

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping
 
+from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId, ServiceName
 from standfast.services.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
@@ -21,6 +22,11 @@ def format_clusvcadm_command(option: str, service: ServiceName) -> str:
     if not _SHELL_SAFE.issuperset(name):
         name = "'" + name.replace("'", "'\\''") + "'"
     return f"clusvcadm {option} {name}"
+
+
+def format_unfreeze_command(instance: ServiceName) -> str:
+    """Return the command that unfreezes an instance. It names the whole clone, as a primary and its copy require."""
+    return format_clusvcadm_command("-U", get_configured_name(instance))
 
 
 def explain_failed_service(

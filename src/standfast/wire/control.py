@@ -269,6 +269,11 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
         """Whether the row is a copy of a clone."""
         return self.name.startswith("copy:")
 
+    @property
+    def unfreeze_name(self) -> str:
+        """The name to unfreeze the row by. A primary and its copy are unfrozen only with their clone."""
+        return self.service if self.role == "primary" else self.name
+
 
 class CloneStatus(ServiceStatus, frozen=True, kw_only=True):
     """A clone as a whole. It is started while any copy is, and its owner is the node of its only primary."""

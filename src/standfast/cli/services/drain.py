@@ -52,7 +52,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     args.out.write(json.encode(plan).decode() + "\n" if args.json else render_plan(word, args.node, plan))
     args.out.flush()
     args.err.write(render_warnings(plan.objections, call.nodename))
-    return 0 if args.plan else _drain_and_wait(args, ask, call)
+    return int(bool(plan.refusal)) if args.plan else _drain_and_wait(args, ask, call)
 
 
 _STANDBY_PARAMETERS = (
@@ -79,7 +79,7 @@ def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int
     text = render_plan("drain" if call.drained else "undrain", args.node, plan)
     (args.err if args.json else args.out).write(text if changed or plan.moves else "unchanged\n")
     args.err.write(render_warnings(plan.objections, call.nodename))
-    status = 0
+    status = int(bool(plan.refusal))
     if not args.dry_run:
         must_ask = changed and not args.yes and any(move.source for move in plan.moves)
         if must_ask and (args.json or not args.confirm("Move these services now?")):
@@ -111,6 +111,8 @@ def _drain_and_wait(args: Invocation, ask: DaemonRequestSender, call: DrainNode)
 
 def render_plan(word: str, node: str, plan: Moves) -> str:
     """Format the planned service moves."""
+    if plan.refusal:
+        return replace_unprintable(f"cannot {word} {node}: {plan.refusal}") + "\n"
     if not plan.moves:
         what = (
             "runs no services and will not be assigned any"

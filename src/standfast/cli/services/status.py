@@ -164,7 +164,8 @@ def _list_service_notes(service: ServiceStatus, time_s: int) -> list[str]:
     name = service.name.removeprefix("service:")
     notes = ["frozen: not managed until clusvcadm -U"] if service.frozen else []
     if service.frozen and (lifetime := _LIFETIMES.get(service.freeze_lifetime)):
-        notes = [f"frozen {lifetime}: not managed; unfreeze it with: clusvcadm -U {name}"]
+        target = service.unfreeze_name.removeprefix("service:")
+        notes = [f"frozen {lifetime}: not managed; unfreeze it with: clusvcadm -U {target}"]
     if service.state == "started":
         if service.restarts_counted and service.max_restarts:
             notes.append(

@@ -66,6 +66,11 @@ def test_node_is_drained_with_a_plan_first_and_each_service_told() -> None:
     ]
 
 
+def test_plan_of_a_refused_drain_gives_the_reason() -> None:
+    daemon = Answers(Moves((), refusal="vip is frozen"), Objections())
+    assert drained(daemon, "-n", "vapp1") == (1, "cannot drain vapp1: vip is frozen\n", "")
+
+
 def test_plan_says_what_moves_without_an_interruption() -> None:
     plan = Moves((Move(service=GUEST, source="vapp1", target="vapp2", because="while it runs"),))
     _, out, _ = drained(Answers(plan, Objections()), "-n", "vapp1")

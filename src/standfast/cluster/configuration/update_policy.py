@@ -19,6 +19,7 @@ from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
 from standfast.cluster.vote_requests import describe_quorum_loss
 from standfast.conf.fencing.reservations import explain_changed_keys
 from standfast.conf.fencing.self_fencing import find_plan
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.membership.quorum import is_durable_majority
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
@@ -117,7 +118,7 @@ def _decide_full_cluster_stop(state: ClusterState, request: HaltRequest) -> Begi
     elif state.maintenance is not None or request.keeps_services:
         why = ReasonCode.TEXT(text=describe_halt_obstacle(state, request))
     elif frozen := [r.name for r in state.services if r.frozen]:
-        why = ReasonCode.SERVICE_FROZEN(service=frozen[0])
+        why = ReasonCode.SERVICE_FROZEN(service=get_configured_name(frozen[0]))
     else:
         why = next(
             (stuck for m in state.members if (stuck := describe_leave_obstacle(state, m.nodeid))), NO_REASON

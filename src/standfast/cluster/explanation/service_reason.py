@@ -13,6 +13,7 @@ from standfast.services.operator_advice import (
     explain_blocked_start,
     explain_failed_service,
     format_clusvcadm_command,
+    format_unfreeze_command,
 )
 from standfast.services.primaries import find_promotion_obstacle
 from standfast.services.record import ServiceRecord, ServiceState
@@ -33,7 +34,7 @@ def describe_handover_wait(record: ServiceRecord, state: ClusterState) -> str:
     for holder in holders:
         if holder.frozen:
             clauses.append(
-                f"{holder.name} is frozen, unfreeze it with: {format_clusvcadm_command('-U', holder.name)}"
+                f"{holder.name} is frozen, unfreeze it with: {format_unfreeze_command(holder.name)}"
             )
         elif holder.state in (ServiceState.FAILED, ServiceState.DISABLED) and not holder.is_new:
             clauses.append(f"retry the stop with: {format_clusvcadm_command('-d', holder.name)}")

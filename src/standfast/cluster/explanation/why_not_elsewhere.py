@@ -12,7 +12,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.operator_advice import (
     explain_blocked_start,
     explain_failed_service,
-    format_clusvcadm_command,
+    format_unfreeze_command,
 )
 from standfast.services.placement import (
     Score,
@@ -73,10 +73,7 @@ def _explain_not_running(record: ServiceRecord, service: Service, context: Sched
     if record.state is ServiceState.FAILED:
         return str(explain_failed_service(record, names))
     if record.frozen:
-        return (
-            "it could run there, but is frozen; unfreeze it with: "
-            f"{format_clusvcadm_command('-U', record.name)}"
-        )
+        return f"it could run there, but is frozen; unfreeze it with: {format_unfreeze_command(record.name)}"
     if record.state is ServiceState.DISABLED:
         if record.may_run_on:
             return str(explain_blocked_start(record, names, context.reachable))

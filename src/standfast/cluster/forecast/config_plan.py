@@ -199,10 +199,11 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast) -> Iterat
         )
     for record in state.services:
         later = forecast.after.service(record.name)
+        unfreeze = f"clusvcadm -U {get_configured_name(record.name)}"
         if record.frozen and later is not None and later.removed:
-            yield f"{record.name} is frozen, and is removed when it is unfrozen: clusvcadm -U {record.name}"
+            yield f"{record.name} is frozen, and is removed when it is unfrozen: {unfreeze}"
         elif record.frozen and later is not None and later.definition != record.definition:
-            yield f"{record.name} is frozen, and is changed when it is unfrozen: clusvcadm -U {record.name}"
+            yield f"{record.name} is frozen, and is changed when it is unfrozen: {unfreeze}"
     for record in forecast.after.services:
         if record.owner is not None and (wait := describe_handover_wait(record, forecast.after)):
             yield f"{record.name} cannot start, change or fail over: it {wait}"

@@ -117,7 +117,7 @@ def _list_remaining_services(state: ClusterState, nodeid: NodeId) -> list[Move]:
             source=name,
             target=name,
             keeps_running=True,
-            because=f"it is frozen and stays; unfreeze it with: clusvcadm -U {record.name}"
+            because=f"it is frozen and stays; unfreeze it with: clusvcadm -U {get_configured_name(record.name)}"
             if record.frozen
             else f"it stays until the daemon of {name} is running again",
         )

@@ -9,6 +9,7 @@ from standfast.cluster.explanation.service_reason import explain_service_state
 from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.fence_race_history import has_fence_priority
 from standfast.cluster.forecast.move_plan import forecast_moves
+from standfast.cluster.leaving import describe_frozen_service
 from standfast.cluster.participant_events import AttributeSubmitted, NotifyEnded, RequestSubmitted
 from standfast.cluster.roles.role_state import is_check_suspended
 from standfast.cluster.scheduler_input import build_scheduler_context
@@ -342,6 +343,33 @@ def test_promotion_waits_for_the_demotion_of_a_surplus_primary():
     assert db.set_score(3, 100) == ""
     assert "surplus primary2:db" in db.explain()
     assert db.run("ended 1 primary2:db ok") == "promote 3"
+
+
+def test_enable_without_an_eligible_copy_warns_and_promotes_later():
+    db = Database()
+    db.run("ask -d primary:db by=2")
+    db.run("ask -e primary:db by=2")
+    assert "WARNING: the role is enabled, but not promoted: no copy is eligible" in db.output
+    db.set_score(3, 1)
+    assert db.locate() == [3]
+
+
+def test_drain_is_refused_while_a_frozen_follower_holds_the_primary():
+    db = Database(10, 5, 1)
+    assert db.run("ask -Z service:vip by=2", "drain 1 by=2") == ""
+    assert "primary:db must stay with service:vip, which is frozen" in db.output
+    assert not db.state.drained
+    db.run("drain 3 by=2", "ask -U service:vip by=2", "drain 1 by=2")
+    assert db.locate() == db.locate("copy") == [2]
+
+
+def test_unfreeze_hints_name_the_clone():
+    db = Database(10, 5, 1)
+    db.run("ask -Z service:db by=2")
+    plan = forecast_moves(db.state, DrainRequest(id="plan", asked_by=2, nodeid=1, drained=True))
+    hints = [move.because for move in plan.moves if move.service != "service:vip"]
+    hints.append(str(describe_frozen_service(db.state, 1)))
+    assert [hint.partition("clusvcadm ")[2] for hint in hints] == ["-U service:db"] * 3
 
 
 def test_frozen_copy_is_not_promoted():

@@ -231,8 +231,8 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             key="unfreeze",
             name=name,
             verb="Unfreeze",
-            title=f"Unfreeze {label}",
-            arguments=("clusvcadm", "-U", name),
+            title=f"Unfreeze {service.unfreeze_name.removeprefix('service:')}",
+            arguments=("clusvcadm", "-U", service.unfreeze_name),
             notes=("Health checks and failover resume.",),
         )
     if service.partial:
