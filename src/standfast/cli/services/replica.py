@@ -103,7 +103,9 @@ def _fetch_clones(args: Invocation) -> tuple[ReplicaStatus, ...]:
     """Return the selected clone, or all. Raises StandfastError."""
     status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
     if status.services is None:
-        raise StandfastError(f"{status.unavailable}; see: standfast status", code="request-failed")
+        raise StandfastError(
+            f"cannot read the replicas: {status.unavailable}; see: standfast status", code="request-failed"
+        )
     if args.service is None:
         return status.replicas
     name = get_configured_name(ServiceName(qualify_service_name(args.service)))
