@@ -22,6 +22,7 @@ NOT_LISTED = {
     "boot/own_address.py": "a report of iproute2, by from_json alone",
     "boot/running_nodes.py": "a command's output, by from_json alone",
     "simulation/daemon_services.py": "a replica order that the simulated daemon has just encoded",
+    "ricci/postgresql_steps.py": "a row from psql, by from_json alone",
     "cli/events.py": "an event script's input, which the daemon writes",
     "this_machine/facts.py": "a report of iproute2, by from_json alone",
     "node/control/storage_inspector.py": "a Standfast program",

@@ -3,6 +3,6 @@
 An agent can also be run without its subpackage, as in `python3 -m standfast.agents.fs status` (docs/agents.md).
 """
 
-DIRECTORIES = ("guests", "network", "nfs", "servers", "storage")
+DIRECTORIES = ("guests", "network", "nfs", "postgresql", "servers", "storage")
 
 __path__ += [f"{__path__[0]}/{directory}" for directory in DIRECTORIES]

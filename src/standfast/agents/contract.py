@@ -42,6 +42,7 @@ class Exit(IntEnum):
     NOT_INSTALLED = 5
     NOT_CONFIGURED = 6
     NOT_RUNNING = 7
+    RUNNING_PRIMARY = 8
     SHORT = SHORT  # inconclusive: a temporary shortage of memory, processes or descriptors
     STILL_HERE = (
         150  # of a stop or migration: the resource is certainly on this node, and must not start on another

@@ -6,6 +6,7 @@ from enum import StrEnum
 from standfast.conf.model import Arguments
 from standfast.conf.policy_model import Role
 from standfast.resources.agent import Action
+from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.ocf_agents import PREFIX, strip_provider
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 
@@ -21,6 +22,9 @@ NOT_RUNNING = 7  # exit code of a check: the resource is cleanly stopped on this
 RUNNING_PROMOTED = 8  # exit code of an OCF monitor: running in the promoted role
 FAILED_PROMOTED = 9  # exit code of an OCF monitor: failed, and possibly still promoted
 PROMOTED = frozenset((RUNNING_PROMOTED, 191))  # exit codes of an OCF monitor on a primary
+_PROMOTABLE_BUILTINS = frozenset(
+    kind for kind, agent in BUILTIN_AGENTS.items() if any(one.name == "promote" for one in agent.actions)
+)
 UNPROMOTED = frozenset((0, 190))  # exit codes of an OCF monitor on a secondary
 DEGRADED = frozenset((190, 191))  # exit codes of an OCF monitor: running, but may fail soon
 STILL_HERE = 150  # exit code of a stop or a migration: the resource is certainly on this node
@@ -146,10 +150,10 @@ def has_succeeded(operation: AgentOperation, exit_code: int | None, *, started: 
     """Return True if an agent call succeeded. An `exit_code` of None means that a signal terminated the agent.
 
     `started` means that the resource was started on this node, at least partly. If it was not, a stop also succeeds
-    when the program is not installed. `kind` is the resource type; OCF agents have several exit codes for
-    "running".
+    when the program is not installed. `kind` is the resource type; OCF agents and promotable ones have several exit
+    codes for "running".
     """
-    if operation is AgentOperation.STATUS and kind.startswith(PREFIX):
+    if operation is AgentOperation.STATUS and (kind.startswith(PREFIX) or kind in _PROMOTABLE_BUILTINS):
         return exit_code in {0, RUNNING_PROMOTED, *DEGRADED}
     if operation is AgentOperation.STOP and exit_code == NOT_INSTALLED:
         return not started

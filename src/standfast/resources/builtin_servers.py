@@ -1,5 +1,8 @@
 """Declarations of the built-in agents for server applications."""
 
+import re
+from collections.abc import Mapping
+
 from msgspec.structs import replace
 
 from standfast.resources.agent import Parameter
@@ -15,7 +18,18 @@ from standfast.resources.declaration import (
     declare_actions,
     declare_name_parameter,
 )
-from standfast.resources.value_rules import OPTIONAL_WORDS, UNIT, ParameterRole, Rule, declare_server_rules
+from standfast.resources.value_rules import (
+    OPTIONAL_WORDS,
+    PATH,
+    PORT_MAX,
+    UNIT,
+    ParameterRole,
+    Rule,
+    declare_server_rules,
+    expect_number,
+    make_identity_parameter_rule,
+    require_for_start,
+)
 
 _RECOVERY_S = 86_400  # start timeout; a database killed during crash recovery would have to start over
 _CHECKS = ((0, 60, 10), (10, 300, 30))
@@ -103,6 +117,48 @@ POSTGRES_8 = AgentDeclaration(
     ),
     actions=declare_actions(_RECOVERY_S, 30, *_CHECKS),
     rules=declare_server_rules("postmaster_options"),
+    units=("postgresql*",),
+)
+
+
+def _check_password(name: str, text: str, _values: Mapping[str, str]) -> str:
+    is_valid = re.fullmatch("[!-~]{16,99}", text)
+    return (
+        ""
+        if is_valid
+        else f"{name} must have 16 to 99 ASCII characters without spaces; try: openssl rand -hex 16"
+    )
+
+
+POSTGRESQL_REPLICA = AgentDeclaration(
+    type="postgresql-replica",
+    module="postgresql.postgresql_replica",
+    shortdesc="PostgreSQL 15 or later with streaming replication, in a clone with replication",
+    parameters=(
+        declare_name_parameter("A name for the server"),
+        Parameter("directory", "Data directory, on a local disk", required=True, unique=True),
+        Parameter("password", "Password with which the copies authenticate each other", required=True),
+        Parameter(
+            "config_file", "Configuration file (default: Debian's for the directory, or the one in it)"
+        ),
+        Parameter("port", "TCP port of every copy", default="5432", content="integer"),
+        Parameter(
+            "listen_addresses", "Listen addresses; they must cover the node and the virtual IP", default="*"
+        ),
+        Parameter("user", "User to run as", default="postgres"),
+        Parameter("health_port", "TCP port for HTTP health checks, such as 8008", content="integer"),
+        Parameter("bindir", "Directory of the PostgreSQL programs (default: the distribution's)"),
+    ),
+    actions=declare_actions(120, 120, (0, 10, 20), (10, 30, 30), promote=3600, demote=120, replicate=20),
+    maxinstances=1,
+    rules={
+        "directory": make_identity_parameter_rule(PATH),
+        "password": require_for_start(_check_password),
+        "config_file": Rule(ParameterRole.START, PATH),
+        "health_port": Rule(ParameterRole.TUNING, expect_number(PORT_MAX, "a port")),
+        "bindir": Rule(ParameterRole.START, PATH),
+        "port": Rule(ParameterRole.START, expect_number(PORT_MAX, "a port")),
+    },
     units=("postgresql*",),
 )
 
@@ -261,6 +317,7 @@ APPLICATIONS = (
     MYSQL,
     MARIADB,
     POSTGRES_8,
+    POSTGRESQL_REPLICA,
     NAMED,
     OPENLDAP,
     SAMBA,

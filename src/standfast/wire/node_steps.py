@@ -10,6 +10,12 @@ from msgspec import Struct, json
 
 from standfast.decoding import from_json
 from standfast.wire.control import Status
+from standfast.wire.postgresql_steps import (
+    CheckPostgresqlTarget,
+    InspectPostgresql,
+    PostgresqlServer,
+    ReleasePostgresql,
+)
 
 STEP_COMMAND = ("standfast", "node", "step")
 KEY_BYTES = 256  # of a new cluster
@@ -143,6 +149,9 @@ NodeStep = (
     | CheckQuorumServer
     | InstallQuorumCertificates
     | InstallAlerts
+    | InspectPostgresql
+    | CheckPostgresqlTarget
+    | ReleasePostgresql
 )
 
 
@@ -174,6 +183,7 @@ class StepResult(Struct, frozen=True, kw_only=True):
     error: str = ""
     facts: NodeFacts | None = None
     files: NodeFiles | None = None
+    postgresql: PostgresqlServer | None = None
 
 
 def decode_step(data: bytes | str) -> NodeStep:

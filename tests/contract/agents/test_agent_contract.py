@@ -54,9 +54,9 @@ def test_every_declared_action_is_implemented(server: ForkServer, name: str) -> 
 
 @pytest.mark.parametrize("name", RESOURCE_AGENTS)
 def test_unknown_operation_is_not_implemented(server: ForkServer, name: str) -> None:
-    status, out = served(server, name, "promote")
+    status, out = served(server, name, "defragment")
     assert status == 3
-    assert out.startswith('operation "promote" is not one of: start stop ')
+    assert out.startswith('operation "defragment" is not one of: start stop ')
 
 
 @pytest.mark.parametrize("name", ["ip", "service"])

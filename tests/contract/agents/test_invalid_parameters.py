@@ -30,6 +30,7 @@ IDENTITY = {
     "export": "/data",
     "target": "*",
     "path": "/mnt",
+    "directory": "/mnt/absent",
     "unit": "absent",
     "resource": "absent",
     "vg_name": "absent",

@@ -129,11 +129,16 @@ class OcfCluster:
 
 
 @contextmanager
-def open_ocf_cluster(services: str, count: int = 3) -> Iterator[OcfCluster]:
-    """Boot nodes whose <rm> holds `services`. Prepare the servers with `run`, then call `start`."""
+def open_ocf_cluster(services: str, count: int = 3, *, in_memory: bool = False) -> Iterator[OcfCluster]:
+    """Boot nodes whose <rm> holds `services`. Prepare the servers with `run`, then call `start`.
+
+    `in_memory` puts their disks on a tmpfs, for servers that call fsync very often.
+    """
     names = [f"node{number}" for number in range(1, count + 1)]
     directory = Path(tempfile.mkdtemp(prefix="sf-ocf-", dir="/tmp"))
     try:
+        if in_memory:
+            subprocess.run(["mount", "-t", "tmpfs", "tmpfs", directory], check=True)
         directory.chmod(0o755)
         config = directory / "cluster.conf"
         config.write_text(_build_config(names, directory / "lab/power.sock", services))
@@ -146,6 +151,8 @@ def open_ocf_cluster(services: str, count: int = 3) -> Iterator[OcfCluster]:
         ):
             yield OcfCluster(lab, directory, names)
     finally:
+        if in_memory:
+            subprocess.run(["umount", "--lazy", directory], check=False)
         shutil.rmtree(directory, ignore_errors=True)
 
 

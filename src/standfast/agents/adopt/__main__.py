@@ -1,4 +1,4 @@
-"""standfast adopt: proposes a cluster service for a server that runs on this machine. It changes nothing."""
+"""standfast adopt: proposes a cluster service for a server that runs on this machine."""
 
 import os
 import re
@@ -18,7 +18,7 @@ from standfast.agents.adopt.looking import KINDS, AdoptOptions, propose_service
 from standfast.agents.adopt.node_check import list_unmet_requirements
 from standfast.agents.contract import PROGRAM_PATH, OperationError
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
-from standfast.command_line.dispatch import run_program
+from standfast.command_line.dispatch import dispatch_command, run_program
 from standfast.decoding import UnreadableError, collapse_to_line
 
 PROGRAM = "standfast adopt"
@@ -36,13 +36,24 @@ _LINE_CHARS_MAX = 1000
     Option("--agent", "Start the server through its resource agent even if SELinux is enforcing"),
     Option("--json", "Print JSON, which --check reads"),
     Option("--check <file>", "List what this node lacks to run the service; - is standard input"),
+    Option("--replicas <nodes>", "Replicate PostgreSQL to these nodes, separated by commas"),
+    Option("-n, --dry-run", "With --replicas: show the plan and change nothing"),
+    Option("-y, --yes", "With --replicas: do not ask for confirmation"),
+    Option("--ssh-user <user>", "With --replicas: log in to other nodes as this user"),
+    Option("--pair <node=code>...", "With --replicas: reach a node through its management agent"),
     description="Inspects the running server and prints its service definition, what must be identical on the other nodes, "
-    "and what to disable. Nothing is changed.",
+    "and what to disable. Nothing is changed, except with --replicas (see: standfast replica adopt --help).",
     exit_status="0 on success, 1 if this node does not meet the requirements, 2 on failure.",
     exclusive=("--unit", "--agent"),
 )
 def main(args: Invocation) -> int:
     """Inspect a server, or check this node against the result from another node."""
+    if args.replicas is not None:
+        return dispatch_command(
+            "standfast replica adopt", args.argv, args.out, args.err, args.environ, stdin=args.stdin
+        )
+    if args.dry_run or args.yes or args.ssh_user or args.pair:
+        raise UsageError("--dry-run, --yes, --ssh-user and --pair need --replicas")
     if (args.server is None) == (args.check is None):
         raise UsageError(
             "specify either a server, or --check with the --json output from the node that runs it"

@@ -108,7 +108,7 @@ def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
     )
     user = parameter(env, "postmaster_user") or "postgres"
     server_agent.create_run_directory("/run/postgresql", user)
-    _remove_stale_lock(data, out)
+    remove_stale_lock(data, out)
     addresses = server_agent.get_service_addresses(env)
     listen = ("-c", f"listen_addresses={','.join(addresses)}") if addresses else ()
     setting = partial(_query_setting, env, program, config, data)
@@ -130,9 +130,15 @@ def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
         ),
         oom_score_adjust=-900,
         package=f"postgresql-{version}",
-        output=f"/var/log/postgresql/postgresql-{debian[1]}-{debian[2]}.log" if debian else "",
+        output=locate_debian_log(config),
         logs=(str(data / (setting("log_directory") or "pg_log")),),
     )
+
+
+def locate_debian_log(config: str) -> str:
+    """Return the log file that Debian uses for a configuration file, or "" for another layout."""
+    debian = _OF_DEBIAN.fullmatch(config)
+    return f"/var/log/postgresql/postgresql-{debian[1]}-{debian[2]}.log" if debian else ""
 
 
 def _choose_socket_and_pid_settings(
@@ -182,13 +188,13 @@ def _build_arguments(env: Mapping[str, str], data: Path, config: str, *defaults:
     return kept
 
 
-def _remove_stale_lock(data: Path, out: TextIO) -> None:
+def remove_stale_lock(data: Path, out: TextIO) -> None:
     """Remove the lock file of a server that died on another node, since any local process may have its PID.
 
     The cluster guarantees that no other node uses the data. A server running here in the data directory keeps its
     lock.
     """
-    if _find_orphaned_backends(data):  # the lock makes postgres detect them and refuse to start
+    if find_orphaned_backends(data):  # the lock makes postgres detect them and refuse to start
         return
     lock = data / "postmaster.pid"
     with suppress(OSError, ValueError, IndexError):
@@ -200,7 +206,7 @@ def _remove_stale_lock(data: Path, out: TextIO) -> None:
         log_line(out, f"removed the stale lock file {lock}")
 
 
-def _find_orphaned_backends(data: Path) -> list[int]:
+def find_orphaned_backends(data: Path) -> list[int]:
     """Return the processes that work on the data without a main process.
 
     They outlive it while they have a query to finish, and write their title over the environment that would tell whose

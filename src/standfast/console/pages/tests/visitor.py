@@ -35,7 +35,7 @@ RECORDED = {
     "ccs --json --lsfenceopts fence_ipmilan": "fence-ipmilan.json",
     **{
         f"ccs --json --lsresourceopts {kind}": f"agent-{kind}.json"
-        for kind in ("cron", "iscsi-export", "iscsi-import", "nginx", "redis")
+        for kind in ("cron", "iscsi-export", "iscsi-import", "nginx", "postgresql-replica", "redis")
     },
     "standfast boot status": "boot-status.json",
     "standfast why ": "why.json",

@@ -1,0 +1,135 @@
+"""The background process that answers the HTTP health checks of load balancers, on Patroni's paths.
+
+Source: the Patroni documentation, "Health check endpoints".
+"""
+
+import math
+import os
+import re
+import socket
+import socketserver
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler
+from urllib.parse import parse_qs
+
+from msgspec import Struct, json
+
+from standfast.agents.contract import OperationError, read_integer_parameter
+from standfast.agents.postgresql import sql
+from standfast.agents.postgresql.instance import Condition, Instance
+from standfast.agents.postgresql.standby import describe_unknown_data
+from standfast.decoding import UnreadableError
+
+CACHE_S = 1.0  # requests cause at most one query on the primary in this time
+
+_PRIMARY, _SYNC, _ASYNC, _STOPPED = "primary", "sync", "async", "stopped"
+_ACCEPTED = {
+    **{path: {_PRIMARY} for path in ("", "primary", "master", "leader", "read-write")},
+    **{path: {_SYNC} for path in ("sync", "synchronous", "quorum")},
+    **{path: {_ASYNC} for path in ("async", "asynchronous")},
+    **{path: {_PRIMARY, _SYNC} for path in ("read-only-sync", "read-only-quorum")},
+    **{path: {_PRIMARY, _SYNC, _ASYNC} for path in ("read-only", "health", "readiness")},
+    "replica": {_SYNC, _ASYNC},
+    "liveness": {_PRIMARY, _SYNC, _ASYNC, _STOPPED},
+}
+_UNITS = {"": 1, "B": 1, "kB": 2**10, "MB": 2**20, "GB": 2**30, "TB": 2**40}
+
+
+class Link(Struct, frozen=True):
+    """A standby as the primary sees it. The lag is in bytes not yet replayed, and infinite if it is unknown."""
+
+    is_synchronous: bool = False
+    lag: float = math.inf
+
+
+def choose_status(target: str, role: str, read_link: Callable[[], Link]) -> HTTPStatus:
+    """Return the status for a request target. `role` is primary, replica or stopped."""
+    path, _, query = target.partition("?")
+    if (accepted := _ACCEPTED.get(path.strip("/"))) is None:
+        return HTTPStatus.NOT_FOUND
+    if lags := parse_qs(query).get("lag"):
+        size = re.fullmatch(r"([0-9]{1,19}) *([kMGT]?B|)", lags[0])
+        if size is None:
+            return HTTPStatus.BAD_REQUEST
+        if role == "replica" and read_link().lag > int(size[1]) * _UNITS[size[2]]:
+            return HTTPStatus.SERVICE_UNAVAILABLE
+    if role == "replica":
+        needs_link = (_SYNC in accepted) != (_ASYNC in accepted)
+        role = _SYNC if needs_link and read_link().is_synchronous else _ASYNC
+    return HTTPStatus.OK if role in accepted else HTTPStatus.SERVICE_UNAVAILABLE
+
+
+class _HealthServer(socketserver.ThreadingTCPServer):
+    allow_reuse_address = daemon_threads = True
+
+    def __init__(self, instance: Instance) -> None:
+        self.address_family = socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET
+        super().__init__(("", read_integer_parameter(instance.env, "health_port")), _RequestHandler)
+        self._instance, self._lock = instance, threading.Lock()
+        self._link, self._expires_at = Link(), 0.0
+
+    def read_role(self) -> str:
+        instance = self._instance
+        instance.load_state()
+        server = instance.find_postmaster()
+        is_usable = instance.state.condition is Condition.INTACT and not describe_unknown_data(instance)
+        if server is None or server.status != "ready" or not is_usable:
+            return _STOPPED
+        return "replica" if instance.is_standby() else _PRIMARY
+
+    def read_link(self) -> Link:
+        instance = self._instance
+        select = f"""select sync_priority > 0 as is_synchronous, pg_current_wal_flush_lsn() - replay_lsn as lag
+            from pg_stat_replication where application_name = '{sql.derive_standby_name(instance.order.node)}' limit 1"""
+        with self._lock:
+            if time.monotonic() >= self._expires_at:
+                self._link = Link()
+                with suppress(OperationError, UnreadableError):
+                    if source := instance.state.source:
+                        self._link = sql.query_row(
+                            instance, select, Link, sql.build_conninfo(instance, source)
+                        )
+                self._expires_at = time.monotonic() + CACHE_S
+            return self._link
+
+
+class _RequestHandler(BaseHTTPRequestHandler):
+    server: _HealthServer
+    timeout = 5
+
+    def handle(self) -> None:  # type: ignore[explicit-override]
+        with suppress(ConnectionError):  # HAProxy resets the connection once it has the status
+            super().handle()
+
+    def do_GET(self) -> None:
+        role = self.server.read_role()
+        body = json.encode({"state": role} if role == _STOPPED else {"state": "running", "role": role})
+        self.send_response_only(choose_status(self.path, role, self.server.read_link))
+        self.send_header("Content-Type", "application/json")
+        self.end_headers()
+        if self.command == "GET":
+            self.wfile.write(body)
+
+    do_HEAD = do_OPTIONS = do_GET  # noqa: N815 - http.server's names
+
+    def log_message(self, *_: object) -> None:  # type: ignore[explicit-override]
+        """Log nothing, since any client could fill the log."""
+
+
+def main() -> None:
+    """Serve the health checks of the copy that the environment describes, without root's privileges."""
+    instance = Instance(os.environ)
+    with _HealthServer(instance) as server:
+        if os.getuid() == 0:
+            os.setgroups([])
+            os.setgid(instance.account.pw_gid)
+            os.setuid(instance.account.pw_uid)
+        server.serve_forever(poll_interval=3600)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,156 @@
+"""Queries the replication state of the local server and of a source.
+
+Source: the PostgreSQL documentation, "The Cumulative Statistics System" and "Streaming Replication Protocol".
+"""
+
+from msgspec import Struct
+
+from standfast.agents.contract import Exit, OperationError
+from standfast.agents.postgresql import sql
+from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text
+from standfast.agents.postgresql.timelines import History, parse_history, parse_lsn
+from standfast.decoding import from_json
+
+_TIMELINE_HEX = "left(pg_walfile_name(pg_current_wal_lsn()), 8)"
+_TIMELINE = f"('x' || {_TIMELINE_HEX})::bit(32)::int as timeline"
+_PENDING_RESTART = "array(select name from pg_settings where pending_restart) as pending_restart"
+_OWN_SLOTS = (
+    f"from pg_replication_slots where starts_with(slot_name, '{sql.NAME_PREFIX}') and slot_type = 'physical'"
+)
+_PRIMARY = f"""
+    select {_TIMELINE}, {_PENDING_RESTART},
+        pg_current_wal_flush_lsn() - '0/0' as position,
+        current_setting('synchronous_standby_names') as standby_names,
+        current_setting('synchronous_commit') as synchronous_commit,
+        extract(epoch from pg_conf_load_time()) as loaded_at,
+        array(select slot_name {_OWN_SLOTS} and wal_status is distinct from 'lost') as slots,
+        exists(select from pg_replication_slots where slot_type = 'logical') as has_logical_slots,
+        array(select to_jsonb(s) from (
+            select pid, application_name as name, coalesce(flush_lsn - '0/0', 0) as flushed,
+                (usename = '{sql.ROLE}') is true as has_role, (slot_name = application_name) is true as has_slot,
+                state = 'streaming' as is_streaming, sync_priority > 0 as is_synchronous
+            from pg_stat_replication left join pg_replication_slots on active_pid = pid where state <> 'startup'
+        ) s) as senders
+"""
+# The positions are read last, so they are final if the first statement says so.
+_STANDBY = f"""
+    select to_jsonb(r) from (select {_PENDING_RESTART},
+        current_setting('primary_conninfo') as conninfo,
+        exists(select {_OWN_SLOTS}) as has_slots,
+        exists(select from pg_stat_activity where backend_type = 'startup'
+            and wait_event = 'RecoveryRetrieveRetryInterval') as is_wal_exhausted,
+        coalesce((select sender_host from pg_stat_wal_receiver where status = 'streaming'), '') as sender,
+        pg_last_wal_receive_lsn() - '0/0' as received
+    ) r;
+    select pg_last_wal_replay_lsn();
+    IDENTIFY_SYSTEM;
+"""
+_SOURCE = f"""
+    select {_TIMELINE},
+        (select system_identifier::text from pg_control_system()) as identity,
+        current_setting('server_version_num')::int / 10000 as version,
+        encode(coalesce(pg_read_binary_file('pg_wal/' || {_TIMELINE_HEX} || '.history', 0, {JSON_BYTES_MAX}, true), ''),
+            'escape') as history_file,
+        (select min(('x' || substr(f, 9, 8))::bit(32)::bigint * 4294967296
+                + ('x' || substr(f, 17))::bit(32)::bigint * pg_size_bytes(current_setting('wal_segment_size')))
+            from pg_ls_dir('pg_wal', true, false) f where f ~ '^[0-9A-F]{{24}}$') as oldest_wal
+"""
+
+
+class Sender(Struct, frozen=True):
+    """A WAL sender of the primary."""
+
+    pid: int
+    name: str
+    flushed: int
+    has_role: bool
+    has_slot: bool
+    is_streaming: bool
+    is_synchronous: bool
+
+
+class PrimaryView(Struct, frozen=True):
+    """The state of the local primary."""
+
+    timeline: int
+    position: int
+    standby_names: str
+    synchronous_commit: str
+    loaded_at: float
+    slots: frozenset[str]
+    has_logical_slots: bool
+    senders: tuple[Sender, ...]
+    pending_restart: tuple[str, ...]
+
+
+class StandbyView(Struct):
+    """The state of the local standby."""
+
+    conninfo: str
+    has_slots: bool
+    is_wal_exhausted: bool
+    sender: str  # the node that it streams from
+    received: int | None
+    pending_restart: tuple[str, ...]
+    replayed: int = 0
+    timeline: int = 0
+    position: int = 0  # the greater of replayed and received, on `timeline`
+
+    @property
+    def is_end_known(self) -> bool:
+        """Whether `position` covers all local WAL. The server only starts to receive after it has replayed that."""
+        return self.is_wal_exhausted or (self.received is not None and self.received <= self.position)
+
+
+class SourceView(Struct, frozen=True):
+    """The state of the primary, as a standby sees it."""
+
+    identity: str
+    version: int
+    timeline: int
+    history_file: str
+    oldest_wal: int
+
+
+def observe_primary(instance: Instance) -> PrimaryView:
+    """Query the local primary."""
+    return sql.query_row(instance, _PRIMARY, PrimaryView)
+
+
+def observe_standby(instance: Instance) -> StandbyView:
+    """Query the local standby. Only the replication protocol reveals the timeline that it replays."""
+    conninfo = f"{sql.build_local_conninfo(instance)} replication=database"
+    row, replayed, system = sql.run_sql(instance, _STANDBY, conninfo).splitlines()
+    view = from_json(row, StandbyView, bytes_max=JSON_BYTES_MAX)
+    _, timeline, position, _ = system.split("|")
+    view.replayed, view.timeline, view.position = parse_lsn(replayed), int(timeline), parse_lsn(position)
+    return view
+
+
+def observe_source(instance: Instance) -> SourceView:
+    """Query the order's source. Raises OperationError unless it is a primary with the cluster's data."""
+    order = instance.order
+    view = sql.query_row(instance, _SOURCE, SourceView, sql.build_conninfo(instance, order.source))
+    if view.identity != order.identity:
+        raise OperationError(
+            Exit.GENERIC, f"{order.source} has system identifier {view.identity}, not {order.identity}"
+        )
+    return view
+
+
+def read_history_if_ahead(instance: Instance, position: int) -> History:
+    """Return the history of the order's source if it is a standby with WAL beyond `position`, or else ()."""
+    conninfo = f"{sql.build_conninfo(instance, instance.order.source)} replication=database"
+    in_recovery, system = sql.run_sql(
+        instance, "select pg_is_in_recovery(); IDENTIFY_SYSTEM;", conninfo
+    ).splitlines()
+    _, timeline, end, _ = system.split("|")
+    if in_recovery != "t" or parse_lsn(end) <= position:
+        return ()
+    row = "" if timeline == "1" else sql.run_sql(instance, f"TIMELINE_HISTORY {int(timeline)}", conninfo)
+    return parse_history(int(timeline), row.partition("|")[2])
+
+
+def read_history(instance: Instance, timeline: int) -> History:
+    """Return the history of a local timeline."""
+    return parse_history(timeline, read_text(instance.data / f"pg_wal/{timeline:08X}.history"))

@@ -1,0 +1,207 @@
+"""The postgresql-replica resource: one copy of a database with streaming replication.
+
+The cluster chooses the primary and the synchronous standbys. Source: docs/decisions/0058-replicated-data.md.
+"""
+
+import os
+import subprocess
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import TextIO
+
+from msgspec import json, structs
+
+from standfast.agents import contract
+from standfast.agents.contract import Exit, OperationError, log_line, time_left_s
+from standfast.agents.postgresql import primary, processes, settings, sql, standby
+from standfast.agents.postgresql.instance import Condition, Instance, switch_user, update_file
+from standfast.agents.servers import server_process
+from standfast.agents.servers.server_agent import ANSWER_DEPTH
+from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
+
+RECOVERY_WAIT_S = 2.0  # a longer recovery continues after the start, so that it does not delay a failover
+
+_PING_NO_RESPONSE = 2
+
+
+def _build_operation(action: Callable[[Instance, TextIO], None]) -> contract.Operation:
+    """Return an operation that runs `action` as the database's user."""
+
+    def operate(env: Mapping[str, str], out: TextIO) -> None:
+        try:
+            instance = Instance(env)
+        except OperationError:  # without its user, the server cannot have started
+            if action is _stop:
+                return
+            if action is _check_status:
+                raise OperationError(Exit.NOT_RUNNING, "the copy is not started") from None
+            raise
+        try:
+            with switch_user(instance.account):
+                action(instance, out)
+        except OSError as error:
+            raise OperationError(Exit.GENERIC, f'{error} (as user "{instance.account.pw_name}")') from error
+
+    return operate
+
+
+def _locate_start_marker(instance: Instance) -> Path:
+    """Return the file that exists while the copy is started, with or without a server."""
+    return contract.locate_resource_run_file(instance.env, "replicas")
+
+
+def _validate(instance: Instance, _out: TextIO) -> None:
+    instance.find_program("postgres")
+    if instance.data.is_mount() or not os.access(instance.data.parent, os.W_OK, effective_ids=True):
+        raise OperationError(
+            Exit.NOT_INSTALLED,
+            f'{instance.data} must not be a mount point, and "{instance.account.pw_name}" must be able to write to '
+            f"{instance.data.parent}, because a seed replaces the directory",
+        )
+
+
+def _start(instance: Instance, out: TextIO) -> None:
+    if not instance.order.node:
+        raise OperationError(
+            Exit.NOT_CONFIGURED,
+            'it must be in a clone with replication, such as <clone primaries="1" replication="degrade">',
+        )
+    _validate(instance, out)
+    instance.work.mkdir(mode=0o700, exist_ok=True)
+    instance.load_state()
+    settings.write_password_file(instance)
+    with processes.switch_to_root():
+        is_running = server_process.find_main_pid(instance.env) is not None
+    if problem := standby.describe_unknown_data(instance):
+        contract.warn(out, problem)
+    elif not is_running and not processes.is_worker_running(instance, "rebuild"):
+        _restart_as_standby(instance, out)
+    with processes.switch_to_root():
+        contract.write_file_atomically(_locate_start_marker(instance), b"")
+    _start_health_server(instance, out)
+
+
+def _start_health_server(instance: Instance, out: TextIO) -> bool:
+    """Start the health server if it is configured, and return whether that was necessary."""
+    if not contract.read_integer_parameter(instance.env, "health_port") or processes.is_worker_running(
+        instance, "health"
+    ):
+        return False
+    processes.start_worker(instance, "health", out)
+    return True
+
+
+def _restart_as_standby(instance: Instance, out: TextIO) -> None:
+    processes.stop_server(instance, out, time_left_s(instance.env) / 2)
+    instance.refresh_data_id()
+    if instance.is_empty() or instance.state.condition is not Condition.INTACT:
+        return
+    processes.start_standby(instance, out)
+    contract.wait_until(
+        lambda: (server := instance.find_postmaster()) is None or server.status != "starting",
+        RECOVERY_WAIT_S,
+        processes.POLL_S,
+    )
+    with processes.switch_to_root():
+        server_process.check_main_process_running(instance.env, "PostgreSQL")
+
+
+def _stop(instance: Instance, out: TextIO) -> None:
+    for worker in ("health", "rebuild"):
+        processes.stop_worker(instance, worker, out)
+    with suppress(OSError):
+        instance.load_state()
+    with processes.switch_to_root():
+        was_started = contract.locate_process_record(instance.env).exists()
+    if was_started or instance.state.hba_file:  # a server that the cluster has never run is left alone
+        processes.stop_server(instance, out, time_left_s(instance.env) / 2)
+    with suppress(OSError, OperationError):  # a failed disk must not fail the stop
+        if was_started and instance.read_control_file().identity:
+            update_file(instance.data / "standby.signal", "")
+            instance.refresh_data_id()
+    with processes.switch_to_root():
+        _locate_start_marker(instance).unlink(missing_ok=True)
+
+
+def _check_status(instance: Instance, _out: TextIO) -> None:
+    env, record = instance.env, contract.locate_process_record(instance.env)
+    with processes.switch_to_root():
+        if not _locate_start_marker(instance).exists() and not record.exists():
+            raise OperationError(Exit.NOT_RUNNING, "the copy is not started")
+    instance.load_state()
+    with processes.switch_to_root():
+        try:
+            server_process.check_main_process_running(env, "PostgreSQL")
+        except OperationError:
+            if record.exists() and instance.state.condition is Condition.INTACT:
+                raise
+            return  # empty, or being rebuilt
+    if contract.get_check_depth(env) >= ANSWER_DEPTH and not instance.is_standby():
+        ping = (instance.find_program("pg_isready"), "--timeout=20", "-d", sql.build_local_conninfo(instance))
+        if instance.spawn(ping, subprocess.DEVNULL, subprocess.DEVNULL).wait() == _PING_NO_RESPONSE:
+            raise OperationError(Exit.GENERIC, "PostgreSQL is running but not responding")
+    if not instance.is_standby():
+        raise OperationError(Exit.RUNNING_PRIMARY, "PostgreSQL is the primary")
+
+
+def _promote(instance: Instance, _out: TextIO) -> None:
+    instance.load_state()
+    primary.promote(instance)
+
+
+def _demote(instance: Instance, out: TextIO) -> None:
+    instance.load_state()
+    if instance.find_postmaster():  # even a standby, which may be about to complete a promotion
+        _restart_as_standby(instance, out)
+    elif not instance.is_empty():
+        raise OperationError(Exit.NOT_RUNNING, "PostgreSQL is not running")
+
+
+def _replicate(instance: Instance, out: TextIO) -> None:
+    with processes.switch_to_root():
+        if not _locate_start_marker(instance).exists():
+            raise OperationError(Exit.NOT_RUNNING, "the copy is not started")
+    is_rebuilding = processes.is_worker_running(instance, "rebuild")
+    instance.load_state()  # afterwards, since the worker writes it
+    try:
+        report = standby.report_rebuild(instance) if is_rebuilding else _converge(instance, out)
+    except (OperationError, OSError) as error:
+        report = ReplicaReport(problem=str(error))
+    if _start_health_server(instance, out) and not report.problem:
+        report = structs.replace(
+            report, problem="the health check server has exited; check that health_port is free"
+        )
+    if report.state not in {ReplicaState.EMPTY, ReplicaState.SEEDING}:
+        report = structs.replace(
+            report, identity=instance.read_control_file().identity, data_id=instance.state.data_id
+        )
+    log_line(out, REPORT_PREFIX + json.encode(report).decode())
+
+
+def _converge(instance: Instance, out: TextIO) -> ReplicaReport:
+    server = instance.find_postmaster()
+    if not instance.state.data_id:
+        instance.refresh_data_id()
+    if server and not standby.describe_unknown_data(instance):
+        with processes.switch_to_root():
+            if not contract.locate_process_record(
+                instance.env
+            ).exists():  # a rebuild failed before it stopped the server
+                server_process.record_main_process(instance.env, server.pid)
+        if not instance.is_standby():
+            return primary.converge_primary(instance)
+    return standby.converge_standby(instance, out)
+
+
+main = contract.build_agent_entry_point(
+    "postgresql-replica",
+    *map(_build_operation, (_start, _stop, _check_status, _validate)),
+    promote=_build_operation(_promote),
+    demote=_build_operation(_demote),
+    replicate=_build_operation(_replicate),
+)
+
+
+if __name__ == "__main__":
+    contract.run(main)

@@ -1,0 +1,183 @@
+"""Promotes a copy, and maintains a primary's synchronous setting, slots and barrier."""
+
+import fcntl
+import subprocess
+from contextlib import suppress
+
+from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s, wait_until
+from standfast.agents.postgresql import settings, sql
+from standfast.agents.postgresql.instance import Condition, Instance, read_text
+from standfast.agents.postgresql.observation import (
+    PrimaryView,
+    observe_primary,
+    observe_standby,
+    read_history,
+)
+from standfast.agents.postgresql.processes import POLL_S
+from standfast.agents.postgresql.shared_config import publish_config
+from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState, StandbyLink
+
+RELOAD_S_MAX = 20.0
+
+_CHECKPOINT_RESULT = "checkpoint"
+
+
+def promote(instance: Instance) -> None:
+    """Put the order's synchronous setting and the slots into effect, then make the server writable."""
+    order, state = instance.order, instance.state
+    identity = instance.read_control_file().identity
+    if not order.is_primary:
+        raise OperationError(Exit.GENERIC, "the cluster has not recorded this copy as the primary")
+    if state.condition is not Condition.INTACT or identity != order.identity:
+        raise OperationError(Exit.GENERIC, f"{instance.data} is not an intact copy of the cluster's database")
+    if instance.is_standby():
+        view = retry_generic_errors(lambda: observe_standby(instance), RELOAD_S_MAX, POLL_S)
+        state.source, state.timeline, state.timeline_writer = "", view.timeline + 1, order.node
+        _reset_checkpoint(instance)
+        _apply_standby_names(instance)
+        show = "show synchronous_standby_names"
+        if not wait_until(
+            lambda: sql.run_sql(instance, show, limit_s=RELOAD_S_MAX) == state.standby_names,
+            RELOAD_S_MAX,
+            POLL_S,
+        ):
+            raise OperationError(
+                Exit.GENERIC, f"the server does not reload its settings; check {instance.config}"
+            )
+        state.loaded_standby_names = state.standby_names
+        instance.save_state()
+        script = f"{sql.build_slot_script(_list_peers(instance))} select pg_promote(false);"
+        sql.run_sql(instance, script, limit_s=RELOAD_S_MAX)
+
+    def has_left_recovery() -> bool:
+        server = instance.find_postmaster()
+        return server is None or (server.status == "ready" and not instance.is_standby())
+
+    wait_until(has_left_recovery, time_left_s(instance.env), POLL_S)
+    script = sql.build_role_script(instance)
+    retry_generic_errors(lambda: sql.run_sql(instance, script, limit_s=RELOAD_S_MAX), RELOAD_S_MAX, POLL_S)
+    with suppress(OperationError):  # `replicate` tries again and reports the problem
+        publish_config(instance, observe_primary(instance).loaded_at)
+
+
+def converge_primary(instance: Instance) -> ReplicaReport:
+    """Take a step towards the order, and report. An order for a standby changes nothing."""
+    order, state = instance.order, instance.state
+    view = observe_primary(instance)
+    problem = drift = _describe_drift(instance, view)
+    has_passed = False
+    if drift:
+        _reset_checkpoint(instance)
+    else:
+        state.loaded_standby_names = view.standby_names
+    if order.is_primary and not (drift and order.is_relied_on):
+        state.timeline, state.timeline_writer = view.timeline, order.node
+        wanted = settings.format_standby_names(order.wait_for, order.wait_count)
+        if view.standby_names == state.standby_names == wanted:
+            has_passed = not drift and _pass_barrier(instance, view)
+        else:
+            _apply_standby_names(instance)
+        problem = _maintain_server(instance, view) or drift
+    instance.save_state()
+    if view.has_logical_slots:
+        problem = problem or "logical replication slots do not survive a failover"
+    return ReplicaReport(
+        state=ReplicaState.PRIMARY,
+        history=read_history(instance, view.timeline)[-BRANCHES_MAX:],
+        position=view.position,
+        links=tuple(
+            StandbyLink(node, max(0, view.position - flushed))
+            for node, flushed in _map_flushed(instance, view).items()
+        ),
+        has_passed_barrier=has_passed,
+        has_drifted=bool(drift),
+        pending_restart=view.pending_restart,
+        problem=problem,
+    )
+
+
+def _list_peers(instance: Instance) -> tuple[str, ...]:
+    return tuple(node for node in instance.order.nodes if node != instance.order.node)
+
+
+def _map_flushed(instance: Instance, view: PrimaryView) -> dict[str, int]:
+    """Return the flushed position of each node that streams through its own slot."""
+    nodes = {sql.derive_standby_name(node): node for node in _list_peers(instance)}
+    genuine = (one for one in view.senders if one.has_role and one.has_slot and one.is_streaming)
+    return {nodes[one.name]: one.flushed for one in genuine if one.name in nodes}
+
+
+def _list_foreign_senders(view: PrimaryView) -> list[int]:
+    return [one.pid for one in view.senders if one.is_synchronous and not one.has_role]
+
+
+def _describe_drift(instance: Instance, view: PrimaryView) -> str:
+    """Return why commits may be acknowledged without the standbys that the agent has named, or ""."""
+    if view.standby_names not in {instance.state.standby_names, instance.state.loaded_standby_names}:
+        return f'synchronous_standby_names was changed to "{view.standby_names}" outside the cluster'
+    if view.standby_names and view.synchronous_commit not in {"on", "remote_apply"}:
+        return f"synchronous_commit is {view.synchronous_commit}; set it to on"
+    return "a foreign receiver uses the name of a standby" if _list_foreign_senders(view) else ""
+
+
+def _apply_standby_names(instance: Instance) -> None:
+    state = instance.state
+    state.standby_names = settings.format_standby_names(instance.order.wait_for, instance.order.wait_count)
+    state.barrier = None
+    if not state.standby_names:
+        _reset_checkpoint(instance)
+    settings.write_settings(instance)
+    settings.reload_settings(instance)
+
+
+def _maintain_server(instance: Instance, view: PrimaryView) -> str:
+    """Repair the slots and files, disconnect foreign synchronous receivers, and return any problem."""
+    peers = _list_peers(instance)
+    try:
+        for pid in _list_foreign_senders(view):
+            sql.run_sql(instance, f"select pg_terminate_backend({pid})")
+        if view.slots != set(map(sql.derive_standby_name, peers)):
+            sql.run_sql(instance, sql.build_slot_script(peers))
+        if settings.write_settings(instance):
+            settings.reload_settings(instance)
+        publish_config(instance, view.loaded_at)
+    except (OperationError, OSError) as error:
+        return str(error)
+    return ""
+
+
+def _pass_barrier(instance: Instance, view: PrimaryView) -> bool:
+    """Return whether enough standbys have everything that was acknowledged under an earlier setting."""
+    order, state = instance.order, instance.state
+    if not order.wait_count:
+        return True
+    names = set(map(sql.derive_standby_name, order.wait_for))
+    if any(one.is_synchronous and one.name not in names for one in view.senders):
+        return False  # that sender has not reloaded, and still releases commits
+    if not _complete_checkpoint(instance):
+        return False
+    if state.barrier is None or state.barrier[:2] != (order.term, order.revision):
+        view = observe_primary(instance)
+        state.barrier = order.term, order.revision, view.position
+    flushed = _map_flushed(instance, view)
+    return sum(flushed.get(node, 0) >= state.barrier[2] for node in order.wait_for) >= order.wait_count
+
+
+def _reset_checkpoint(instance: Instance) -> None:
+    instance.state.barrier = None
+    (instance.work / _CHECKPOINT_RESULT).unlink(missing_ok=True)
+
+
+def _complete_checkpoint(instance: Instance) -> bool:
+    """Return whether a checkpoint has completed since commits were told to wait; if not, request one.
+
+    Commits only wait once the checkpointer has reloaded, whatever pg_stat_replication shows.
+    """
+    result = instance.work / _CHECKPOINT_RESULT
+    if read_text(result):
+        return True
+    with result.open("ab") as output, suppress(BlockingIOError):
+        fcntl.flock(output, fcntl.LOCK_EX | fcntl.LOCK_NB)  # psql inherits the lock
+        psql = sql.build_psql_command(instance, sql.build_local_conninfo(instance))
+        instance.spawn((*psql, "-c", "checkpoint; select 'done'"), output, subprocess.DEVNULL, detach=True)
+    return False

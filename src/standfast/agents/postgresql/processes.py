@@ -1,0 +1,129 @@
+"""Starts and stops the server of a copy and the agent's background processes.
+
+Source: the PostgreSQL documentation, "Shutting Down the Server" and "Standby Server Operation".
+"""
+
+import math
+import os
+import pwd
+import signal
+import sys
+from contextlib import AbstractContextManager, suppress
+from typing import TextIO
+
+from standfast.agents.contract import Exit, OperationError, build_helper_environment, wait_until, warn
+from standfast.agents.postgresql import settings
+from standfast.agents.postgresql.instance import VERSION_MIN, Instance, switch_user, update_file
+from standfast.agents.servers import postgres_8, server_agent, server_process
+from standfast.agents.servers.resource_processes import resume_processes
+
+POLL_S = 0.02
+SEND_S_MAX = 2.0  # how long WAL senders and the archiver may continue after the shutdown checkpoint
+QUIT_S_MAX = 7.0  # an immediate shutdown kills unresponsive children after 5 s
+
+
+def switch_to_root() -> AbstractContextManager[None]:
+    """Regain the privileges that process records and control groups need."""
+    return switch_user(pwd.getpwuid(0))
+
+
+def start_standby(instance: Instance, out: TextIO, source: str = "") -> None:
+    """Start the server read-only, without waiting for its recovery."""
+    version = instance.read_version()
+    if not version.isdecimal() or int(version) < VERSION_MIN:
+        raise OperationError(
+            Exit.NOT_INSTALLED,
+            f'{instance.data} has version "{version}"; replication needs PostgreSQL {VERSION_MIN} or later',
+        )
+    state, config, user = instance.state, str(instance.config), instance.account.pw_name
+    state.hba_file = settings.read_setting(instance, "hba_file")
+    state.source, state.uses_slot, state.barrier = source, True, None
+    # If somebody promotes the server manually, its commits block.
+    state.standby_names = state.loaded_standby_names = settings.format_standby_names((), 1)
+    update_file(instance.data / "standby.signal", "")
+    settings.write_settings(instance)
+    words: tuple[str, ...] = (instance.find_program("postgres"), *settings.build_server_arguments(instance))
+    for setting in settings.list_lowered_capacities(instance):
+        warn(out, f"PostgreSQL keeps {setting}, because a standby cannot start with a lower value")
+        words += (f"--{setting}",)
+    postgres_8.remove_stale_lock(instance.data, out)
+
+    def has_started() -> bool:
+        with switch_user(instance.account):
+            server = instance.find_postmaster()
+        return server is not None and bool(server.status)
+
+    with switch_to_root():
+        server_agent.create_run_directory("/run/postgresql", user)
+        command = server_process.Command(
+            words=words,
+            user=user,
+            directory=str(instance.data),
+            environment=(
+                ("PG_OOM_ADJUST_FILE", "/proc/self/oom_score_adj"),
+                *postgres_8.read_pg_environment_file(config, user, out),
+            ),
+            oom_score_adjust=-900,
+            output=postgres_8.locate_debian_log(config),
+        )
+        server_process.start_server(
+            {**instance.env, "OCF_RESKEY_password": ""}, command, out, has_started, math.inf
+        )
+
+
+def shut_down(instance: Instance, limit_s: float) -> None:
+    """Request a fast shutdown, then an immediate one. Neither acknowledges a commit that waits for a standby."""
+
+    def has_exited() -> bool:
+        return instance.find_postmaster() is None
+
+    _signal_server(instance, signal.SIGINT)
+    wait_until(lambda: has_exited() or instance.read_control_file().is_shut_down, limit_s, POLL_S)
+    if not wait_until(has_exited, SEND_S_MAX, POLL_S):
+        _signal_server(instance, signal.SIGQUIT)
+        wait_until(has_exited, QUIT_S_MAX, POLL_S)
+
+
+def stop_server(instance: Instance, out: TextIO, limit_s: float) -> None:
+    """Stop every server process in the data directory, including those that the cluster did not start."""
+    if server := instance.find_postmaster():
+        with switch_to_root():
+            server_process.record_main_process(instance.env, server.pid)
+            resume_processes(instance.env)
+        shut_down(instance, limit_s)
+    for pid in postgres_8.find_orphaned_backends(instance.data):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGQUIT)
+    with switch_to_root():
+        server_process.stop_server(
+            instance.env, out, wait_s=QUIT_S_MAX, number=signal.SIGQUIT, owns_directory=True
+        )
+
+
+def _signal_server(instance: Instance, number: int) -> None:
+    if server := instance.find_postmaster():
+        with suppress(ProcessLookupError):
+            os.kill(server.pid, number)
+
+
+def start_worker(instance: Instance, module: str, out: TextIO, *arguments: str) -> None:
+    """Run a module of this package in the background, unless it is running."""
+    command = server_process.Command(words=(sys.executable, "-m", f"{__package__}.{module}", *arguments))
+    with switch_to_root():
+        server_process.start_server(
+            build_helper_environment(instance.env, module), command, out, lambda: True, math.inf
+        )
+
+
+def is_worker_running(instance: Instance, module: str) -> bool:
+    """Return whether a background process is running."""
+    with switch_to_root():
+        return server_process.find_main_pid(build_helper_environment(instance.env, module)) is not None
+
+
+def stop_worker(instance: Instance, module: str, out: TextIO) -> None:
+    """Stop a background process and its children, if it was started."""
+    env = build_helper_environment(instance.env, module)
+    with switch_to_root():
+        if server_process.find_main_pid(env) or server_process.has_main_process_ended(env):
+            server_process.stop_server(env, out, wait_s=QUIT_S_MAX)

@@ -1,0 +1,88 @@
+"""Keeps the configuration files of the standbys equal to the primary's.
+
+The primary publishes them as one file in its data directory. Seeds and rewinds copy it, and standbys poll it.
+"""
+
+import os
+import re
+import time
+from pathlib import Path
+
+from msgspec import json
+
+from standfast.agents.contract import Exit, OperationError
+from standfast.agents.postgresql import settings, sql
+from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
+from standfast.decoding import from_json
+
+POLL_S = 5.0
+
+_BUNDLE = "standfast_config.json"
+_AUTOMATIC = "postgresql.auto.conf"
+_SHARED_INCLUDE = re.compile(r"conf\.d/[^/\0]+(?<!\.local)\.conf")
+
+
+def publish_config(instance: Instance, loaded_at: float) -> None:
+    """Publish the primary's files once it has loaded them. Raises OperationError if they are invalid."""
+    paths = {name: path for name, path in _list_files(instance).items() if path.exists()}
+    bundle = json.encode({name: path.read_bytes() for name, path in paths.items()}).decode()
+    if bundle == read_text(instance.data / _BUNDLE):
+        return
+    if any(path.stat().st_mtime > loaded_at for path in paths.values()):
+        return
+    if len(bundle) > JSON_BYTES_MAX:
+        raise OperationError(Exit.GENERIC, "the configuration files exceed 3 MiB")
+    settings.read_setting(instance, "port")
+    if line := sql.run_sql(
+        instance, "select min(line_number) from pg_hba_file_rules where error is not null"
+    ):
+        raise OperationError(Exit.GENERIC, f"line {line} of {instance.state.hba_file} is invalid")
+    update_file(instance.data / _BUNDLE, bundle)
+
+
+def poll_config(instance: Instance) -> None:
+    """Fetch, install and load the primary's files, at most once in POLL_S."""
+    stamp = instance.work / "config-polled"
+    if stamp.exists() and 0 <= time.time() - stamp.stat().st_mtime < POLL_S:
+        return
+    stamp.touch()
+    select = f"select encode(pg_read_binary_file('{_BUNDLE}', 0, {JSON_BYTES_MAX}, true), 'hex')"
+    bundle = sql.run_sql(instance, select, sql.build_conninfo(instance, instance.order.source))
+    update_file(instance.data / _BUNDLE, bytes.fromhex(bundle).decode())
+    if install_config(instance):
+        settings.reload_settings(instance)
+
+
+def install_config(instance: Instance) -> bool:
+    """Install the published files, and return whether one changed. The first version of each is kept."""
+    if not (bundle := read_text(instance.data / _BUNDLE)):
+        return False
+    files = from_json(bundle, dict[str, bytes], bytes_max=JSON_BYTES_MAX)
+    includes = {name: instance.config.parent / name for name in files if _SHARED_INCLUDE.fullmatch(name)}
+    (instance.config.parent / "conf.d").mkdir(parents=True, exist_ok=True)
+    has_changed = False
+    for name, path in (_list_files(instance) | includes).items():
+        text = os.fsdecode(files.get(name, b""))
+        text = settings.remove_overrides(text) if name == _AUTOMATIC else text
+        if text == read_text(path) and path.exists() == (name in files):
+            continue
+        original = instance.work / f"original-{path.name}"
+        if path.exists() and not original.exists():
+            update_file(original, read_text(path))
+        if name in files:
+            update_file(path, text)
+        else:
+            path.unlink()
+        has_changed = True
+    return has_changed
+
+
+def _list_files(instance: Instance) -> dict[str, Path]:
+    directory = instance.config.parent
+    includes = (f"conf.d/{path.name}" for path in sorted(directory.glob("conf.d/*")))
+    names = ("pg_hba.conf", "pg_ident.conf", *filter(_SHARED_INCLUDE.fullmatch, includes))
+    return {
+        "postgresql.conf": instance.config,
+        _AUTOMATIC: instance.data / _AUTOMATIC,
+        **{name: directory / name for name in names},
+    }

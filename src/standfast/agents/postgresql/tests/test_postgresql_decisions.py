@@ -1,0 +1,54 @@
+"""How a standby rejoins, and what the health checks answer."""
+
+import pytest
+from hypothesis import given, seed
+from hypothesis import strategies as st
+
+from standfast.agents.postgresql.health import Link, choose_status
+from standfast.agents.postgresql.timelines import Rejoin, choose_rejoin, parse_history
+
+PRIMARY = parse_history(
+    3, "1\t0/100\tno recovery target specified\n\n# comment\n2\t1/0\tno recovery target specified\n"
+)
+
+
+@pytest.mark.parametrize(
+    ("timeline", "history", "replayed", "end", "expected"),
+    [
+        (1, "", 0x90, 0x100, Rejoin.FOLLOW),
+        (1, "", 0x100, 0x108, Rejoin.WAIT),
+        (1, "", 0x108, 0x108, Rejoin.REWIND),
+        (1, "", 0x10, 0x10, Rejoin.SEED),
+        (2, "1\t0/100", 2**32, 2**32, Rejoin.FOLLOW),
+        (4, "1\t0/100", 0x200, 0x200, Rejoin.REWIND),
+        (3, "1\t0/100", 0x200, 0x200, Rejoin.SEED),
+    ],
+)
+def test_rejoin_depends_on_the_fork_and_the_retained_wal(timeline, history, replayed, end, expected):
+    assert choose_rejoin(parse_history(timeline, history), replayed, end, PRIMARY, 0x80) is expected
+
+
+@seed(1)
+@given(st.text("0123456789ABF/\t\n #x"))
+def test_any_history_file_ends_with_its_own_timeline(text):
+    assert parse_history(7, text)[-1].name == "7"
+
+
+@pytest.mark.parametrize(
+    ("target", "role", "link", "status"),
+    [
+        ("/", "primary", Link(), 200),
+        ("/primary", "replica", Link(), 503),
+        ("/replica", "replica", Link(), 200),
+        ("/replica?lag=1TB", "replica", Link(), 503),
+        ("/replica?lag=1kB", "replica", Link(lag=1024), 200),
+        ("/replica?lag=1023", "replica", Link(lag=1024), 503),
+        ("/replica?lag=soon", "replica", Link(), 400),
+        ("/async", "replica", Link(is_synchronous=True), 503),
+        ("/health", "stopped", Link(), 503),
+        ("/liveness", "stopped", Link(), 200),
+        ("/config", "primary", Link(), 404),
+    ],
+)
+def test_health_check_status(target, role, link, status):
+    assert choose_status(target, role, lambda: link) == status

@@ -1,0 +1,188 @@
+"""Real PostgreSQL servers on loopback addresses, run by the postgresql-replica agent. The test gives the orders."""
+
+import os
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+from msgspec import json, structs
+from tests.contract.agents.fork_server import ForkServer, fork_server
+from tests.contract.agents.standing import Bench
+
+from standfast.resources.agent_call import AgentOperation, has_succeeded
+from standfast.wire.replica_agent import (
+    ORDER_VARIABLE,
+    REPORT_PREFIX,
+    ReplicaOrder,
+    ReplicaReport,
+    ReplicaState,
+)
+
+BINDIR = os.environ.get("POSTGRESQL_BINDIR", "/usr/lib/postgresql/15/bin")
+PASSWORD = "it's:a\\pass\"word$1"
+WAIT_S_MAX = float(os.environ.get("OCF_WAIT_S", "240"))
+MARKS = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="only root can switch users")]
+
+
+def run_as_postgres(*words: object) -> str:
+    """Run a program as the database's user and return its output."""
+    return subprocess.check_output(
+        list(map(str, words)), user="postgres", group="postgres", cwd="/", text=True
+    ).strip()
+
+
+def run_initdb(data: Path) -> None:
+    """Create a database with small WAL segments."""
+    run_as_postgres(
+        f"{BINDIR}/initdb",
+        "--no-sync",
+        "--no-locale",
+        "--auth-local=peer",
+        "--auth-host=reject",
+        "--wal-segsize=1",
+        data,
+    )
+    with (data / "postgresql.conf").open("a") as file:
+        file.write("unix_socket_directories = '..'\nshared_buffers = 8MB\nautovacuum = off\n")
+
+
+class Copy(Bench):
+    """One node. Its configuration is in the data directory, as on Red Hat."""
+
+    def __init__(self, directory: Path, server: ForkServer, node: str, nodes: tuple[str, ...]) -> None:
+        directory.mkdir()
+        shutil.chown(directory, "postgres")
+        super().__init__(directory, server)
+        self.node, self.data, self.given_s = node, directory / "data", 120
+        self.order = ReplicaOrder(node=node, nodes=nodes)
+        self.parameters = {
+            "directory": str(self.data),
+            "password": PASSWORD,
+            "listen_addresses": node,
+            "bindir": BINDIR,
+            "port": "15432",
+        }
+        self.states: set[ReplicaState] = set()  # reported since the last order
+
+    def environment(self, kind: str, level: int = 0, /, **parameters: str) -> dict[str, str]:
+        return super().environment(kind, level, **parameters) | {
+            ORDER_VARIABLE: json.encode(self.order).decode()
+        }
+
+    def call(self, action: str, expected: int = 0) -> str:
+        status, text = self.agent("postgresql-replica", action, 10, **self.parameters)
+        assert status == expected, text
+        if action == "status":
+            assert has_succeeded(AgentOperation.STATUS, status, started=True, kind="postgresql-replica") == (
+                status != 7
+            )
+        assert PASSWORD not in text
+        return text
+
+    def give_order(self, **fields: object) -> None:
+        old = self.order
+        self.order = ReplicaOrder(
+            node=old.node, nodes=old.nodes, identity=old.identity, revision=old.revision + 1, **fields
+        )
+        self.states = set()
+
+    def wait_for(self, check: Callable[[ReplicaReport], object]) -> ReplicaReport:
+        """Call `replicate` until its report passes the check."""
+        deadline = time.monotonic() + WAIT_S_MAX
+        while True:
+            report = json.decode(self.call("replicate").rpartition(REPORT_PREFIX)[2], type=ReplicaReport)
+            self.states.add(report.state)
+            if check(report):
+                return report
+            assert time.monotonic() < deadline, report
+            time.sleep(0.2)
+
+    def reach(self, state: ReplicaState) -> ReplicaReport:
+        return self.wait_for(lambda report: report.state is state)
+
+    def detach(self) -> ReplicaReport:
+        self.give_order()
+        return self.reach(ReplicaState.STANDBY)
+
+    def follow(self, primary: "Copy", discard: str = "") -> ReplicaReport:
+        self.give_order(source=primary.node, may_rebuild=True, discard=discard)
+        return self.reach(ReplicaState.STREAMING)
+
+    def promote(self) -> None:
+        self.detach()
+        self.give_order(is_primary=True)
+        self.call("promote")
+
+    def synchronize(self, *standbys: "Copy") -> None:
+        self.give_order(is_primary=True, wait_for=tuple(one.node for one in standbys), wait_count=1)
+        self.wait_for(lambda report: report.has_passed_barrier)
+
+    def build_psql(self, *statements: str) -> list[str]:
+        return [
+            f"{BINDIR}/psql",
+            "-XAtq",
+            "-h",
+            str(self.folder),
+            "-p15432",
+            *(f"-c{one}" for one in statements),
+        ]
+
+    def query(self, *statements: str) -> str:
+        return run_as_postgres(*self.build_psql(*statements))
+
+    def await_rows(self, rows: str) -> None:
+        self.wait_for(lambda _: self.query("select string_agg(n::text, ' ' order by n) from t") == rows)
+
+    def find_pid(self, backend_type: str) -> int:
+        return int(self.query(f"select pid from pg_stat_activity where backend_type = '{backend_type}'"))
+
+    def crash(self) -> None:
+        run_as_postgres(f"{BINDIR}/pg_ctl", "stop", "-m", "immediate", "-D", self.data)
+        self.call("stop")
+
+
+@pytest.fixture(name="template", scope="session")
+def create_template() -> Iterator[Path]:
+    """A data directory for tests to copy."""
+    with tempfile.TemporaryDirectory(prefix="sf-pg-", dir="/tmp") as directory:
+        shutil.chown(directory, "postgres")
+        run_initdb(Path(directory, "data"))
+        yield Path(directory, "data")
+
+
+@contextmanager
+def open_copies(template: Path, count: int = 2) -> Iterator[list[Copy]]:
+    """Yield a primary with an empty table `t`, and started copies that have no data yet."""
+    nodes = tuple(
+        f"127.{1 + (os.getpid() >> 8) % 250}.{os.getpid() % 256}.{number + 1}" for number in range(count)
+    )
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="sf-pg-", dir="/tmp")))
+        # A seed calls fsync a thousand times, which takes a minute on a busy disk.
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2G,mode=755", "tmpfs", directory], check=True)
+        stack.callback(subprocess.run, ["umount", "--lazy", directory], check=True)
+        server = stack.enter_context(fork_server())
+        copies = [Copy(directory / node, server, node, nodes) for node in nodes]
+        first = copies[0]
+        run_as_postgres("cp", "-a", template, first.data)
+        stack.callback(_print_logs, directory)
+        for copy in copies:
+            stack.callback(copy.call, "stop")
+            copy.call("start")
+        identity = first.detach().identity
+        for copy in copies:
+            copy.order = structs.replace(copy.order, identity=identity)
+        first.promote()
+        first.query("create table t (n int)")
+        yield copies
+
+
+def _print_logs(directory: Path) -> None:
+    for log in sorted(directory.glob("*/run/standfast/output/*")):
+        lines = [line for line in log.read_text().splitlines() if "waiting for WAL" not in line]
+        print(log, *lines[-25:], sep="\n")

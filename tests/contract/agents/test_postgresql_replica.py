@@ -1,0 +1,57 @@
+"""The postgresql-replica agent with real servers. tests/machines/test_postgresql_faults.py has the rarer faults."""
+
+from pathlib import Path
+
+from tests.contract.agents.postgresql_copies import MARKS, create_template, open_copies  # noqa: F401 - a fixture
+
+from standfast.wire.replica_agent import ReplicaState
+
+pytestmark = MARKS
+
+
+def test_seed_switchover_failover_and_rewind(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        a.call("status", 8)
+        b.call("status")
+        b.reach(ReplicaState.EMPTY)
+        seeded = b.follow(a)
+        a.synchronize(b)
+        a.query("insert into t values (1)")
+        assert (
+            a.query("select ssl, sync_state from pg_stat_replication join pg_stat_ssl using (pid)")
+            == "t|quorum"
+        )
+
+        a.call("demote")
+        a.call("status")
+        b.promote()
+        a.follow(b)
+        b.synchronize(a)
+        b.query("insert into t values (2)")
+
+        a.detach()
+        b.query("set synchronous_commit = local", "insert into t values (-1)")
+        b.crash()
+        b.call("status", 7)
+        a.promote()
+        a.query("insert into t values (3)")
+        (b.data / "standby.signal").unlink()  # as after a power failure
+        b.call("start")
+        assert b.detach().data_id == seeded.data_id
+        assert b.query("select pg_is_in_recovery()") == "t"
+        assert b.follow(a).data_id != seeded.data_id
+        assert ReplicaState.REWINDING in b.states
+        assert ReplicaState.SEEDING not in b.states
+        b.await_rows("1 2 3")
+
+
+def test_unknown_files_are_replaced_only_on_request_and_kept(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.data.mkdir()
+        b.data.chmod(0o777)
+        (b.data / "notes").write_text("keep")
+        b.give_order(source=a.node, may_rebuild=True, discard="another")
+        report = b.wait_for(lambda report: "neither empty nor" in report.problem)
+        assert [path.name for path in b.data.iterdir()] == ["notes"]
+        b.follow(a, discard=report.data_id)
+        assert [path.read_text() for path in b.folder.glob("data.standfast/discarded-*/notes")] == ["keep"]
