@@ -280,9 +280,15 @@ _legacy_encoder = msgspec.json.Encoder(enc_hook=to_legacy_text)
 
 def encode(entry: Entry, protocol: int = PROTOCOL_VERSION_MIN) -> bytes:
     """Encode an entry as the payload of an engine message. `protocol` is a version that the whole view speaks."""
+    is_current = get_encoding_protocol(entry, protocol) >= REASONS_SINCE
+    return (_encoder if is_current else _legacy_encoder).encode(entry)
+
+
+def get_encoding_protocol(entry: Entry, protocol: int) -> int:
+    """Return the protocol version in which to encode an entry for a view that speaks `protocol`."""
     if isinstance(entry, Snapshot):  # its joiners need the exact state, whichever other nodes are in the view
-        protocol = min((entry.state.protocol, *(joiner.protocol for joiner in entry.joiners)))
-    return (_encoder if protocol >= REASONS_SINCE else _legacy_encoder).encode(entry)
+        return min((entry.state.protocol, *(joiner.protocol for joiner in entry.joiners)))
+    return protocol
 
 
 def encode_entry_key(entry: Entry) -> bytes:

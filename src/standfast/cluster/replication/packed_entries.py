@@ -6,8 +6,8 @@ if every node in the view can read it.
 
 import zlib
 
-from standfast.cluster.entry import ENTRY_BYTES_MAX, Barrier, Entry, decode, encode
-from standfast.cluster.replication.releases import PACKED_SINCE
+from standfast.cluster.entry import ENTRY_BYTES_MAX, Barrier, Entry, decode, encode, get_encoding_protocol
+from standfast.cluster.replication.releases import PACKED_SINCE, encode_for_protocol
 from standfast.decoding import UnreadableError
 from standfast.ids import Incarnation
 
@@ -30,6 +30,8 @@ def pack_entry(entry: Entry, protocol: int) -> bytes | None:
             return None
         packed = zlib.compress(payload, COMPRESSION)
         payload = encode(Barrier(number=0, incarnation=Incarnation(""), packed=packed))
+    elif len(payload) > PACK_BYTES:  # unused newer fields must not reduce what fits into a plain message
+        payload = encode_for_protocol(entry, get_encoding_protocol(entry, protocol), lossless=True)
     return payload if len(payload) <= get_message_size_limit(protocol) else None
 
 

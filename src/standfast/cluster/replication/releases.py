@@ -230,13 +230,16 @@ def get_min_protocol_for_type(record: Struct) -> int:
     return KINDS_SINCE.get(get_record_name(type(record)), 1)
 
 
-def encode_for_protocol(part: object, protocol: int) -> bytes:
-    """Return the JSON of a part of the state, as a node that speaks this version of the protocol writes it."""
+def encode_for_protocol(part: object, protocol: int, *, lossless: bool = False) -> bytes:
+    """Return the JSON of a part of the state, as a node that speaks this version of the protocol writes it.
+
+    With `lossless`, a field of a later version is omitted only if it has its default value.
+    """
     hook = encode_reason if protocol >= REASONS_SINCE else to_legacy_text
     if protocol >= _LAST_FIELD_VERSION:
         return json.encode(part, order="deterministic", enc_hook=hook)
     plain = to_builtins(part, order="deterministic", enc_hook=hook)
-    _drop_newer_protocol_fields(part, plain, protocol)
+    _drop_newer_protocol_fields(part, plain, protocol, lossless=lossless)
     return json.encode(plain)
 
 
@@ -270,20 +273,20 @@ def _reset_nested_newer_fields(value: object, protocol: int) -> object:
     return value
 
 
-def _drop_newer_protocol_fields(value: object, plain: Any, protocol: int) -> None:
+def _drop_newer_protocol_fields(value: object, plain: Any, protocol: int, *, lossless: bool) -> None:
     """Remove later fields from `plain`, which is `value` converted to built-in types."""
     if isinstance(value, Struct):
         for field, since in _list_fields_with_min_protocol(value.__class__):
-            if since > protocol:
+            if since > protocol and (not lossless or getattr(value, field.name) == field.default):
                 plain.pop(field.encode_name, None)
             elif isinstance(part := plain.get(field.encode_name), (dict, list, tuple)):
-                _drop_newer_protocol_fields(getattr(value, field.name), part, protocol)
+                _drop_newer_protocol_fields(getattr(value, field.name), part, protocol, lossless=lossless)
     elif isinstance(value, tuple):
         for item, part in zip(value, plain, strict=True):
-            _drop_newer_protocol_fields(item, part, protocol)
+            _drop_newer_protocol_fields(item, part, protocol, lossless=lossless)
     elif isinstance(value, dict):
         for key, item in value.items():
-            _drop_newer_protocol_fields(item, plain[key], protocol)
+            _drop_newer_protocol_fields(item, plain[key], protocol, lossless=lossless)
 
 
 @cache

@@ -15,7 +15,9 @@ from standfast.wire.replica_agent import Branch, ReplicaReport, ReplicaState, St
 
 A, B, C, D = (DataCopy(node, "data") for node in "abcd")
 DEGRADE, STRICT, ASYNC = (Replication(policy=policy, max_lag=10) for policy in ReplicationPolicy)
-RECORD = ReplicationRecord(identity="db", primary=A, standbys=(B, C), guaranteed=1, wait_for=(B, C), wait_count=1)
+RECORD = ReplicationRecord(
+    identity="db", primary=A, standbys=(B, C), guaranteed=1, wait_for=(B, C), wait_count=1
+)
 FORKED = (Branch("1", 0), Branch("2", 5))
 
 
@@ -25,7 +27,9 @@ def make_report(position, **changes):
 
 
 def make_fact(position=100, state=ReplicaState.PRIMARY, lost=(), **changes):
-    return ReplicaReported(service="service:db", key="", report=make_report(position, state=state, **changes), lost=lost)
+    return ReplicaReported(
+        service="service:db", key="", report=make_report(position, state=state, **changes), lost=lost
+    )
 
 
 @pytest.mark.parametrize(
@@ -43,7 +47,10 @@ def make_fact(position=100, state=ReplicaState.PRIMARY, lost=(), **changes):
     ],
 )
 def test_failover_needs_the_final_positions_of_both_standbys(other, candidates):
-    assert elect_by_record(RECORD, {"b": make_report(7), "c": other}, accepts_loss=False).candidates == candidates
+    assert (
+        elect_by_record(RECORD, {"b": make_report(7), "c": other}, accepts_loss=False).candidates
+        == candidates
+    )
 
 
 def test_waiting_names_the_missing_nodes():
@@ -90,11 +97,16 @@ def test_manual_change_of_the_setting_voids_the_guarantee():
 
 def test_disconnected_standby_is_kept_until_its_timeout():
     standby = make_fact(state=ReplicaState.STANDBY)
-    assert select_standbys(RECORD, {"a": make_fact(lost=("c",)), "b": standby, "c": standby}, "abc", DEGRADE) == [B]
+    assert select_standbys(
+        RECORD, {"a": make_fact(lost=("c",)), "b": standby, "c": standby}, "abc", DEGRADE
+    ) == [B]
 
 
 def test_asynchronous_standby_beyond_the_lag_limit_cannot_take_over():
     standby = make_fact(state=ReplicaState.STREAMING)
     facts = {"a": make_fact(links=(StandbyLink("b", 10), StandbyLink("c", 11))), "b": standby, "c": standby}
     record = change_setting(RECORD, select_standbys(RECORD, facts, "abc", ASYNC), ASYNC)
-    assert [elect_by_record(record, {n: make_report(9)}, accepts_loss=True).candidates for n in "bc"] == [("b",), ()]
+    assert [elect_by_record(record, {n: make_report(9)}, accepts_loss=True).candidates for n in "bc"] == [
+        ("b",),
+        (),
+    ]

@@ -7,9 +7,9 @@ from msgspec import json
 from msgspec.structs import replace
 
 from standfast.cluster import node_work
-from standfast.cluster.entry import Snapshot
+from standfast.cluster.entry import Request, Snapshot
 from standfast.cluster.node_work import NodeWork
-from standfast.cluster.replication.packed_entries import pack_entry
+from standfast.cluster.replication.packed_entries import pack_entry, unpack_entry
 from standfast.cluster.state import OUTCOMES_MAX, PROTOCOL_VERSION, ConfigRequest, Outcome
 from standfast.cluster.tests.test_late_entries import state_after
 from standfast.conf.load import load
@@ -78,6 +78,13 @@ def test_node_can_join_when_all_services_of_a_large_configuration_have_failed(
         view_id=1, as_of=1, joiners=(), synced=(ONE,), state=state, now_ms=1, wall_s=1_700_000_000
     )
     assert pack_entry(snapshot, protocol) is not None
+
+
+def test_long_uncompressed_entry_keeps_the_newer_fields_that_it_uses():
+    entry = Request(view_id=1, request=replace(many_services(800), brought=True))
+    payload = pack_entry(entry, 1)
+    assert b"on_fail" not in payload
+    assert unpack_entry(payload) == entry
 
 
 def test_history_of_long_lines_fits_into_one_answer(tmp_path: Path) -> None:
