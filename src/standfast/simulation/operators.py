@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from standfast.cluster.configuration.startup_offer import is_transient_rejection
 from standfast.cluster.participant_effects import OfferConfig
 from standfast.cluster.participant_events import ConfigOffered
+from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.state import (
     ConfigRequest,
     DrainRequest,
@@ -30,6 +31,7 @@ from standfast.simulation.structured_services import describe_services
 from standfast.simulation.timeline import Timeline
 from standfast.wire.maintenance import MaintenanceAction
 from standfast.wire.operations import Code, Operation
+from standfast.wire.replicas import ChangeReplica
 
 
 class Operators:
@@ -83,6 +85,11 @@ class Operators:
                 brought=True,
             )
         )
+
+    def replica_request(self, machine: Machine, change: ChangeReplica) -> OperatorRequest:
+        """Force a promotion, or reseed a copy."""
+        request_id = self._next_id(machine, change.action.value)
+        return self._register_request(ReplicaRequest(id=request_id, asked_by=machine.nodeid, change=change))
 
     def drain_request(self, machine: Machine, drain: Drain) -> OperatorRequest:
         """Drain or undrain a node."""

@@ -10,7 +10,6 @@ from itertools import count
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId
 from standfast.node.agents.executor import AgentOutcome
@@ -81,7 +80,7 @@ class ReplicatedDatabase:
         scenario: Scenario,
         machines: Mapping[NodeId, Machine],
         reach: Callable[[NodeId, NodeId], bool],
-        ask: Callable[[Machine, ReplicaRequest], None],
+        ask: Callable[[Machine, ChangeReplica], None],
     ) -> None:
         assert scenario.replication is not None
         self._time, self._chronicle, self._counts = time, chronicle, counts
@@ -246,5 +245,4 @@ class ReplicatedDatabase:
             node=machine.name,
             data_id=server.data_id,
         )
-        request = ReplicaRequest(id=f"force-{next(self._numbers)}", asked_by=machine.nodeid, change=change)
-        self._ask(machine, request)
+        self._ask(machine, change)

@@ -124,7 +124,9 @@ class World:
                 scenario=scenario,
                 machines=self.machines,
                 reach=self.links.are_connected,
-                ask=self.send_operator_request,
+                ask=lambda machine, change: self.send_operator_request(
+                    machine, self.operators.replica_request(machine, change)
+                ),
             )
         self.fences = FenceAgents(
             *told, seed=scenario.seed, feed=self.deliver_event, see=see, switch=self.set_power
