@@ -67,6 +67,10 @@ def _start_cluster(operation: Operation) -> str:
     if not operation.args.dry_run:
         provisioning.start_nodes(operation, facts)
     provisioning.wait_for_services(operation, facts)
+    if all(found.in_maintenance for found in facts.values()):
+        operation.warn(
+            "maintenance mode is on, so no service is started or recovered; end it with: standfast maintenance off"
+        )
     return f"Cluster {cluster.name} is running on {', '.join(facts)}"
 
 
@@ -99,5 +103,6 @@ def _stop_cluster(operation: Operation) -> str:
             access.run_step(last, StopAllMembers(), timeout_s=None)
         operation.report(f"Stopping {', '.join(running)}")
         provisioning.stop_nodes(operation, running)
-    note = "; services keep running in maintenance mode" if last and not stops_services else ""
+    keeps_services = not stops_services and any(found.in_maintenance for found in facts.values())
+    note = "; services keep running in maintenance mode" if keeps_services else ""
     return f"Cluster {cluster.name} is stopped on {', '.join(facts)}{note}"

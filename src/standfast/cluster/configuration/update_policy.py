@@ -111,7 +111,7 @@ def _decide_full_cluster_stop(state: ClusterState, request: HaltRequest) -> Begi
     proposed, current = request.cluster.config_version, state.config.config_version
     if state.halt is not None:
         why = ReasonCode.HALTING()
-    elif state.fence.victims:
+    elif state.fence.victims and state.maintenance is None:
         why = ReasonCode.FENCING_PENDING(node=state.name_of(state.fence.victims[0].nodeid))
     elif moved := explain_changed_keys(state.config, request.cluster):
         why = ReasonCode.TEXT(text=moved)  # the machines stay up and keep their current keys

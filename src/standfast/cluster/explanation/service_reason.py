@@ -55,6 +55,9 @@ def explain_service_state(record: ServiceRecord, state: ClusterState, context: S
     if state.maintenance is not None and (
         record.state is ServiceState.STOPPED or record.owner in context.victims
     ):
+        if record.removed and record.may_run_on:
+            nodes = " and ".join(map(state.name_of, record.may_run_on))
+            return f"it is no longer configured, but may run on {nodes} until maintenance ends"
         return "it is not managed during maintenance"
     if record.owner is not None and (wait := describe_handover_wait(record, state)):
         return f"it {wait}"

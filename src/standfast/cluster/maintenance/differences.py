@@ -92,9 +92,7 @@ class SurveyComparison:
         name, owner = record.name, record.owner
         running, partial = self._running[name], self._partial[name]
         if not _is_adoptable(record):
-            if nodes := self._join_names(n for n in running + partial if n not in record.may_run_on):
-                text = f"runs on {nodes} although it is {record.state}; it will be stopped there"
-                self._report(DifferenceKind.UNWANTED, name, text)
+            self._report_unwanted(record, running + partial)
             return record
         keeper = owner if owner in running or not running else running[0]
         for nodeid in partial:
@@ -125,6 +123,21 @@ class SurveyComparison:
             because=ReasonCode.STOPPED_IN_MAINTENANCE(),
         )
         return apply_service_proposal(record, stop, self._state.wall_s) or record
+
+    def _report_unwanted(self, record: ServiceRecord, found: list[NodeId]) -> None:
+        """Report where a service that cannot be adopted will be stopped."""
+        # A daemon restart also adds a node to `may_run_on`, so that does not make a disabled service expected there.
+        expected = () if record.state is ServiceState.DISABLED else record.may_run_on
+        if (
+            record.removed and record.may_run_on and not record.frozen
+        ):  # surveys cover only configured services
+            nodes = self._join_names(record.may_run_on)
+            text = f"may run on {nodes} although it is no longer configured; it will be stopped there"
+        elif nodes := self._join_names(n for n in found if n not in expected):
+            text = f"runs on {nodes} although it is {record.state}; it will be stopped there"
+        else:
+            return
+        self._report(DifferenceKind.UNWANTED, record.name, text)
 
     def _adopt(self, record: ServiceRecord, nodeid: NodeId) -> ServiceRecord:
         node = self._state.name_of(nodeid)

@@ -142,6 +142,9 @@ def describe_halt_obstacle(state: ClusterState, request: HaltRequest) -> str:
         return (
             "maintenance mode has ended, so the services would be stopped" if request.keeps_services else ""
         )
+    if state.fence.victims:
+        name = state.name_of(state.fence.victims[0].nodeid)
+        return f"{name} is absent and may be running services; run standfast up there, or: fence_node {name}"
     nodes = [member.nodeid for member in state.members]
     return describe_config_obstacle(state, request.cluster) or describe_stack_dependency(state.config, nodes)
 

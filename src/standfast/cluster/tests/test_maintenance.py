@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from standfast.cluster import membership
 from standfast.cluster.apply import enqueue_operator_request
+from standfast.cluster.configuration.update_policy import propose_config_step
 from standfast.cluster.entry import Request
 from standfast.cluster.maintenance import requests
 from standfast.cluster.maintenance.differences import SurveyComparison
@@ -17,6 +18,7 @@ from standfast.cluster.store.store_replication import write_record
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.conf.dlm_model import Dlm
 from standfast.conf.model import FenceMethod, FenceStep
+from standfast.services.record import ServiceState
 from standfast.wire.maintenance import MaintenanceAction
 from standfast.wire.reasons import NO_REASON
 
@@ -74,6 +76,30 @@ def test_findings_determine_the_owner(state, running, partial, kinds, owner):
     comparison = SurveyComparison(run_request(state, "probe", running=running, partial=partial))
     assert [one.kind for one in comparison.differences] == kinds
     assert [(one.owner, one.may_run_on) for one in comparison.records] == [(owner, (1, 2, 3))]
+
+
+@pytest.mark.parametrize(
+    ("fields", "running", "text"),
+    [
+        (
+            {"state": ServiceState.STOPPED, "removed": True},
+            (),
+            "on node1 although it is no longer configured",
+        ),
+        ({"state": ServiceState.DISABLED}, (1,), "on node1 although it is disabled"),
+    ],
+)
+def test_unwanted_service_is_reported_after_a_stack_restart(state, fields, running, text):
+    state = replace(state, services=(replace(state.services[0], owner=None, may_run_on=(1,), **fields),))
+    (difference,) = SurveyComparison(run_request(state, "probe", running=running)).differences
+    assert text in difference.text
+
+
+def test_stack_restart_says_how_to_resolve_an_absent_node(state):
+    request = HaltRequest(id="h", asked_by=1, document="", cluster=state.config, keeps_services=True)
+    state = membership.mark_member_lost(state, state.members[-1], NO_REASON)
+    (rejection,) = propose_config_step(state, request, 0)
+    assert "run standfast up there" in str(rejection.because)
 
 
 def test_change_after_the_confirmation_keeps_the_mode_on(state):
