@@ -221,7 +221,8 @@ def _remove_node(operation: Operation) -> str:
     if node is None:
         # The name may be another address of a member.
         facts = {n: f for n, f in facts.items() if not f.is_running and n.lower() in map(str.lower, f.nodes)}
-        if not facts and (hint := _suggest_node(document, name)) and error:
+        is_resumed = operation.result.changed
+        if error and not is_resumed and (hint := _suggest_node(document, name)):
             operation.warn(f'there is no node "{name}"{hint}')
     else:
         _check_removal(status, node, facts, error)

@@ -20,6 +20,7 @@ from standfast.services.proposal import StartStopFinished
 from standfast.services.record import Flag, ServiceRecord, ServiceState, get_migration_target
 from standfast.services.sorted_records import find_changed_records, find_incremental_changes
 from standfast.wire.fencing import Result
+from standfast.wire.maintenance import NOT_FENCED
 from standfast.wire.reasons import NO_REASON, Reason
 
 _TRANSITION_EVENTS = frozenset(
@@ -217,6 +218,8 @@ def _list_fencing_changes(before: ClusterState, after: ClusterState) -> list[Sta
 
 def _describe_fence_delay(victim: Victim, after: ClusterState) -> str:
     """Return a clause that says when a victim will be fenced, so that an operator can still start it or intervene."""
+    if after.maintenance is not None:
+        return f"; {NOT_FENCED}"
     if victim.hold_until_ms is None:
         return "; fencing is deferred until it comes back"
     seconds = -(-(victim.hold_until_ms - after.now_ms) // 1000)

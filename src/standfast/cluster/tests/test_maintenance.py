@@ -7,6 +7,7 @@ from standfast.cluster import membership
 from standfast.cluster.apply import enqueue_operator_request
 from standfast.cluster.configuration.update_policy import propose_config_step
 from standfast.cluster.entry import Request
+from standfast.cluster.explanation.state_change_text import list_pending_fence_events
 from standfast.cluster.maintenance import requests
 from standfast.cluster.maintenance.differences import SurveyComparison
 from standfast.cluster.maintenance.local_mode import can_detach, may_keep_services
@@ -100,6 +101,11 @@ def test_stack_restart_says_how_to_resolve_an_absent_node(state):
     state = membership.mark_member_lost(state, state.members[-1], NO_REASON)
     (rejection,) = propose_config_step(state, request, 0)
     assert "run standfast up there" in str(rejection.because)
+
+
+def test_log_announces_no_fencing(state):
+    (event,) = list_pending_fence_events(membership.mark_member_lost(state, state.members[-1], NO_REASON))
+    assert "not fenced during maintenance" in event.text
 
 
 def test_change_after_the_confirmation_keeps_the_mode_on(state):
