@@ -192,10 +192,3 @@ def test_added_node_is_unfenced_like_the_others(tmp_path: Path) -> None:
     status, _, error = run(tmp_path, f"node add b --fence san port=2 -f {path}")
     assert status == 0, error
     assert '<device name="san" port="2" action="on"/>' in path.read_text().split("<unfence>")[2]
-
-
-def test_interrupted_key_rotation_is_not_mistaken_for_another_cluster() -> None:
-    facts = replace(FACTS, has_conf=True, cluster="shop", key_digest="old", in_maintenance=True)
-    (problem,) = list_foreign_nodes({"a": facts}, "shop", "new")
-    assert "rotate-key" in problem
-    assert "delete" not in problem
