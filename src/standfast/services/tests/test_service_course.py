@@ -10,6 +10,7 @@ from tests.values import values_of
 from standfast.ids import NodeId, ServiceName
 from standfast.services import transitions
 from standfast.services.proposal import (
+    AddSteps,
     Answer,
     CleanupFailed,
     ConfirmedStopped,
@@ -44,7 +45,8 @@ ME, OTHER = NodeId(1), NodeId(2)
 
 
 def consistent(record: ServiceRecord) -> ServiceRecord:
-    """A record as the course makes them: an owner in the running states only, and held by it."""
+    """Return a valid record of an ordinary service: it has an owner only while running, and may run there."""
+    record = replace(record, pinned_to=None)
     if record.state not in RUNNING_STATES:
         return replace(record, owner=None)
     owned = replace(record, owner=record.owner or ME, may_run_on=tuple(sorted(set(record.may_run_on))))
@@ -58,7 +60,7 @@ nodeids = st.integers(0, 4).map(NodeId)
 
 
 def generation_of(proposal: ServiceProposal) -> int | None:
-    return None if isinstance(proposal, Answer) else proposal.generation
+    return None if isinstance(proposal, Answer | AddSteps) else proposal.generation
 
 
 @given(records, facts, nodeids)
@@ -146,6 +148,12 @@ def test_held_and_released_are_opposites(record: ServiceRecord, nodeid: NodeId) 
     assert remove_possible_host(remove_possible_host(record, nodeid), nodeid) == remove_possible_host(
         record, nodeid
     )
+
+
+@given(records, nodeids, nodeids)
+def test_copy_may_run_only_on_its_own_node(record, own, nodeid):
+    copy = replace(record, pinned_to=own, may_run_on=())
+    assert add_possible_host(copy, nodeid).may_run_on == ((own,) if nodeid == own else ())
 
 
 @given(records, facts, proposals)
