@@ -22,7 +22,6 @@ from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError, parame
 from standfast.agents.programs import RUN_S_MAX, summarize_failure
 from standfast.agents.servers.server_process import require_user
 from standfast.decoding import UnreadableError, from_json
-from standfast.node.files.files import replace_file_durably
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 
 VERSION_MIN = 15
@@ -111,10 +110,27 @@ def update_file(path: Path, text: str) -> bool:
     exists = path.exists()
     if exists and read_text(path) == text:
         return False
-    replace_file_durably(
-        path.resolve(), os.fsencode(text), mode=path.stat().st_mode & 0o777 if exists else 0o600
-    )
+    path = path.resolve()
+    new = path.with_name(f".{path.name}.new")
+    new.unlink(missing_ok=True)
+    mode = path.stat().st_mode & 0o777 if exists else 0o600
+    with os.fdopen(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+        os.fchmod(file.fileno(), mode)
+        file.write(os.fsencode(text))
+        file.flush()
+        os.fsync(file)
+    new.replace(path)
+    sync_directory(path.parent)
     return True
+
+
+def sync_directory(directory: Path) -> None:
+    """Make the renames in a directory durable."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 class Instance:

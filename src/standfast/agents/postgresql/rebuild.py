@@ -16,11 +16,17 @@ from pathlib import Path
 
 from standfast.agents.contract import Exit, OperationError, log_line, write_file_atomically
 from standfast.agents.postgresql import processes, sql
-from standfast.agents.postgresql.instance import Condition, Instance, LocalState, switch_user, update_file
+from standfast.agents.postgresql.instance import (
+    Condition,
+    Instance,
+    LocalState,
+    switch_user,
+    sync_directory,
+    update_file,
+)
 from standfast.agents.postgresql.observation import observe_source
 from standfast.agents.postgresql.shared_config import install_config
 from standfast.agents.postgresql.standby import describe_unknown_data
-from standfast.node.files.files import sync_directory
 from standfast.wire.replica_agent import ReplicaState
 
 STALL_S_MAX = 900.0  # longest time without progress; checkpoints and the final fsync print nothing
