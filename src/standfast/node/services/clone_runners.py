@@ -39,9 +39,7 @@ class CopyRunner(ServiceRunner):
     ) -> None:
         super().__init__(service, context, stored)
         self._lock = asyncio.Lock()
-        self._notifications: list[
-            asyncio.Future[None]
-        ] = []  # each cancels one pending `notify` or `replicate`
+        self._notifications: list[asyncio.Future[None]] = []  # each cancels a `notify` or `replicate`
         self._is_role_known = False  # otherwise a probe precedes the next stop
         self._was_seen_promoted = False  # by a probe, and neither demoted nor stopped since
         self._has_demote_failed = False  # the next stop does not try again

@@ -139,7 +139,7 @@ class FailurePolicy(InstanceRule):
     name = "R6"
 
     def check_stop(self, one: Instance) -> Iterator[str]:
-        """Check that a decision, a change or a loss of quorum accounts for the stop."""
+        """Check that a decision, a change, a failed demotion or a loss of quorum accounts for the stop."""
         service, *changed = set(one.list_definitions())
         if (
             one.is_primary
@@ -147,6 +147,9 @@ class FailurePolicy(InstanceRule):
             or changed
             or service.on_fail is OnFail.RECOVER
         ):
+            return
+        role = self.instances.present.get((make_primary_name(one.service), one.nodeid))
+        if role is not None and role.stop_began_ms < inf:  # it is still promoted after its demote call
             return
         nodes = [node.nodeid for node in one.configs[0].nodes] if one.stop_goal else [one.nodeid]
         if one.stop_goal in ("", "recover") and not any(
