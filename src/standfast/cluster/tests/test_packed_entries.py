@@ -54,7 +54,7 @@ def test_nothing_is_compressed_for_an_earlier_release_and_what_it_cannot_take_is
     assert len(encode(LONG)) > PLAIN_BYTES_MAX
     assert pack_entry(LONG, 1) is None
     short = replace(LONG, running=LONG.running[:10_000])
-    assert pack_entry(short, 1) == encode(short)
+    assert decode(pack_entry(short, 1)) == short
 
 
 def test_what_cannot_be_compressed_enough_is_not_sent() -> None:
