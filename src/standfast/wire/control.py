@@ -255,7 +255,8 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     has_old_resources: bool = False  # it may still run resources of an earlier configuration
     has_remedy: bool | None = None  # if disabled: `because` names a command; None from an earlier release
     # "change": its new definition is not applied yet; "retry": it failed and is in a back-off;
-    # "operator": an operator stopped it; "repair": its recovery policy disabled it.
+    # "operator": an operator stopped it; "repair": its recovery policy disabled it;
+    # "removal": it is no longer configured, but its stop has failed.
     waits_for: str = ""
     fail_count: int = 0  # failures since an operator last acted on the service
     restarts_counted: int = 0  # the restarts that count towards `max_restarts` now

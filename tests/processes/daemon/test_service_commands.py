@@ -104,11 +104,41 @@ def test_cleanup_resets_failures_but_never_skips_a_failed_stop(cluster):
     assert f"is running on {node.name}" in run(node, "service cleanup web --wait")
 
 
+def test_deleted_service_that_failed_to_stop_is_cleaned_up_and_created_again(cluster):
+    node = cluster.owner("web")
+    resource = f"--resource script file={cluster.folder / 'web.sh'}"
+    run(node, f"service create db --wait --resource script file={cluster.script('db')}")
+    (node.root / "service-web.fail-stop").touch()
+    run(node, "service restart web", 1)
+    assert f"stopped on {node.name} and not restarted (only if" in run(node, "service delete web --yes")
+    assert f"may still run on {node.name}" in run(node, "service enable web", 1)
+    assert "service:db is started" in run(node, "service debug-start db", 1)
+
+    assert "service:next cannot start" in run(node, f"service create next {resource}")
+    eventually(lambda: node.service("next").state == "starting")
+    assert "old resources of service:web" in run(node, "wait next --timeout 0", 3)
+    run(node, "service delete next --yes")
+
+    run(node, "service cleanup web", 1)
+    (node.root / "service-web.fail-stop").unlink()
+    assert "no longer configured" in run(node, "service cleanup web")
+    assert not node.runs("web")
+    eventually(lambda: node.service("web") is None)
+    assert "service:web is running" in run(node, f"service create web {resource} --wait")
+
+
+def test_standby_with_wait_fails_if_a_service_stays_stopped(cluster):
+    node = cluster.owner("web")
+    run(node, f"node standby {node.name} --yes --wait")
+    assert "service:web is stopped" in run(node, f"node standby {cluster.other(node).name} --yes --wait", 1)
+
+
 def test_debug_start_needs_a_disabled_service(cluster):
     node = cluster.other(cluster.owner("web"))
     assert "disable it first" in run(node, "service debug-start web", 1)
     assert "disable it first" in run(node, "service debug-stop web", 1)
     assert [run(node, "service disable web --yes --json")["changed"] for _ in range(2)] == [True, False]
+    assert not run(node, "service clone web --dry-run --json")["plan"]["services"]
     run(node, "service debug-start web")
     assert node.runs("web")
     run(node, "service debug-stop web")

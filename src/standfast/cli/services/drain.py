@@ -28,13 +28,12 @@ QUIET_POLLS = 5  # a service counts as left behind once nothing has moved for th
 SETTLED = ("started", "stopped", "disabled", "failed")
 
 NEVER_ASKS = Option("--yes", "Accepted for scripts; this command never asks for confirmation")
-_ALWAYS_WAITS = Option("--wait", "Wait for the services to move (the default)")
 _PARAMETERS = (
     Argument("<node>"),
     Option("-n, --dry-run, --plan", "Show which services would move, and change nothing"),
     Option("--json", "Print the plan as JSON"),
     NEVER_ASKS,
-    _ALWAYS_WAITS,
+    Option("--wait", "Wait for the services to move (the default)"),
 )
 _EXIT_STATUS = "0 if all planned moves succeeded, otherwise 1."
 
@@ -60,7 +59,7 @@ _STANDBY_PARAMETERS = (
     Option("-n, --dry-run", "Show which services would move, and change nothing"),
     YES,
     Option("--json", "Print the result as JSON"),
-    _ALWAYS_WAITS,
+    Option("--wait", "Also fail if a service stays stopped because no other node can run it"),
 )
 
 
@@ -85,7 +84,7 @@ def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int
         if must_ask and (args.json or not args.confirm("Move these services now?")):
             args.print_error("nothing was changed; confirm the interruption, or use --yes")
             return 1
-        status = _drain_and_wait(args, ask, call)
+        status = _drain_and_wait(args, ask, call, must_run=args.wait)
     if args.json:
         args.print_line(json.encode({"changed": changed, "diff": "", "moves": plan.moves}).decode())
     return status
@@ -98,12 +97,16 @@ def _fetch_plan(ask: DaemonRequestSender, call: DrainNode) -> Answer:
     return plan
 
 
-def _drain_and_wait(args: Invocation, ask: DaemonRequestSender, call: DrainNode) -> int:
+def _drain_and_wait(
+    args: Invocation, ask: DaemonRequestSender, call: DrainNode, *, must_run: bool = False
+) -> int:
     try:
         done = ask(call, progress=lambda text: print(replace_unprintable(text), file=args.err))
         if not isinstance(done, Moves):
             return _report_failure(args, done)
-        return _wait_for_moves(done.moves, call.nodename, ask, args.err if args.json else args.out)
+        return _wait_for_moves(
+            done.moves, call.nodename, ask, args.err if args.json else args.out, must_run=must_run
+        )
     except KeyboardInterrupt:
         args.print_error("the operation continues; watch it with: standfast status")
         return INTERRUPTED
@@ -138,10 +141,13 @@ def describe_move(move: Move) -> str:
     return f"{move.source} -> {move.target}{f', {move.because}' if move.because else ''}"
 
 
-def _wait_for_moves(moves: Sequence[Move], node: str, ask: DaemonRequestSender, out: TextIO) -> int:
+def _wait_for_moves(
+    moves: Sequence[Move], node: str, ask: DaemonRequestSender, out: TextIO, *, must_run: bool
+) -> int:
     """Wait for the planned moves and restarts, print the result of each, and return the exit status.
 
     A dependent service is stopped while the one that it needs is moving, so a stop is final only when nothing is moving.
+    With `must_run`, a planned stop is also a failure, unless the clone continues on another node.
     """
     planned = {move.service: move for move in moves if move.source or move.service.startswith("copy:")}
     waiting = dict(planned)
@@ -169,9 +175,8 @@ def _wait_for_moves(moves: Sequence[Move], node: str, ask: DaemonRequestSender, 
             del waiting[service.name]
             if not service.owner == move.source == move.target:
                 print(_describe_result(service, move), file=out, flush=True)
-            if _is_move_pending(service, move, node) or (
-                service.state != "started" and move.target is not None
-            ):
+            should_run = move.target is not None or (must_run and not move.is_redundant)
+            if _is_move_pending(service, move, node) or (service.state != "started" and should_run):
                 status = 1
         if waiting:
             time.sleep(PAUSE_S)

@@ -74,9 +74,15 @@ Command(
 def _run_operation(args: Invocation) -> int:
     operation, is_json, ask = Operation(args.subcommand), args.json, make_daemon_client(args.environ)
     service = ServiceName(args.service if ":" in args.service else f"service:{args.service}")
-    change = {"changed": False, "diff": ""}
+    change, result = {"changed": False, "diff": ""}, _RESULTS[operation]
     try:
         status = extract_status(ask(GetStatus(local=True), timeout_s=STATUS_S_MAX))
+        rows = select_services(status, [service])
+        is_deleted = bool(rows) and all(one.waits_for == "removal" for one in rows)
+        if is_deleted and operation is not Operation.UNFREEZE:
+            if operation not in (Operation.CLEANUP, Operation.DISABLE):
+                raise StandfastError(f"{rows[0].name}: {rows[0].because}", code="service-unknown")
+            operation, result = Operation.DISABLE, "stopped, and is no longer configured"
         call = _build_operation_request(operation, service, args.values.get("node"), status)
         if call.target and any(
             one.name == make_copy_name(service, call.target) for one in status.services or ()
@@ -113,7 +119,7 @@ def _run_operation(args: Invocation) -> int:
             if answer.owner and operation in (Operation.ENABLE, *_ONE_TIME_OPERATIONS)
             else ""
         )
-        args.out.write(replace_unprintable(f"{service} is {_RESULTS[operation]}{where}") + "\n")
+        args.out.write(replace_unprintable(f"{service} is {result}{where}") + "\n")
     if answer.text and answer.code is Code.SUCCESS:
         args.print_error(replace_unprintable(answer.text))
     return wait_if_requested(args, [service])

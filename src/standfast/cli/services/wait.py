@@ -154,12 +154,17 @@ def assess_status(status: Status, services: Collection[str] | None, *, needs_all
     for one in selected:
         is_spare = one.idle and one.service in placed
         if _is_in_transition(one):
-            pending.append(f"{one.name} is {'being changed' if one.state in SETTLED else one.state}")
+            blocker = f": {one.because}" if " waits " in one.because else ""
+            pending.append(f"{one.name} is {'being changed' if one.state in SETTLED else one.state}{blocker}")
         elif one.state == "stopped" and (is_spare or one.frozen or one.waits_for == "operator"):
             continue
         elif one.state == "stopped" and active and not one.waits_for:
             pending.append(f"{one.name} has not started yet")  # it may depend on one of the active services
-        elif one.state in {"stopped", "failed"} or one.partial or one.waits_for in {"retry", "repair"}:
+        elif (
+            one.state in {"stopped", "failed"}
+            or one.partial
+            or one.waits_for in {"retry", "repair", "removal"}
+        ):
             problems.append(f"{one.name} is {one.state}: {one.because}")
     return WaitOutcome(
         settled=not pending,
@@ -176,7 +181,7 @@ def _is_in_transition(service: ServiceStatus) -> bool:
 
 def _list_cluster_transitions(status: Status, *, needs_all_nodes: bool) -> Iterator[str]:
     if status.services is None:
-        yield "this node is joining the cluster" if status.quorate else "the cluster has no quorum"
+        yield "the cluster membership is changing" if status.quorate else "the cluster has no quorum"
         return
     for node in status.nodes:
         if node.victim:

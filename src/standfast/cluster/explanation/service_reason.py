@@ -18,6 +18,7 @@ from standfast.services.operator_advice import (
 from standfast.services.primaries import find_promotion_obstacle
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
+from standfast.services.targets import is_stuck
 from standfast.services.waiting import explain_stopped_service
 
 NAMES_SHOWN = 5
@@ -71,6 +72,11 @@ def explain_service_state(record: ServiceRecord, state: ClusterState, context: S
             f"{format_clusvcadm_command('-c', record.name)}"
         )
     names = {nodeid: state.name_of(nodeid) for nodeid in record.may_run_on}
+    if record.removed and is_stuck(record):
+        return (
+            f"it is no longer configured, but may still run on {', '.join(names.values())} ({record.because}); "
+            f"repeat the stop with: {format_clusvcadm_command('-d', record.name)}"
+        )
     if record.state is ServiceState.FAILED:
         return str(explain_failed_service(record, names, context.victims))
     if record.state is ServiceState.DISABLED and names and not record.is_new:
@@ -83,6 +89,8 @@ def find_awaited_event(record: ServiceRecord) -> str:
     """Return what a service without an operation in progress waits for, as in `ServiceStatus.waits_for`."""
     if record.intent is not None or record.frozen:
         return ""
+    if record.removed and is_stuck(record):
+        return "removal"
     match record.state:
         case ServiceState.STARTED if record.removed or record.running_definition not in (
             0,

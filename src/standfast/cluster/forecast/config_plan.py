@@ -19,8 +19,10 @@ from standfast.ids import ServiceName
 from standfast.services.dependencies import build_dependency_graph, iter_dependencies
 from standfast.services.handover import Handovers
 from standfast.services.instance_index import index_instances
+from standfast.services.operator_advice import format_clusvcadm_command
 from standfast.services.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.sorted_records import find_by_name
+from standfast.services.targets import is_stuck
 from standfast.wire.config_plan import Dependent, Plan, ServicePlan
 from standfast.wire.reasons import ReasonCode
 
@@ -148,6 +150,9 @@ def _plan_transition(
     before = None if record is None or record.state is not ServiceState.STARTED else record.owner
     if planned[0].service in forecast.in_transition and planned[0].action is not Action.START:
         before = planned[0].nodeid  # where it runs once its start or recovery has finished
+    condition = ""
+    if record is not None and is_stuck(record):
+        before, condition = record.last_owner, "only if its failed stop succeeds this time"
     last = forecast.after.service(planned[0].service)
     after = None if last is None or last.state is not ServiceState.STARTED else last.owner
     actions = {action.action for action in planned}
@@ -161,15 +166,14 @@ def _plan_transition(
         what = "stop"
     else:
         what = "restart" if before == after else "relocate"
+    because = planned[0].because if what != "stop" or last is None else str(last.because)  # why it stays down
     runs = {"start": 0, "stop": None, "migrate": 0, "release": 0}
     return ServicePlan(
         service=planned[0].service,
         what=what,
         before="" if before is None else state.name_of(before),
         after="" if after is None else forecast.after.name_of(after),
-        because=planned[0].because
-        if what != "stop" or last is None
-        else str(last.because),  # why it stays down
+        because=condition or because,
         outage_ms=runs[what] if what in runs else _estimate_outage_ms(record),
     )
 
@@ -204,6 +208,12 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast) -> Iterat
             yield f"{record.name} is frozen, and is removed when it is unfrozen: {unfreeze}"
         elif record.frozen and later is not None and later.definition != record.definition:
             yield f"{record.name} is frozen, and is changed when it is unfrozen: {unfreeze}"
+        is_changed = later is None or (later.removed, later.definition) != (record.removed, record.definition)
+        if is_changed and is_stuck(record):
+            yield (
+                f"{record.name} has failed and may still run on {', '.join(map(state.name_of, record.may_run_on))}; "
+                f"if it does not stop, fix the cause and run: {format_clusvcadm_command('-d', record.name)}"
+            )
     for record in forecast.after.services:
         if record.owner is not None and (wait := describe_handover_wait(record, forecast.after)):
             yield f"{record.name} cannot start, change or fail over: it {wait}"

@@ -28,6 +28,7 @@ from standfast.cluster.replication.replica import Identity
 from standfast.cluster.scheduler_input import SchedulerContextCache, update_context_cache
 from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.state import ClusterState, Member, MemberStatus, OperatorRequest
+from standfast.cluster.store.stored_services import record_services
 from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing.domain import StartAttempt
 from standfast.ids import NodeId, ServiceName
@@ -36,6 +37,7 @@ from standfast.services.coordinator_decisions import MIN_BATCH_SIZE
 from standfast.services.proposal import KeepPlacement, ServiceFact, Start
 from standfast.services.record import ServiceState, get_migration_target
 from standfast.services.sorted_records import replace_subset, select_by_names
+from standfast.services.targets import is_stuck
 from standfast.services.tasks import (
     ChangeService,
     InitializeService,
@@ -230,8 +232,10 @@ class DryRunCluster:
             decision = Decision(
                 view_id=self._view_id, now_ms=self.now_ms, wall_s=self.state.wall_s, proposals=proposals
             )
-            self.state = folding.apply_decision(self.state, decision, synced[0])
+            before, self.state = self.state, folding.apply_decision(self.state, decision, synced[0])
             if self.state.config is not self.activated.config:
+                # New instances inherit stored decisions. Writes to the store are not simulated.
+                self.state = replace(self.state, services=record_services(before, self.state).services)
                 self.activated = self.state
         return proposals
 
@@ -295,13 +299,21 @@ def _is_online(member: Member) -> bool:
 
 
 def _derive_node_work(state: ClusterState, member: Member) -> NodeWork:
-    """Derive a node's local work from the state, assuming that its started services run and its files are written."""
+    """Derive a node's local work from the state, assuming that its started services run and its files are written.
+
+    A failed stop stays failed until a request or a new definition repeats it.
+    """
     works = tuple(
         ServiceWork(
-            name=r.name, phase=Phase.RUNNING, generation=r.generation, definition=r.running_definition
+            name=r.name,
+            phase=Phase.RUNNING if r.state is ServiceState.STARTED else Phase.BROKEN,
+            generation=r.generation,
+            definition=r.running_definition,
+            retried_for=-r.definition if r.removed else r.definition,
         )
         for r in state.services
-        if r.owner == member.nodeid and r.state is ServiceState.STARTED
+        if (r.owner == member.nodeid and r.state is ServiceState.STARTED)
+        or (r.last_owner == member.nodeid and is_stuck(r))
     )
     own_work = NodeWork(
         services=works,

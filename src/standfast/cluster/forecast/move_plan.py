@@ -13,6 +13,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import RUNNING_STATES, ServiceRecord, ServiceState
 from standfast.services.sorted_records import select_by_prefix
+from standfast.services.targets import is_stuck
 from standfast.wire.bans import list_bans
 from standfast.wire.control import Move, Moves, PlanAttributes
 from standfast.wire.reasons import ReasonCode
@@ -59,6 +60,8 @@ def _describe_move(
     name = actions[0].service
     before, last = state.service(name), after.service(name)
     source, target = _get_running_node(state, before), _get_running_node(after, last)
+    if before is not None and is_stuck(before):
+        source = state.name_of(actions[0].nodeid)
     if isinstance(request, ServiceRequest):
         is_requested = request.service in (name, get_configured_name(name))
     elif isinstance(request, PlanAttributes):

@@ -50,9 +50,12 @@ def record_request(state: ClusterState, request: ServiceRequest) -> ClusterState
     if request.for_whole_clone:  # for the instances that are added later
         clone = get_configured_name(request.service)
         state = write_record(state, _build_record(state, clone, request.operation, is_permanent=is_permanent))
-    return write_record(
+    state = write_record(
         state, _build_record(state, request.service, request.operation, is_permanent=is_permanent)
     )
+    if state.distribution is None and request.service not in index_instances(state.config):
+        return discard_removed_services(state)  # a later service of this name must not inherit the decision
+    return state
 
 
 def record_services(before: ClusterState, state: ClusterState) -> ClusterState:

@@ -35,3 +35,19 @@ def test_dependents_of_a_restarted_service_are_not_called_uninterrupted() -> Non
 def test_freeze_keeps_the_reason_for_being_disabled() -> None:
     state = known_after("service a", "begin", *(f"ask {option} a by=1" for option in ("-d", "-Z", "-U")))
     assert str(state.services[0].because) == "an operator asked to disable it"
+
+
+FAILED_STOP = ("service a has=10.0.0.1", "begin", "agents by hand", "ask -R a by=1", "ended 1 a failed")
+
+
+@pytest.mark.parametrize("update", ["drop=a", "change=a"])
+def test_plan_repeats_a_failed_stop_where_it_failed_and_states_the_condition(update: str) -> None:
+    plan = planned(known_after(*FAILED_STOP), update)
+    (step,) = plan.services
+    assert (step.before, step.because) == ("node1", "only if its failed stop succeeds this time")
+    assert [need.partition(";")[0] for need in plan.needs] == ["a has failed and may still run on node1"]
+
+
+def test_drain_does_not_plan_to_move_a_failed_service() -> None:
+    state = known_after(*FAILED_STOP)
+    assert [forecast_moves(state, drained(nodeid)).moves for nodeid in (1, 2, 3)] == [(), (), ()]

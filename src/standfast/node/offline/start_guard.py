@@ -53,20 +53,20 @@ def find_conflict(
     names |= {f"{kind}:{value}" for kind, _, value in wanted} & {
         get_configured_name(ServiceName(one.name)) for one in listed
     }
+    handover = ""
     if holders := [one.name for one in listed if one.has_old_resources]:
-        return f"{holders[0]} may still run resources of an earlier configuration; see: standfast status"
+        handover = f"{holders[0]} may still run resources of an earlier configuration; see: standfast status"
     if not names:
-        return ""
+        return handover
     if status is None or status.services is None or not status.quorate or status.fencing:
         return (
             f"{min(names)} may be running on another node: this node has no daemon or no quorum, or fencing is "
             "pending; see: standfast status"
         )
     local = next((node.name for node in status.nodes if node.local), "")
-    return _explain_running_elsewhere(
-        [one for one in status.services if get_configured_name(ServiceName(one.name)) in names],
-        "" if is_migration else local,
-    )
+    users = [one for one in status.services if get_configured_name(ServiceName(one.name)) in names]
+    running = _explain_running_elsewhere(users, "" if is_migration else local)
+    return (running or handover) if any(one.owner for one in users) else (handover or running)
 
 
 def _explain_running_elsewhere(services: Iterable[ServiceStatus], allowed_owner: str) -> str:

@@ -34,6 +34,7 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
     contested: set[str] = set()
     promises: dict[str, _AcknowledgedDecision] = {}
     up_since: dict[NodeId, float] = {}  # a member may have lost power just before the answer
+    configured: set[ServiceName] | None = None
     two_node = False
     for step in history:
         match step:
@@ -50,10 +51,12 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
                 }
             case chronicle.PolicyActivated():  # removing a copy or primary discards the decisions about it
                 names = {one.name for one in (*step.config.rm.services, *list_instances(step.config))}
+                # One that is added again does not inherit a decision made after its removal.
+                retained, configured = names if configured is None else names & configured, names
                 promises = {
                     subject: kept
                     for subject, kept in promises.items()
-                    if subject in names or ":" not in subject
+                    if subject in retained or ":" not in subject
                 }
             case chronicle.DecisionAcknowledged() if step.request not in contested and (
                 asked := unanswered.get(step.request)
