@@ -1,14 +1,24 @@
-"""Readers for DRBD's tools and for the answer to whether a node can be spared; part of `readers.py`."""
+"""Readers for PostgreSQL, for DRBD's tools and for the answer to whether a node can be spared; part of `readers.py`."""
+
+import os
+import pwd
+from pathlib import Path
 
 from hypothesis import strategies as st
 from tests.fuzz.reader import Reader, made
 from tests.fuzz.reading import plain
 
+from standfast.agents.contract import OperationError
+from standfast.agents.postgresql import health, settings, shared_config, standby, timelines
+from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, LocalState
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.agents.storage.drbd_state import parse_status
+from standfast.cluster.replicas.replica_set import ReplicationRecord
+from standfast.cluster.store.durable_store import REPLICATION, VALUE_BYTES_MAX, StoredRecord, decode_value
 from standfast.decoding import UnreadableError
 from standfast.resources.drbd_config import CONFIG_BYTES_MAX, match_node, parse_config
 from standfast.wire.control import LINE_BYTES_MAX, Moves, Status
+from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 from standfast.wire.rolling_reboot import build_start_command, parse_rollout
 from standfast.wire.rollout import Rollout
 
@@ -34,7 +44,99 @@ def match_hosts(data: bytes) -> list[str | None]:
     return [match_node(host, {"n": ()}, config.aliases) for config in configs for host in config.hosts]
 
 
+def make_instance(directory: Path, order: bytes = b"") -> Instance:
+    user = pwd.getpwuid(os.getuid()).pw_name
+    instance = Instance(
+        {
+            "OCF_RESKEY_directory": f"{directory}/data",
+            "OCF_RESKEY_user": user,
+            ORDER_VARIABLE: os.fsdecode(order),
+        }
+    )
+    for path in (instance.data / "global", instance.work):
+        path.mkdir(parents=True, exist_ok=True)
+    return instance
+
+
+def read_copy_files(data: bytes, directory: Path) -> object:
+    """Read the same bytes as the agent's state, its progress file, the PID file and the control file."""
+    instance = make_instance(directory)
+    for path in (
+        instance.work / "state.json",
+        instance.work / "progress",
+        instance.data / "postmaster.pid",
+        instance.data / "global/pg_control",
+    ):
+        path.write_bytes(data)
+    instance.load_state()
+    assert 0 <= standby.report_rebuild(instance).progress <= 100
+    assert instance.find_postmaster() is None
+    instance.read_control_file()
+    return instance.state
+
+
+def read_bundle(data: bytes) -> list[str]:
+    return [
+        settings.remove_overrides(os.fsdecode(one))
+        for one in shared_config.parse_bundle(os.fsdecode(data)).values()
+    ]
+
+
 REPLICATION_READERS = (
+    Reader(
+        name="a replication record",
+        writer="the daemons",
+        bytes_max=VALUE_BYTES_MAX,
+        sound=made(ReplicationRecord),
+        read=plain(
+            lambda data: decode_value(
+                StoredRecord(REPLICATION, "db", permanent=data.decode(errors="replace")), ReplicationRecord
+            )
+        ),
+    ),
+    Reader(
+        name="a replica order",
+        writer="the daemon",
+        bytes_max=JSON_BYTES_MAX,
+        sound=made(ReplicaOrder),
+        read=lambda data, directory: make_instance(directory, data).order,
+        refuses=(UnreadableError,),
+    ),
+    Reader(
+        name="the state of a PostgreSQL copy",
+        writer="its agent",
+        bytes_max=JSON_BYTES_MAX,
+        sound=made(LocalState)
+        | st.sampled_from([b"seeding 42", b"1\n/data\n0\n5432\n/run\n*\n1 1\nready\n"]),
+        read=read_copy_files,
+    ),
+    Reader(
+        name="shared PostgreSQL settings",
+        writer="the primary's agent",
+        bytes_max=JSON_BYTES_MAX,
+        sound=st.just(b'{"postgresql.conf":"cG9ydD0x","conf.d/a.conf":""}'),
+        read=plain(read_bundle),
+        refuses=(OperationError,),
+    ),
+    Reader(
+        name="a timeline history",
+        writer="the PostgreSQL primary",
+        bytes_max=JSON_BYTES_MAX,
+        depth="–",
+        sound=st.just(b"1\t0/100\tno recovery target specified\n\n2\t1/A0\tbefore 2000-01-01\n"),
+        read=plain(lambda data: timelines.parse_history(3, os.fsdecode(data))),
+        is_cut_before=True,
+    ),
+    Reader(
+        name="a PostgreSQL health check",
+        writer="any client",
+        bytes_max=health.REQUEST_BYTES_MAX,
+        depth="–",
+        time=f"{health.REQUEST_S_MAX:.0f} s",
+        sound=st.sampled_from([b"/replica?lag=16MB", b"/sync/?a=%20&lag=1"]),
+        read=plain(lambda data: health.choose_status(data.decode("latin-1"), "replica", health.Link)),
+        is_cut_before=True,
+    ),
     Reader(
         name="DRBD's configuration",
         writer="`drbdadm dump-xml`",

@@ -55,3 +55,25 @@ def test_unknown_files_are_replaced_only_on_request_and_kept(template: Path) -> 
         assert [path.name for path in b.data.iterdir()] == ["notes"]
         b.follow(a, discard=report.data_id)
         assert [path.read_text() for path in b.folder.glob("data.standfast/discarded-*/notes")] == ["keep"]
+
+
+def test_leftover_recovery_settings_and_unreadable_files_do_not_affect_the_role(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        a.query(
+            "alter system set recovery_target = immediate",
+            "alter system set recovery_target_action = promote",
+        )
+        if a.query("select name from pg_settings where name = 'promote_trigger_file'"):
+            a.query("alter system set promote_trigger_file = 'trigger'")
+            (a.data / "trigger").touch()
+        a.query("insert into t values (1)")
+        a.crash()
+        a.call("start")
+        a.give_order()
+        a.wait_for(lambda report: report.state in {ReplicaState.STANDBY, ReplicaState.PRIMARY})
+        assert a.query("select pg_is_in_recovery(), count(*) from t") == "t|1"
+
+        (a.data / "conf.d").mkdir()
+        (a.data / "conf.d/root.conf").touch(0o600)
+        a.promote()
+        assert "root.conf" in a.reach(ReplicaState.PRIMARY).problem

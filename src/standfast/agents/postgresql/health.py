@@ -3,6 +3,7 @@
 Source: the Patroni documentation, "Health check endpoints".
 """
 
+import io
 import math
 import os
 import re
@@ -14,6 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
+from typing import Any
 from urllib.parse import parse_qs
 
 from msgspec import Struct, json
@@ -25,6 +27,10 @@ from standfast.agents.postgresql.standby import describe_unknown_data
 from standfast.decoding import UnreadableError
 
 CACHE_S = 1.0  # requests cause at most one query on the primary in this time
+REQUEST_BYTES_MAX = 8192
+REQUEST_S_MAX = 5.0
+CONNECTIONS_MAX = 512
+CONNECTIONS_PER_ADDRESS_MAX = 32  # so that one faulty client cannot lock out the load balancers
 
 _PRIMARY, _SYNC, _ASYNC, _STOPPED = "primary", "sync", "async", "stopped"
 _ACCEPTED = {
@@ -63,16 +69,46 @@ def choose_status(target: str, role: str, read_link: Callable[[], Link]) -> HTTP
     return HTTPStatus.OK if role in accepted else HTTPStatus.SERVICE_UNAVAILABLE
 
 
-class _HealthServer(socketserver.ThreadingTCPServer):
+def receive_request(connection: socket.socket, limit_s: float) -> bytes:
+    """Return a request with all its headers, or b"" if it is incomplete, too long or too slow."""
+    request, deadline = b"", time.monotonic() + limit_s
+    with suppress(TimeoutError):
+        while len(request) < REQUEST_BYTES_MAX and (left_s := deadline - time.monotonic()) > 0:
+            connection.settimeout(left_s)
+            if not (piece := connection.recv(REQUEST_BYTES_MAX - len(request))):
+                break
+            request += piece
+            if b"\n\r\n" in request or b"\n\n" in request:
+                return request
+    return b""
+
+
+class HealthServer(socketserver.ThreadingTCPServer):
+    """Answers each connection in a thread, and closes connections beyond the limits."""
+
+    request_queue_size = CONNECTIONS_MAX
     allow_reuse_address = daemon_threads = True
 
-    def __init__(self, instance: Instance) -> None:
-        self.address_family = socket.AF_INET6 if socket.has_dualstack_ipv6() else socket.AF_INET
-        super().__init__(("", read_integer_parameter(instance.env, "health_port")), _RequestHandler)
+    def __init__(self, instance: Instance, host: str = "") -> None:
+        self.address_family = socket.AF_INET6 if not host and socket.has_dualstack_ipv6() else socket.AF_INET
+        super().__init__((host, read_integer_parameter(instance.env, "health_port")), _RequestHandler)
         self._instance, self._lock = instance, threading.Lock()
         self._link, self._expires_at = Link(), 0.0
+        self._addresses: dict[object, str] = {}  # of the open connections
+
+    def verify_request(self, request: object, client_address: Any) -> bool:  # type: ignore[explicit-override]
+        """Count a new connection, and return whether it is within the limits."""
+        others = list(self._addresses.copy().values())
+        self._addresses[request] = client_address[0]
+        return len(others) < CONNECTIONS_MAX and others.count(client_address[0]) < CONNECTIONS_PER_ADDRESS_MAX
+
+    def shutdown_request(self, request: Any) -> None:  # type: ignore[explicit-override]
+        """Stop counting a connection, and close it."""
+        self._addresses.pop(request, None)
+        super().shutdown_request(request)
 
     def read_role(self) -> str:
+        """Return primary, replica or stopped."""
         instance = self._instance
         instance.load_state()
         server = instance.find_postmaster()
@@ -82,6 +118,7 @@ class _HealthServer(socketserver.ThreadingTCPServer):
         return "replica" if instance.is_standby() else _PRIMARY
 
     def read_link(self) -> Link:
+        """Return this standby as the primary sees it."""
         instance = self._instance
         select = f"""select sync_priority > 0 as is_synchronous, pg_current_wal_flush_lsn() - replay_lsn as lag
             from pg_stat_replication where application_name = '{sql.derive_standby_name(instance.order.node)}' limit 1"""
@@ -98,11 +135,12 @@ class _HealthServer(socketserver.ThreadingTCPServer):
 
 
 class _RequestHandler(BaseHTTPRequestHandler):
-    server: _HealthServer
-    timeout = 5
+    server: HealthServer
 
     def handle(self) -> None:  # type: ignore[explicit-override]
         with suppress(ConnectionError):  # HAProxy resets the connection once it has the status
+            self.rfile.close()
+            self.rfile = io.BytesIO(receive_request(self.connection, REQUEST_S_MAX))
             super().handle()
 
     def do_GET(self) -> None:
@@ -123,7 +161,7 @@ class _RequestHandler(BaseHTTPRequestHandler):
 def main() -> None:
     """Serve the health checks of the copy that the environment describes, without root's privileges."""
     instance = Instance(os.environ)
-    with _HealthServer(instance) as server:
+    with HealthServer(instance) as server:
         if os.getuid() == 0:
             os.setgroups([])
             os.setgid(instance.account.pw_gid)

@@ -56,7 +56,7 @@ def promote(instance: Instance) -> None:
     wait_until(has_left_recovery, time_left_s(instance.env), POLL_S)
     script = sql.build_role_script(instance)
     retry_generic_errors(lambda: sql.run_sql(instance, script, limit_s=RELOAD_S_MAX), RELOAD_S_MAX, POLL_S)
-    with suppress(OperationError):  # `replicate` tries again and reports the problem
+    with suppress(OperationError, OSError):  # `replicate` tries again and reports the problem
         publish_config(instance, observe_primary(instance).loaded_at)
 
 

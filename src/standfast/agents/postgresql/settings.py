@@ -35,6 +35,8 @@ _ENFORCED = (
     "wal_log_hints=on",
     "recovery_target_timeline=latest",
     "recovery_min_apply_delay=0",
+    # A target that remains from a point-in-time recovery would pause or promote the standby.
+    *(f"recovery_target{kind}=" for kind in ("", "_lsn", "_name", "_time", "_xid")),
 )
 _CAPACITIES = {  # by their labels in pg_controldata
     "max_connections": "max_connections",
@@ -122,6 +124,7 @@ def build_server_arguments(instance: Instance) -> tuple[str, ...]:
         f"port={instance.port}",
         f"listen_addresses={parameter(instance.env, 'listen_addresses') or '*'}",
         *_ENFORCED,
+        *(["promote_trigger_file="] if instance.read_version() == "15" else []),  # removed in 16
         "ssl=on",
         *_provide_certificate(instance),
     )

@@ -13,7 +13,7 @@ from msgspec import json
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import settings, sql
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
-from standfast.decoding import from_json
+from standfast.decoding import UnreadableError, from_json
 
 POLL_S = 5.0
 
@@ -25,6 +25,11 @@ _SHARED_INCLUDE = re.compile(r"conf\.d/[^/\0]+(?<!\.local)\.conf")
 def publish_config(instance: Instance, loaded_at: float) -> None:
     """Publish the primary's files once it has loaded them. Raises OperationError if they are invalid."""
     paths = {name: path for name, path in _list_files(instance).items() if path.exists()}
+    for name in paths:
+        if not name.isprintable():
+            raise OperationError(
+                Exit.GENERIC, f"the file name {name!a} is not printable UTF-8; rename the file"
+            )
     bundle = json.encode({name: path.read_bytes() for name, path in paths.items()}).decode()
     if bundle == read_text(instance.data / _BUNDLE):
         return
@@ -48,16 +53,27 @@ def poll_config(instance: Instance) -> None:
     stamp.touch()
     select = f"select encode(pg_read_binary_file('{_BUNDLE}', 0, {JSON_BYTES_MAX}, true), 'hex')"
     bundle = sql.run_sql(instance, select, sql.build_conninfo(instance, instance.order.source))
-    update_file(instance.data / _BUNDLE, bytes.fromhex(bundle).decode())
+    update_file(instance.data / _BUNDLE, os.fsdecode(bytes.fromhex(bundle)))
     if install_config(instance):
         settings.reload_settings(instance)
+
+
+def parse_bundle(bundle: str) -> dict[str, bytes]:
+    """Return the published files by name. Raises OperationError if the bundle is damaged."""
+    try:
+        files = from_json(bundle, dict[str, bytes], bytes_max=JSON_BYTES_MAX)
+    except UnreadableError:
+        files = {}
+    if "postgresql.conf" not in files:
+        raise OperationError(Exit.GENERIC, f"the primary's {_BUNDLE} is damaged; reload the primary")
+    return files
 
 
 def install_config(instance: Instance) -> bool:
     """Install the published files, and return whether one changed. The first version of each is kept."""
     if not (bundle := read_text(instance.data / _BUNDLE)):
         return False
-    files = from_json(bundle, dict[str, bytes], bytes_max=JSON_BYTES_MAX)
+    files = parse_bundle(bundle)
     includes = {name: instance.config.parent / name for name in files if _SHARED_INCLUDE.fullmatch(name)}
     (instance.config.parent / "conf.d").mkdir(parents=True, exist_ok=True)
     has_changed = False

@@ -36,7 +36,8 @@ def report_rebuild(instance: Instance) -> ReplicaReport:
     """Report the progress of the running seed or rewind."""
     kind, _, percent = read_text(instance.work / "progress").partition(" ")
     state = ReplicaState.REWINDING if kind == ReplicaState.REWINDING else ReplicaState.SEEDING
-    return ReplicaReport(state=state, progress=min(100, int(percent or 0)), problem=instance.state.problem)
+    progress = min(100, int(percent[:3])) if percent.isdecimal() else 0
+    return ReplicaReport(state=state, progress=progress, problem=instance.state.problem)
 
 
 def converge_standby(instance: Instance, out: TextIO) -> ReplicaReport:

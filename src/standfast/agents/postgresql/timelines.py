@@ -10,7 +10,7 @@ from standfast.wire.replica_agent import Branch
 
 History = tuple[Branch, ...]
 
-_SWITCH = re.compile(r"^\s*([0-9]{1,10})\s+([0-9A-F]{1,8}/[0-9A-F]{1,8})\b", re.MULTILINE)
+_SWITCH = re.compile(r"^[ \t]*([0-9]{1,10})[ \t]+([0-9A-F]{1,8}/[0-9A-F]{1,8})\b", re.MULTILINE)
 
 
 class Rejoin(Enum):
