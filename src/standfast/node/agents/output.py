@@ -74,6 +74,7 @@ class FileOutput:
         flags = os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_CLOEXEC
         self.writable = os.open(path, flags, 0o600)
         self._start_offset = self._read_size()
+        self._truncated_tail = b""  # the end of the output before the file was last truncated
         if self._start_offset > FILE_BYTES_MAX:
             self._truncate()
         self._timer = self._loop.call_later(POLL_S, self._enforce_size_limit)
@@ -82,11 +83,14 @@ class FileOutput:
         """Close the file, and return the tail of the output written since the agent started."""
         self._timer.cancel()
         try:
-            length = self._read_size()
-            start = max(self._start_offset, length - OUTPUT_BYTES_MAX) if length >= self._start_offset else 0
-            return os.pread(self.writable, OUTPUT_BYTES_MAX, start).decode(errors="replace")
+            return self._read_tail().decode(errors="replace")
         finally:
             os.close(self.writable)
+
+    def _read_tail(self) -> bytes:
+        length = self._read_size()
+        start = max(self._start_offset, length - OUTPUT_BYTES_MAX) if length >= self._start_offset else 0
+        return (self._truncated_tail + os.pread(self.writable, OUTPUT_BYTES_MAX, start))[-OUTPUT_BYTES_MAX:]
 
     def _enforce_size_limit(self) -> None:
         if self._read_size() > FILE_BYTES_MAX:
@@ -95,8 +99,9 @@ class FileOutput:
 
     def _truncate(self) -> None:
         with suppress(OSError):
+            tail = self._read_tail()
             os.ftruncate(self.writable, 0)
-            self._start_offset = 0
+            self._start_offset, self._truncated_tail = 0, tail
 
     def _read_size(self) -> int:
         found = os.fstat(self.writable)
