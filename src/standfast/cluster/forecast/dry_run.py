@@ -127,8 +127,8 @@ class DryRunCluster:
             before = (self.state, dict(self.works))
             for nodeid in sorted(self.works):
                 self._reconcile_node(nodeid)
-            for _ in range(self._decisions_max):
-                if not _may_have_hit_batch_limit(self._decide()):
+            for number in range(self._decisions_max):
+                if not _may_have_hit_batch_limit(self._decide(is_reconciled=number == 0)):
                     break
             if replace(self.state, index=before[0].index) != before[0] or self.works != before[1]:
                 continue
@@ -221,13 +221,15 @@ class DryRunCluster:
                     build_planned_action(nodeid, task, record, self._old_trees, self._new_trees)
                 )
 
-    def _decide(self) -> tuple[Proposal, ...]:
+    def _decide(self, *, is_reconciled: bool) -> tuple[Proposal, ...]:
         if not self.works:
             return ()
         synced = tuple(sorted(self.works))
         view = CoordinatorView(view_id=self._view_id, members=synced, hosts=synced, synced=synced, hellos=())
         self._services = update_context_cache(self.state, self.now_ms, self._services)
         proposals = decide(self.state, view, synced[0], self.now_ms, self._services)
+        if not is_reconciled and not _has_only_placements(proposals):
+            return ()  # a stop would cancel the starts of dependents that the nodes have not begun yet
         if proposals:
             decision = Decision(
                 view_id=self._view_id, now_ms=self.now_ms, wall_s=self.state.wall_s, proposals=proposals
@@ -289,9 +291,11 @@ def _get_report_service(report: Observation) -> ServiceName | None:
 
 def _may_have_hit_batch_limit(proposals: tuple[Proposal, ...]) -> bool:
     """Return True if a decision may have hit the batch limit, and causes no reports until agents finish."""
-    return len(proposals) >= MIN_BATCH_SIZE and all(
-        isinstance(one, Start | KeepPlacement) for one in proposals
-    )
+    return len(proposals) >= MIN_BATCH_SIZE and _has_only_placements(proposals)
+
+
+def _has_only_placements(proposals: tuple[Proposal, ...]) -> bool:
+    return all(isinstance(one, Start | KeepPlacement) for one in proposals)
 
 
 def _is_online(member: Member) -> bool:
