@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.contract.agents.postgresql_copies import MARKS, create_template, open_copies  # noqa: F401 - a fixture
+from tests.contract.agents.postgresql_copies import MARKS, create_template, open_copies, run_as_postgres  # noqa: F401 - a fixture
 
 from standfast.wire.replica_agent import ReplicaState
 
@@ -77,3 +77,16 @@ def test_leftover_recovery_settings_and_unreadable_files_do_not_affect_the_role(
         (a.data / "conf.d/root.conf").touch(0o600)
         a.promote()
         assert "root.conf" in a.reach(ReplicaState.PRIMARY).problem
+
+
+def test_repeated_seed_keeps_the_data_that_the_first_attempt_replaced(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        b.call("stop")
+        work = b.folder / "data.standfast"
+        run_as_postgres("mkdir", "-p", work / "previous/old")
+        (work / "state.json").write_text('{"condition": "damaged"}')  # as after the swap of the directories
+        b.call("start")
+        b.follow(a)
+        assert (work / "previous/old").exists()
+        assert (work / "damaged/PG_VERSION").exists()

@@ -81,6 +81,8 @@ def _seed(instance: Instance) -> None:
         )
     shutil.rmtree(new, ignore_errors=True)
     previous = instance.work / "previous"
+    if instance.state.condition is Condition.DAMAGED and previous.exists():
+        previous = instance.work / "damaged"  # after an unfinished seed, "previous" holds the only old data
     if not instance.is_empty():
         shutil.rmtree(previous, ignore_errors=True)
     size = int(
