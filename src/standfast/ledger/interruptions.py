@@ -27,6 +27,7 @@ from standfast.wire.reasons import ReasonCode
 
 MISSED_MS = 10_000  # maximum time until a node failure is detected and logged
 RECOVERY_MS_MIN = 200  # a service that resumed for less than this has not recovered
+STOP_WAIT_MS_MIN = 200  # a shorter delay before a stop is ordinary message latency
 _LOCAL_UP_EVENTS = frozenset({ledger.PARTS_RUN, ledger.STARTED_ALONE})  # reported only by the service's node
 _RAN = frozenset({"service.stopping", "service.recoverable"})  # the service was running until these events
 _LATE = frozenset({ledger.STARTED_ALONE, ledger.FAILED_ALONE})
@@ -368,9 +369,26 @@ class _OutageTracker:
     def _end_outage(self, begun: Interruption, line: ledger.LedgerLine, until_ms: int, target: str) -> None:
         lines = begun.lines if begun.lines[-1] is line else (*begun.lines, line)
         from_ms = min(begun.from_ms, until_ms)
-        less_ms = min(begun.less_ms + estimate_unreported_uptime_ms(lines, self._signs), until_ms - from_ms)
+        late_ms = max(begun.less_ms, _compute_stop_wait_ms(begun))
+        less_ms = min(late_ms + estimate_unreported_uptime_ms(lines, self._signs), until_ms - from_ms)
         told = replace(begun, from_ms=from_ms, until_ms=until_ms, target=target, lines=lines, less_ms=less_ms)
         self._ended.append(told)
+
+
+def _compute_stop_wait_ms(outage: Interruption) -> int:
+    """Return how long a service kept running after the decision to stop it, such as while its dependents stopped."""
+    decided, *later = outage.lines
+    if (
+        decided.event != "service.stopping"
+        or not later
+        or later[0].event not in _AT_REST
+        or not later[0].took_ms
+    ):
+        return 0
+    if decided.cause is None:  # the service itself had failed
+        return 0
+    waited_ms = later[0].at_ms - later[0].took_ms - decided.at_ms
+    return waited_ms if waited_ms >= STOP_WAIT_MS_MIN else 0
 
 
 def _get_log_entry_id(line: ledger.LedgerLine) -> str:
