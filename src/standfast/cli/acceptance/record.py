@@ -62,7 +62,7 @@ def parse_record(text: str) -> RunRecord:
     """Parse the last line of the text, which may follow the output of login scripts. Raises StandfastError."""
     try:
         return from_json(
-            text.rstrip().rpartition("\n")[2].encode(errors="replace"), RunRecord, bytes_max=BYTES_MAX
+            text.rstrip("\r\n").rpartition("\n")[2].encode(errors="replace"), RunRecord, bytes_max=BYTES_MAX
         )
     except UnreadableError as error:
         raise StandfastError(
