@@ -17,6 +17,7 @@ SEEDS = {
     ScenarioFamily.ANY: range(200, 212),
     ScenarioFamily.STRUCTURE: range(0),
     ScenarioFamily.FAILOVERS: range(0),
+    ScenarioFamily.CLONES: range(0),
     ScenarioFamily.REPLICATION: range(0),
 }
 OTHER_SEEDS = range(1, 3)  # of each other kind
