@@ -61,7 +61,7 @@ def _get_unit_name(env: Mapping[str, str]) -> str:
 def _read_unit_properties(env: Mapping[str, str], unit: str) -> dict[str, str]:
     """Return a unit's properties. Raises OperationError if systemd stays unresponsive.
 
-    `show` succeeds forevery unit, so a failure means that systemd did not respond. This happens briefly whenever an
+    `show` succeeds for every unit, so a failure means that systemd did not respond. This happens briefly whenever an
     upgrade re-executes it (systemctl(1), daemon-reexec; tested with 252).
     """
     give_up = time.monotonic() + min(ANSWER_S_MAX, time_left_s(env))
@@ -81,7 +81,7 @@ def _change_unit_state(
 
     systemctl may lose its connection while it waits; the request is then repeated, which is harmless.
     """
-    give_up = time.monotonic() + INSIST_S
+    give_up = math.inf
     while True:
         ended = run_program(
             ("systemctl", verb, "--", unit), package="systemd", limit_s=min(limit_s, time_left_s(env))
@@ -89,6 +89,7 @@ def _change_unit_state(
         state = _read_unit_properties(env, unit).get("ActiveState", "unknown")
         if state in reached or ended.returncode == 0:
             return state, ""
+        give_up = min(give_up, time.monotonic() + INSIST_S)  # the first attempt alone can take that long
         if state not in _UNDER_WAY and (state == "failed" or time.monotonic() > give_up):
             return state, summarize_failure(ended)
         time.sleep(_PAUSE_S)
