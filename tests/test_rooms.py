@@ -4,7 +4,7 @@ import ast
 from pathlib import Path
 
 SOURCE = Path(__file__).resolve().parents[1] / "src" / "standfast"
-PURE_ROOMS = ("cluster", "conf", "fencing", "membership", "resources", "services", "wire")
+PURE_ROOMS = ("cluster", "conf", "fencing", "membership", "pacemaker", "resources", "services", "wire")
 IMPURE_BUILTINS = {"__import__", "breakpoint", "eval", "exec", "input", "open", "print"}
 
 
