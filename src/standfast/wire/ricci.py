@@ -9,15 +9,17 @@ distinguishes it from a legacy XML client.
 from enum import StrEnum
 
 from msgspec import Struct, json
+from msgspec.structs import asdict, replace
 
 from standfast.decoding import from_json
-from standfast.wire.control import Acknowledged, Failure, Status
+from standfast.wire.control import Acknowledged, Failure, ServiceStatus, Status
 
 PROTOCOL_NAME = "standfast"  # for TLS (ALPN)
 PROTOCOL_VERSION = 1
 PORT = 11111
 STATUS_PORT = 16851  # of modclusterd, for legacy clients
 LINE_BYTES_MAX = 16 * 1024 * 1024
+REPORT_BYTES_MAX = 1024 * 1024  # the longest report that a console accepts
 HEARTBEAT_S = 2.0  # the longest interval between two reports to a console
 
 
@@ -173,6 +175,10 @@ class AnswerLine(Struct, frozen=True):
     answer: Answer
 
 
+class _SparseServiceStatus(ServiceStatus, frozen=True, kw_only=True, omit_defaults=True):
+    """A row that is encoded without its default values, to keep a large report within REPORT_BYTES_MAX."""
+
+
 def encode_call(call: Call) -> bytes:
     """Return the line for a call, newline included."""
     return json.encode(CallLine(PROTOCOL_VERSION, call)) + b"\n"
@@ -180,7 +186,17 @@ def encode_call(call: Call) -> bytes:
 
 def encode_answer(answer: Answer) -> bytes:
     """Return the line for an answer, newline included."""
-    return json.encode(AnswerLine(PROTOCOL_VERSION, answer)) + b"\n"
+    line = json.encode(AnswerLine(PROTOCOL_VERSION, answer)) + b"\n"
+    if (
+        len(line) > REPORT_BYTES_MAX
+        and isinstance(answer, NodeReport)
+        and answer.status
+        and answer.status.services
+    ):
+        rows = tuple(_SparseServiceStatus(**asdict(row)) for row in answer.status.services)
+        answer = replace(answer, status=replace(answer.status, services=rows))
+        return json.encode(AnswerLine(PROTOCOL_VERSION, answer)) + b"\n"
+    return line
 
 
 def decode_call(line: bytes) -> Call:

@@ -19,7 +19,6 @@ from standfast.wire.pairing import compute_fingerprint, format_fingerprint
 
 CONNECT_S = 5.0
 ANSWER_BYTES_MAX = 8 * 1024 * 1024  # a cluster.conf, with room for its escapes
-REPORT_BYTES_MAX = 2 * 1024 * 1024  # line limit for report subscriptions
 _GOODBYE_S = 2.0
 _TEXT_CHARS_MAX = 500  # limit for a node's error messages
 
