@@ -114,6 +114,18 @@ groups:
           summary: "{{ $labels.service }} of cluster {{ $labels.cluster }} is missing {{ $value }} of its copies"
           description: "Find the cause: standfast why {{ $labels.service }}."
 
+      - alert: StandfastReplicaCannotFailOver
+        # Other rules cover a clone without a primary, and maintenance mode.
+        expr: >-
+          max by (cluster, service) (standfast_replica_failover{risk="unavailable"}) == 1
+          and on (cluster, service) standfast_replica_state{state="primary"}
+          unless on (cluster) standfast_cluster_maintenance == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "No standby could replace the primary of {{ $labels.service }} in cluster {{ $labels.cluster }}"
+          description: "Writes are stored on too few nodes, or are blocked. For the cause, run: standfast replica status."
+
       - alert: StandfastServicePartial
         expr: max by (cluster, service) (standfast_service_partial) == 1
         for: 5m

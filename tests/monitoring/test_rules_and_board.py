@@ -89,6 +89,10 @@ FAULTS = {
     "a copy is missing": ({f"standfast_clone_copies{{{WEB}}}": "1"}, 2, 5, ["CloneDegraded"]),
     "no copy runs": ({**state("stopped"), f"standfast_clone_copies{{{WEB}}}": "0"}, 2, 2, ["ServiceDown"]),
     "a copy is disabled": ({f'standfast_service_state{{{COPY},state="disabled"}}': "1"}, 2, 2, ["ServiceDisabled"]),
+    "no standby is in sync": (
+        {f'standfast_replica_failover{{{WEB},risk="unavailable"}}': "1",
+         f'standfast_replica_state{{{WEB},{NODE},state="primary"}}': "1"}, 2, 2, ["ReplicaCannotFailOver"],
+    ),
     "a guest migrates": (state("migrating"), 2, 9, []),
     "a part has failed": ({f"standfast_service_partial{{{WEB}}}": "1"}, 2, 5, ["ServicePartial"]),
     "a service flaps": ({f'standfast_service_interruptions{{{WEB},window="1h"}}': "3"}, 2, 0, ["ServiceFlaps"]),

@@ -29,6 +29,7 @@ from standfast.wire.control import Status
 from standfast.wire.fencing import FenceReport, PathReport, Proof
 from standfast.wire.health import Check
 from standfast.wire.monitoring import Monitoring
+from standfast.wire.replicas import FailoverRisk
 from standfast.wire.ricci import Daemon
 from standfast.wire.status_rows import collect_node_attributes, list_all_rows
 from standfast.wire.storage_overview import group_storage_items
@@ -67,6 +68,14 @@ METRICS = {
     "standfast_service_frozen": "1 if the service is frozen",
     "standfast_service_partial": "1 if the service is only partially running",
     "standfast_service_restarts": "local restarts since the service's last normal start",
+    "standfast_replica_term": "the number of the replicated clone's term, which grows with each promotion",
+    "standfast_replica_failover": "1 for what a failover would mean now: safe, lossy or unavailable",
+    "standfast_replica_state": "always 1; the state label gives the state of the node's copy",
+    "standfast_replica_synchronous": "1 if the node's copy is a synchronous standby",
+    "standfast_replica_position_bytes": "the end of the copy's log",
+    "standfast_replica_lag_bytes": "how far the standby's log is behind the primary's",
+    "standfast_replica_replay_lag_bytes": "how much of its log the standby has not applied",
+    "standfast_replica_pending_restart": "the number of the copy's settings that need a restart",
     **PAST_METRICS,
     "standfast_node_last_fencing_seconds": "time from the node's last failure until it was fenced",
     "standfast_node_fence_configured": "1 if the node has a fence method",
@@ -118,6 +127,7 @@ def _build_samples(look: PollResult, past: HistoryStatistics | None, now_ms: int
     if status.services is None:  # inquorate or joining: the node's copy of the cluster state is stale
         return
     yield from _build_state_samples(status, cluster)
+    yield from _build_replica_samples(status, cluster)
     if look.fencing is not None:
         yield from _build_fencing_samples(look.fencing, cluster)
     if past is not None:
@@ -185,6 +195,28 @@ def _build_state_samples(status: Status, cluster: Mapping[str, str]) -> Iterator
         yield "standfast_service_frozen", labels, service.frozen
         yield "standfast_service_partial", labels, service.partial
         yield "standfast_service_restarts", labels, service.restarts
+
+
+def _build_replica_samples(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:
+    for clone in status.replicas:
+        service = {**cluster, "service": clone.service}
+        yield "standfast_replica_term", service, clone.term
+        for risk in FailoverRisk:
+            yield "standfast_replica_failover", {**service, "risk": risk.value}, clone.failover is risk
+        for copy in clone.copies:
+            labels, report = {**service, "node": copy.node}, copy.report
+            yield (
+                "standfast_replica_state",
+                {**labels, "state": report.state.value if report else "stopped"},
+                1,
+            )
+            yield "standfast_replica_synchronous", labels, copy.is_synchronous
+            if copy.lag is not None:
+                yield "standfast_replica_lag_bytes", labels, copy.lag
+            if report is not None and report.history:
+                yield "standfast_replica_position_bytes", labels, report.position
+                yield "standfast_replica_replay_lag_bytes", labels, report.replay_lag
+                yield "standfast_replica_pending_restart", labels, len(report.pending_restart)
 
 
 def _build_fencing_samples(report: FenceReport, cluster: Mapping[str, str]) -> Iterator[Sample]:
