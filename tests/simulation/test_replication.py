@@ -1,13 +1,20 @@
 """The cluster promotes a replica without waiting whenever that is safe. Rule S6 checks only the converse."""
 
+from itertools import groupby
+
 import pytest
 
+from standfast.cluster.explanation.replica_status import list_replica_statuses
+from standfast.cluster.forecast.move_plan import forecast_moves
+from standfast.cluster.replicas.availability import list_replica_objections
+from standfast.cluster.state import DrainRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.simulation.chronicle import DaemonUp, ReplicaPromoted
-from standfast.simulation.fault import Crash, EraseDisk, KillAllDaemons, PowerCut
+from standfast.simulation.fault import Ask, Crash, EraseDisk, KillAllDaemons, PowerCut
 from standfast.simulation.run import run_world
 from standfast.simulation.scenario import Scenario, Scheduled
 from standfast.simulation.world import World
+from standfast.wire.operations import Operation
 
 FAULT_MS = 40_000
 LATE = 60_000
@@ -59,3 +66,94 @@ def test_promotion_waits_only_if_the_absent_node_may_be_ahead(nodes, schedule, a
 def test_restarted_daemons_adopt_the_primary(nodes):
     steps = list_steps_after_faults(nodes, (0, KillAllDaemons(nodes * (100,))))
     assert not any(isinstance(step, ReplicaPromoted) for step in steps)
+
+
+def sample_states(nodes, *schedule, policy=ReplicationPolicy.DEGRADE, observer=2):
+    """Return one node's state every 20 ms from just before FAULT_MS on, in a cluster with a service beside a standby."""
+    scenario = Scenario(
+        seed=1,
+        nodes=nodes,
+        two_node=nodes == 2,
+        replication=Replication(policy=policy),
+        reader=True,
+        schedule=tuple(Scheduled(FAULT_MS + ms, fault) for ms, fault in schedule),
+        faults_end_ms=FAULT_MS + 40_000,
+    )
+    world, states = World(scenario), []
+
+    def sample():
+        daemon = world.machines[observer].daemon
+        if daemon is not None and (state := daemon.participant.session.state) is not None:
+            states.append(state)
+
+    for at_ms in range(FAULT_MS - 20, scenario.faults_end_ms, 20):
+        world.time.call_at(at_ms, sample)
+    assert run_world(world).violations == ()
+    return states
+
+
+def list_reader_nodes(states):
+    """Return the successive owners of the service that follows a standby."""
+    return [owner for owner, _ in groupby(state.service("service:s1").owner for state in states)]
+
+
+def get_copy_state(state, node):
+    report = list_replica_statuses(state)[0].copies[node - 1].report
+    return report and report.state
+
+
+def test_service_beside_a_standby_waits_until_a_new_copy_has_caught_up():
+    states = sample_states(2, (0, EraseDisk(2, 5_000, data=True, records=False)), observer=1)
+    assert list_reader_nodes(states) == [2, None, 2]
+    returned = next(one for one in reversed(states) if one.service("service:s1").owner is None)
+    assert returned.service("copy:s0@node2").state == "started"
+    for state in states[states.index(returned) :]:
+        assert state.service("service:s1").owner is None or get_copy_state(state, 2) == "streaming"
+
+
+def test_service_beside_a_standby_changes_places_with_the_primary():
+    states = sample_states(2, (0, Ask(1, Operation.RELOCATE, 0, 2)))
+    assert [node for node in list_reader_nodes(states) if node] == [2, 1]
+    (status,) = list_replica_statuses(states[-1])
+    assert [(one.term, one.node, one.is_forced) for one in status.promotions] == [
+        (1, "node1", False),
+        (2, "node2", False),
+    ]
+    assert status.promotions[0].position < status.promotions[1].position
+
+
+def test_service_beside_a_standby_is_not_restarted_with_the_daemons():
+    states = sample_states(3, (0, KillAllDaemons((100, 300, 900))))
+    first, last = (state.service("service:s1") for state in (states[0], states[-1]))
+    assert (last.owner, last.because.code.name) == (first.owner, "FOUND_RUNNING")
+
+
+def list_objections(states, node):
+    """Return the successive objections to stopping a node."""
+    texts = ("".join(one.text for one in list_replica_objections(state, node)) for state in states)
+    return [text for text, _ in groupby(texts)]
+
+
+def test_nodes_are_needed_until_a_returning_standby_has_caught_up():
+    states = sample_states(3, (0, EraseDisk(3, 5_000, data=True, records=False)))
+    assert list_objections(states, 2)[-2:] == ["the copy on node3 has not caught up", ""]
+    assert list_objections(states[:1], 1) == list_objections(states[:1], 2) == [""]
+
+
+def test_only_standby_is_needed_under_the_strict_policy():
+    assert list_objections(sample_states(2)[:1], 2) == [""]
+    (text,) = list_objections(sample_states(2, policy=ReplicationPolicy.STRICT)[:1], 2)
+    assert "writes would block" in text
+
+
+def test_drain_of_the_primary_is_refused_until_a_standby_has_caught_up():
+    states = sample_states(2, (0, EraseDisk(2, 5_000, data=True, records=False)), observer=1)
+    drain = DrainRequest(id="drain", asked_by=1, nodeid=1, drained=True)
+    behind = next(
+        one
+        for one in states[300:]
+        if get_copy_state(one, 2) and not one.replicas["service:s0"].scores.get("node2")
+    )
+    assert "no standby of service:s0 has caught up" in forecast_moves(behind, drain).refusal
+    moves = {move.service: move.target for move in forecast_moves(states[-1], drain).moves}
+    assert moves["primary:s0"] == "node2"

@@ -38,6 +38,7 @@ from standfast.cluster.proposal import (
     SetLock,
     Tick,
 )
+from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.replication.releases import NEGOTIATION_SINCE
 from standfast.cluster.rollout_drain import propose_undrain_for_outage
@@ -308,7 +309,10 @@ def _decide_manual_fence_ack(
 
 
 def _decide_drain(state: ClusterState, request: cluster_state.DrainRequest) -> SetDrained | Answer:
-    if request.drained and (text := describe_drain_obstacle(state, request.nodeid)):
+    nodeid = request.nodeid
+    if request.drained and (
+        text := describe_drain_obstacle(state, nodeid) or find_missing_successor(state, nodeid)
+    ):
         return Answer(request=request.id, code=Code.DEPEND, because=text, text=text)
     because = ReasonCode.DRAIN_REQUESTED() if request.drained else ReasonCode.UNDRAIN_REQUESTED()
     return SetDrained(request=request.id, nodeid=request.nodeid, drained=request.drained, because=because)

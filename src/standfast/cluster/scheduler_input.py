@@ -11,10 +11,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import build_placement_attributes
+from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import Store
 from standfast.conf.model import Cluster
 from standfast.fencing.requested_fencing import is_fence_request_active
+from standfast.ids import ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import (
     index_instances,
@@ -36,7 +38,7 @@ class SchedulerContextCache(Struct, frozen=True):
 
     config: Cluster
     situation: SchedulerContext
-    attribute_sources: tuple[Store, tuple[NodeAttribute, ...], tuple[dict[str, int], ...]] = ((), (), ())
+    attribute_sources: tuple[Store, tuple[NodeAttribute, ...], dict[ServiceName, ReplicaSet]] | None = None
 
 
 class _IncrementalCounter:
@@ -63,7 +65,7 @@ def update_context_cache(
     state: ClusterState, now_ms: int, last: SchedulerContextCache | None = None
 ) -> SchedulerContextCache:
     """Return the input of service policy, updating `last` incrementally if the configuration is unchanged."""
-    sources = state.store, state.attributes, tuple([one.scores for one in state.replicas.values()])
+    sources = state.store, state.attributes, state.replicas
     if last is None or last.config is not state.config:
         return SchedulerContextCache(
             state.config,

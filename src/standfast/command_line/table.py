@@ -88,6 +88,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("undrain", "Take a node out of standby", "standfast.cli.services.drain"),
         ("replica", "Inspect and recover replicated databases", "standfast.cli.services.replica"),
         ("replica status", "Show each copy's role and lag, and whether a failover would lose writes"),
+        ("replica history", "List the latest promotions with their timelines"),
         ("replica adopt", "Replicate this node's PostgreSQL server to other nodes", "standfast.cli.cluster.postgresql"),
         ("replica promote", "Force the promotion of a copy that may lack acknowledged writes"),
         ("replica reseed", "Replace a standby's data with a new copy of the primary's"),

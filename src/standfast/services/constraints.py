@@ -18,6 +18,7 @@ from standfast.services.claims import NO_USAGE, get_active_node
 from standfast.services.occupancy import PlacementCounts
 from standfast.services.operator_advice import format_unfreeze_command
 from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.standby_condition import StandbyCondition, make_condition_name
 from standfast.services.targets import is_stuck
 from standfast.wire.capacity import format_amount
 from standfast.wire.reasons import Reason, ReasonCode
@@ -143,12 +144,11 @@ class Constraints:
         return self._check_attributes(name, nodeid, runs=True)
 
     def is_unmeasured(self, rule: Constraint | AttributeRule, nodeid: NodeId) -> bool:
-        """Return True if the rule tests a health check that has no result on the node yet."""
-        return (
-            isinstance(rule, AttributeRule)
-            and rule.attribute in self._checked
-            and self._get_value(rule, nodeid) is None
-        )
+        """Return True if the rule tests a health check or a standby that has no result on the node yet."""
+        if isinstance(rule, AttributeRule):
+            return rule.attribute in self._checked and self._get_value(rule, nodeid) is None
+        is_unknown = self._get_condition(rule, nodeid) == StandbyCondition.UNKNOWN
+        return is_unknown and self._may_lead_on(rule, nodeid)
 
     def find_overflow(self, nodeid: NodeId) -> dict[ServiceName, Reason]:
         """Return the instances that must leave the node so that the claims fit its capacity, with the reason."""
@@ -308,6 +308,19 @@ class Constraints:
     def _list_records(self, service: ServiceName, role: Role) -> list[ServiceRecord]:
         return self._index.targets.list_records(self._counts.get_record, service, role)
 
+    def _list_usable_records(self, rule: Constraint) -> list[ServiceRecord]:
+        """Return the records of a rule's target, without the standbys that cannot serve reads."""
+        records = self._list_records(rule.service, rule.role)
+        if rule.role is not Role.SECONDARY:
+            return records
+        return [r for r in records if r.pinned_to is None or not self._get_condition(rule, r.pinned_to)]
+
+    def _get_condition(self, rule: Constraint, nodeid: NodeId) -> str | None:
+        """Return the StandbyCondition on the node, if the rule is a colocation with a secondary."""
+        if rule.role is not Role.SECONDARY or rule.relation is not Relation.COLOCATE:
+            return None
+        return self._attributes.get(nodeid, _NO_ATTRIBUTES).get(make_condition_name(rule.service))
+
     def _list_separated(self, name: ServiceName) -> list[ServiceRecord]:
         return [
             r for target in self._units[name].apart for r in self._list_records(*target) if r.name != name
@@ -332,15 +345,17 @@ class Constraints:
             return self._find_started_nodes(rule)
         own = self._counts.records.get(name)
         runs = own is not None and own.owner is not None  # only then can it migrate along with its leader
-        records = self._list_records(rule.service, rule.role)
+        records = self._list_usable_records(rule)
         return {get_active_node(r) for r in records if runs or r.state is not ServiceState.MIGRATING}
 
     def _find_claimed_nodes(self, rule: Constraint, name: ServiceName) -> set[NodeId]:
-        records = self._list_records(rule.service, rule.role)
+        records = self._list_usable_records(rule)
         return {nodeid for r in records if r.name != name for nodeid in self._counts.get_claims(r)}
 
     def _may_lead_on(self, rule: Constraint, nodeid: NodeId) -> bool:
         """Return True if the target is on the node, or is new and the node has yet to report on it."""
+        if self._get_condition(rule, nodeid) == StandbyCondition.OUT_OF_SYNC:
+            return False
         records = self._list_records(rule.service, rule.role)
         return any(nodeid in r.may_run_on and (r.is_new or get_active_node(r) == nodeid) for r in records)
 

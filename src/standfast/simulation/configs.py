@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from standfast.conf import model
 from standfast.conf.fencing.self_fencing import FenceDisk
 from standfast.conf.messaging import Messaging, QuorumDevice
-from standfast.conf.policy_model import Clone
+from standfast.conf.policy_model import Clone, Constraint, Relation, ReplicationPolicy, Role
 from standfast.ids import NodeId, ServiceName
 from standfast.simulation.device_wiring import AGENT, build_fence_methods
 from standfast.simulation.fault import UpdateFile
@@ -61,6 +61,10 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
             )
             for s in services
         )
+        if scenario.reader:
+            name = service_name(1)
+            rule = Constraint(relation=Relation.COLOCATE, service=services[0].name, role=Role.SECONDARY)
+            services += (model.Service(name=name, element=_build_service_element(name, 0), rules=(rule,)),)
     cluster = model.Cluster(
         name="simulated",
         config_version=version,
@@ -113,7 +117,21 @@ def apply_config_update(cluster: model.Cluster, update: UpdateFile) -> model.Clu
             replace(s, element=_build_service_element(s.name, version)) if s.name == name else s
             for s in services
         )
+    elif update.kind == "replication":
+        services = tuple(_change_replication(s, version) if s.name == name else s for s in services)
     return replace(cluster, config_version=version, rm=replace(cluster.rm, services=services))
+
+
+def _change_replication(service: model.Service, version: int) -> model.Service:
+    clone = service.clone
+    assert clone is not None
+    assert clone.replication is not None
+    settings = replace(
+        clone.replication,
+        policy=(ReplicationPolicy.STRICT, ReplicationPolicy.DEGRADE)[version % 2],
+        sync_standbys=clone.copies - clone.replication.sync_standbys,
+    )
+    return replace(service, clone=replace(clone, replication=settings))
 
 
 def change_fence_disks(numbers: tuple[int, ...], cluster: model.Cluster) -> model.Cluster:

@@ -236,7 +236,7 @@ class UpdateFile(Struct, frozen=True, tag=True):
 
     nodeid: NodeId
     service: int
-    kind: str  # change, add, remove, touch
+    kind: str  # change, add, remove, touch; replication: switch between the synchronous settings
 
 
 class Restructure(Struct, frozen=True, tag=True):

@@ -54,7 +54,8 @@ class Scenario(Struct, frozen=True, kw_only=True):
     policy: int | None = (
         None  # the seed of its clones and constraints, which updates change; requires `structural`
     )
-    replication: Replication | None = None  # the only service is a replicated database
+    replication: Replication | None = None  # the first service is a replicated database
+    reader: bool = False  # with `replication`: a second service runs beside a standby
     diskless: tuple[NodeId, ...] = ()  # machines that lose their files at power-off
     copy_version: int = 1  # config_version of the boot server's copy at first
     copy_late_ms: int | None = None  # how long after the cluster it has a new version; None: never

@@ -72,6 +72,10 @@ class ReasonCode(Enum):
     REPLICA_UNUSABLE = (
         "the copy on {node} is not running, not ready, or has changed; see: standfast replica status"
     )
+    REPLICA_NO_SUCCESSOR = (
+        "no standby of {service} has caught up, so its primary would stop; wait for one (see: standfast replica status), "
+        "or disable the service"
+    )
     REPLICA_NO_SOURCE = "a reseed needs a running primary on another node"
     REPLICA_MAY_HAVE_PRIMARY = (
         "a primary may still be running; use standfast move, or wait until its node is fenced"

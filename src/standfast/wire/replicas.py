@@ -42,6 +42,17 @@ class CopyStatus(Struct, frozen=True, kw_only=True):
     report: ReplicaReport | None = None
 
 
+class Promotion(Struct, frozen=True, kw_only=True):
+    """The beginning of a term. `timeline` and `position` are where the promoted copy's log ended."""
+
+    term: int
+    node: str
+    time_s: int  # Unix time
+    timeline: str
+    position: int
+    is_forced: bool
+
+
 class ReplicaStatus(Struct, frozen=True, kw_only=True):
     """One replicated clone. `text` explains `failover`."""
 
@@ -53,3 +64,4 @@ class ReplicaStatus(Struct, frozen=True, kw_only=True):
     failover: FailoverRisk
     text: str
     copies: tuple[CopyStatus, ...]
+    promotions: tuple[Promotion, ...] = ()  # the latest ones, oldest first

@@ -4,6 +4,7 @@ The cluster performs the rollout. This command only starts it and shows its prog
 """
 
 import os
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import TextIO
 
@@ -69,8 +70,9 @@ _GOES_WITH = {  # by what is asked for; "": only to look
     ),
     Option("--after <unit>", "Report that this unit has finished"),
     synopsis=["[<options>] [-- <program> ...]"],
-    description="Drains each node in turn, this one last, runs the program there as root, waits until the node is healthy "
-    "and returns its services. Without a program or --reboot, shows the current or the last rollout.",
+    description="Drains each node in turn, runs the program there as root, waits until the node is healthy "
+    "and returns its services. Nodes with primaries go last, or else this one. "
+    "Without a program or --reboot, shows the current or the last rollout.",
     exit_status="0 if the rollout is complete or running, 1 if it was refused or has stopped.",
     getopt=True,
 )
@@ -142,7 +144,12 @@ def _build_rollout_request(
     """Build the rollout order from the options. Raises StandfastError."""
     if "--reboot" in given and not machine.has_systemd(environ):
         raise _make_invalid_request_error("--reboot requires a node that was booted with systemd")
-    members = sorted((node for node in status.nodes if not node.estranged), key=lambda node: node.local)
+    # Primaries come last, so that each is switched over once, and to a node that is already updated.
+    primaries = Counter(node for clone in status.clones for node in clone.primaries)
+    members = sorted(
+        (node for node in status.nodes if not node.estranged),
+        key=lambda node: (primaries[node.name], node.local),
+    )
     without = _parse_name_list_option(given, "--without", {node.name: node.name for node in members})
     configured = (get_configured_name(one.name) for one in status.services or ())
     services = {name.removeprefix("service:"): str(name) for name in configured}

@@ -1,12 +1,13 @@
-"""standfast replica: shows replicated clones, forces a promotion, and reseeds a copy."""
+"""standfast replica: shows replicated clones and their history, forces a promotion, and reseeds a copy."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec import json
 
 from standfast.cli.client import describe_unexpected_response, extract_status, make_daemon_client
 from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.service_state import qualify_service_name
+from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
@@ -29,6 +30,16 @@ def _show_status(args: Invocation) -> int:
         args.print_line(json.encode(clones).decode())
     else:
         args.print_line("\n\n".join(map(format_replica_status, clones)) or "No clone has replication.")
+    return 0
+
+
+@Command(f"{PROGRAM} history", Argument("[<service>]", "Show only this clone"), JSON)
+def _show_history(args: Invocation) -> int:
+    clones = _fetch_clones(args)
+    if args.json:
+        args.print_line(json.encode({clone.service: clone.promotions for clone in clones}).decode())
+    else:
+        args.print_line("\n\n".join(map(format_promotions, clones)) or "No clone has replication.")
     return 0
 
 
@@ -74,18 +85,37 @@ def format_replica_status(clone: ReplicaStatus) -> str:
                 role if copy.report else "-",
                 state if copy.report else "not running",
                 report.history[-1].name if report.history else "-",
-                f"{report.position >> 32:X}/{report.position & 0xFFFFFFFF:X}" if report.history else "-",
+                _format_position(report.position) if report.history else "-",
                 "-" if copy.lag is None else f"{copy.lag:,}",
                 "; ".join(_list_notes(clone, report)),
             )
         )
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = (
         f"{clone.service}: policy {clone.policy}, term {clone.term}",
-        *("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows),
+        *_align_columns(rows),
         f"Failover {clone.failover}: {clone.text}" if clone.primary else f"No primary: {clone.text}",
     )
     return "\n".join(map(replace_unprintable, lines))
+
+
+def format_promotions(clone: ReplicaStatus) -> str:
+    """Return the table of a clone's latest promotions."""
+    rows = [("Term", "Time", "Primary", "From timeline", "At position", "Notes")]
+    for one in clone.promotions:
+        when = format_local_time(one.time_s * 1000)
+        notes = "forced" if one.is_forced else ""
+        rows.append((str(one.term), when, one.node, one.timeline, _format_position(one.position), notes))
+    lines = _align_columns(rows) if clone.promotions else ["No promotion is recorded."]
+    return "\n".join(map(replace_unprintable, (f"{clone.service}:", *lines)))
+
+
+def _format_position(position: int) -> str:
+    return f"{position >> 32:X}/{position & 0xFFFFFFFF:X}"
+
+
+def _align_columns(rows: Sequence[Sequence[str]]) -> list[str]:
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
 
 
 def _list_notes(clone: ReplicaStatus, report: ReplicaReport) -> Iterator[str]:

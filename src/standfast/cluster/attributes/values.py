@@ -2,11 +2,13 @@
 
 from collections.abc import Iterator, Mapping
 
+from standfast.cluster.replicas.availability import assess_standbys
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import ATTRIBUTE, Store, StoredRecord
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.services.promotion_score import make_replica_score_name
+from standfast.services.standby_condition import make_condition_name
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 
 PlacementAttributes = Mapping[NodeId, Mapping[str, str]]
@@ -51,6 +53,8 @@ def build_placement_attributes(state: ClusterState, last: PlacementAttributes) -
     for clone, replicas in state.replicas.items():
         for node in sorted(replicas.scores.keys() & nodeids.keys()):
             found.setdefault(nodeids[node], {})[make_replica_score_name(clone)] = str(replicas.scores[node])
+    for (clone, node), condition in assess_standbys(state).items():
+        found.setdefault(nodeids[node], {})[make_condition_name(clone)] = condition
     if found == last:
         return last
     return {nodeid: last[nodeid] if last.get(nodeid) == new else new for nodeid, new in found.items()}

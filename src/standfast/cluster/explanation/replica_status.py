@@ -68,6 +68,7 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
             )
             for node in view.nodes
         ),
+        promotions=record.promotions,
     )
 
 

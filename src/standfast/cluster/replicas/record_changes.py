@@ -11,7 +11,10 @@ from msgspec.structs import replace
 from standfast.cluster.replicas.promotion_rule import Reports, contains_log, has_final_position
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicationRecord
 from standfast.conf.policy_model import Replication, ReplicationPolicy
-from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.replica_agent import ReplicaReport, ReplicaState
+from standfast.wire.replicas import Promotion
+
+PROMOTIONS_MAX = 16  # in a record's history
 
 
 def begin_term(last: ReplicationRecord | None, primary: DataCopy, identity: str) -> ReplicationRecord:
@@ -19,7 +22,28 @@ def begin_term(last: ReplicationRecord | None, primary: DataCopy, identity: str)
     record = ReplicationRecord(identity=identity, term=1, primary=primary)
     if last is None:
         return record
-    return replace(record, term=last.term + 1, revision=last.revision, epoch_offset=last.epoch_offset)
+    return replace(
+        record,
+        term=last.term + 1,
+        revision=last.revision,
+        epoch_offset=last.epoch_offset,
+        promotions=last.promotions,
+    )
+
+
+def add_to_history(
+    record: ReplicationRecord, report: ReplicaReport, time_s: int, *, is_forced: bool
+) -> ReplicationRecord:
+    """Return the record with the promotion of its primary, which made `report`, added to the history."""
+    promotion = Promotion(
+        term=record.term,
+        node=record.primary.node,
+        time_s=time_s,
+        timeline=report.history[-1].name,
+        position=report.position,
+        is_forced=is_forced,
+    )
+    return replace(record, promotions=(*record.promotions, promotion)[-PROMOTIONS_MAX:])
 
 
 def record_promotion(

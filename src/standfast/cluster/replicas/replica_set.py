@@ -6,7 +6,7 @@ from standfast.cluster.store.durable_store import RecordVersion
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.reasons import NO_REASON, Reason
 from standfast.wire.replica_agent import ReplicaReport
-from standfast.wire.replicas import ChangeReplica
+from standfast.wire.replicas import ChangeReplica, Promotion
 
 
 class DataCopy(Struct, frozen=True, order=True):
@@ -34,6 +34,7 @@ class ReplicationRecord(Struct, frozen=True, kw_only=True):
     is_sole: bool = False  # no other copy can be promoted before the primary's node has stored a newer record
     is_forced: bool = False  # an operator has chosen `primary`, which is not promoted yet
     epoch_offset: int = 0  # added to the epoch in the record's version
+    promotions: tuple[Promotion, ...] = ()  # for display; the latest ones, oldest first
 
 
 class ReplicaReported(Struct, frozen=True, tag=True, kw_only=True):

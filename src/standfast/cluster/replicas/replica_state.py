@@ -95,7 +95,9 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
     if owner is not None and view.is_promoting and replicas.is_electing and owner in replicas.scores:
         if record is not None and not replicas.is_verified:
             record = replace(record, standbys=(), guaranteed=0, is_sole=False)
+        is_forced = record is not None and record.is_forced and record.primary.node == owner
         record = record_changes.record_promotion(record, owner, reports, view.settings)
+        record = record_changes.add_to_history(record, reports[owner], state.wall_s, is_forced=is_forced)
         return store_record(state, view.name, record, overrides=not replicas.is_verified)
     is_serving = view.is_promoted and owner in view.running
     if (

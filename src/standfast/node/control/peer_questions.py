@@ -7,6 +7,7 @@ from itertools import count
 from standfast.cluster.entry import Entry
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import EntryDelivered, Event
+from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.replication.query_entries import PeerAnswer, PeerAnswered, PeerAsked, PeerQuestion
 from standfast.cluster.replication.releases import PEER_QUESTIONS_SINCE
 from standfast.ids import NodeId
@@ -63,7 +64,10 @@ class PeerQuestionHandler:
 
     async def _answer_locally(self, question: PeerQuestion, reply: Callable[[PeerAnswer], None]) -> None:
         if isinstance(question, GetObjections):
-            reply(Objections(await self._collect_objections()))
+            objections, session = await self._collect_objections(), self._get_participant().session
+            if session.state is not None:
+                objections += tuple(list_replica_objections(session.state, session.me.nodeid))
+            reply(Objections(objections))
         else:
             reply(await self._inspector.inspect(question))
 

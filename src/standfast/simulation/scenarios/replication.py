@@ -42,15 +42,19 @@ def draw_replication_scenario(seed: int) -> Scenario:
             )
         if not seed % 2 or rng.random() < 0.15:
             schedule.append(Scheduled(at_ms + rng.randint(-2_000, 3_000), _draw_fault(rng, kind, ids)))
+    post_join_delay_s, policy = rng.choice((0, 3)), rng.choice(_POLICIES)
+    sync_standbys = rng.choice((1, 1, len(ids) - 1))
+    for _ in range(0 if seed % 2 or policy is ReplicationPolicy.ASYNC else rng.choice((0, 0, 6))):
+        update = faults.UpdateFile(rng.choice(ids), 0, "replication")
+        schedule.append(Scheduled(rng.randint(SETTLED_MS, at_ms), update))
     return Scenario(
         seed=seed,
         nodes=len(ids),
         two_node=len(ids) == 2,
-        post_join_delay_s=rng.choice((0, 3)),
+        post_join_delay_s=post_join_delay_s,
         boot_ms=(500, 1_500) if seed % 2 else (500, 7_000),
-        replication=Replication(
-            policy=rng.choice(_POLICIES), sync_standbys=rng.choice((1, 1, len(ids) - 1)), max_lag=50
-        ),
+        replication=Replication(policy=policy, sync_standbys=sync_standbys, max_lag=50),
+        reader=seed % 10 == 0,
         schedule=tuple(sorted(schedule, key=lambda one: one.at_ms)),
         faults_end_ms=at_ms + QUIET_MS,
     )

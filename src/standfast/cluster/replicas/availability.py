@@ -1,0 +1,72 @@
+"""What the copies of replicated clones can be used for: serving reads, and doing without a node."""
+
+from collections.abc import Iterator
+
+from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
+from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet
+from standfast.cluster.state import ClusterState
+from standfast.conf.policy_model import ReplicationPolicy
+from standfast.ids import NodeId, ServiceName
+from standfast.services.standby_condition import StandbyCondition
+from standfast.wire.objections import Objection
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
+from standfast.wire.replica_agent import ReplicaState
+
+
+def assess_standbys(state: ClusterState) -> dict[tuple[ServiceName, str], StandbyCondition]:
+    """Return the copies, by clone and node, that are not known to follow the primary."""
+    return {
+        (name, node): condition
+        for name, clone in index_replicated_clones(state.config).items()
+        for node in (clone.nodes if name in state.replicas else ())
+        if (condition := _assess_copy(state.replicas[name], node)) is not None
+    }
+
+
+def find_missing_successor(state: ClusterState, nodeid: NodeId) -> Reason:
+    """Return the primary that a drain would stop only because its standbys have not caught up, or NO_REASON."""
+    node = state.name_of(nodeid)
+    for view, replicas in _iter_serving_clones(state):
+        is_frozen = view.role is not None and view.role.frozen
+        others = set(view.running) - {node, *(state.name_of(one.nodeid) for one in state.drained)}
+        if view.owner == node and not is_frozen and others and others.isdisjoint(replicas.scores):
+            return ReasonCode.REPLICA_NO_SUCCESSOR(service=view.name)
+    return NO_REASON
+
+
+def list_replica_objections(state: ClusterState, nodeid: NodeId) -> Iterator[Objection]:
+    """Yield the replicated clones that would lose availability or redundancy if the node's copy stopped now."""
+    node = state.name_of(nodeid)
+    for view, replicas in _iter_serving_clones(state):
+        if node not in view.running or _assess_copy(replicas, node) is StandbyCondition.OUT_OF_SYNC:
+            continue
+        others = {name for name, copy in view.copies.items() if name != node and copy.owner is not None}
+        ready = others & replicas.scores.keys()  # includes the primary
+        if len(ready) > view.settings.sync_standbys:
+            continue
+        if behind := others - ready:
+            yield Objection(view.name, f"the copy on {join_nodes(behind)} has not caught up")
+        elif not ready:
+            yield Objection(view.name, "no other copy is running")
+        elif view.settings.policy is ReplicationPolicy.STRICT:
+            yield Objection(view.name, 'with replication="strict", writes would block without its copy')
+
+
+def _iter_serving_clones(state: ClusterState) -> Iterator[tuple[CloneView, ReplicaSet]]:
+    for name in index_replicated_clones(state.config):
+        if name in state.replicas and (view := CloneView(state, name)).is_promoted:
+            yield view, state.replicas[name]
+
+
+def _assess_copy(replicas: ReplicaSet, node: str) -> StandbyCondition | None:
+    """A standby that the primary used last stays usable during a failover, although it is not streaming."""
+    record, fact = replicas.record, replicas.reports.get(node)
+    if record is None or fact is None:
+        return StandbyCondition.UNKNOWN
+    report, current = fact.report, (record.primary, *record.wait_for)
+    if report.state in (ReplicaState.UNKNOWN, ReplicaState.RECOVERING):
+        is_recorded = any(copy.node == node for copy in current)
+        return StandbyCondition.UNKNOWN if is_recorded else StandbyCondition.OUT_OF_SYNC
+    is_usable = has_final_position(report) or report.state is ReplicaState.PRIMARY
+    return None if is_usable and DataCopy(node, report.data_id) in current else StandbyCondition.OUT_OF_SYNC
