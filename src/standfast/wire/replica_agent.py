@@ -32,6 +32,7 @@ class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
         False  # `source` is the primary: seed if empty, and rewind or reseed data of `identity`
     )
     discard: str = ""  # an operator's reseed: replace the data with this `data_id`, whatever its identity
+    force: str = ""  # an operator's forced promotion: the data with this `data_id` are no longer UNCONFIRMED
 
     # For the primary, from `promote` on. Commits block if `wait_for` has fewer than `wait_count` nodes.
     is_primary: bool = False
@@ -50,6 +51,7 @@ class ReplicaState(StrEnum):
     SEEDING = "seeding"
     REWINDING = "rewinding"
     RECOVERING = "recovering"  # read-only, and the end of its log is not known yet
+    UNCONFIRMED = "unconfirmed"  # intact, but may have missed writes that the record attributes to it
     STANDBY = "standby"  # read-only, and not receiving
     STREAMING = "streaming"  # read-only, and receiving from `source`
     PRIMARY = "primary"

@@ -43,7 +43,8 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
             return None
         order = replace(order, identity=record.identity, term=record.term, revision=record.revision)
     if replicas.is_electing:
-        return replace(order, source=_find_catch_up_source(replicas, node))
+        force = record.primary.data_id if record and record.is_forced and record.primary.node == node else ""
+        return replace(order, source=_find_catch_up_source(replicas, node), force=force)
     if record is None or record.primary.node != view.owner:
         return None
     if node == view.owner:

@@ -48,4 +48,5 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
         return ReasonCode.REPLICA_MAY_HAVE_PRIMARY()
     if replicas.scores:
         return ReasonCode.REPLICA_FORCE_NEEDLESS(nodes=join_nodes(replicas.scores))
-    return NO_REASON if has_final_position(fact.report) else unusable
+    is_unconfirmed = fact.report.state is ReplicaState.UNCONFIRMED and bool(fact.report.identity)
+    return NO_REASON if is_unconfirmed or has_final_position(fact.report) else unusable
