@@ -57,7 +57,7 @@ def _force_promotion(args: Invocation) -> int:
         )
     risk = (
         f"Every write that {args.node} lacks will be LOST, even if it was acknowledged.\n"
-        "The other copies will be rewound to match it, including those that return later."
+        "The other copies will be rewound to match it, including those that return later (DRBD: after a reseed)."
     )
     _change_copy(args, ReplicaAction.FORCE, risk)
     args.print_line(f"The copy on {args.node} is now eligible for promotion; see: {PROGRAM} status")
@@ -85,7 +85,7 @@ def format_replica_status(clone: ReplicaStatus) -> str:
                 role if copy.report else "-",
                 state if copy.report else "not running",
                 report.history[-1].name if report.history else "-",
-                _format_position(report.position) if report.history else "-",
+                _format_position(report.position),
                 "-" if copy.lag is None else f"{copy.lag:,}",
                 "; ".join(_list_notes(clone, report)),
             )
@@ -110,7 +110,7 @@ def format_promotions(clone: ReplicaStatus) -> str:
 
 
 def _format_position(position: int) -> str:
-    return f"{position >> 32:X}/{position & 0xFFFFFFFF:X}"
+    return f"{position >> 32:X}/{position & 0xFFFFFFFF:X}" if position else "-"
 
 
 def _align_columns(rows: Sequence[Sequence[str]]) -> list[str]:
