@@ -62,6 +62,7 @@ class Branch(Struct, frozen=True, array_like=True):
 
     name: str
     start: Position
+    origin: str = ""  # distinguishes two promotions that chose the same name and start
 
 
 class StandbyLink(Struct, frozen=True):

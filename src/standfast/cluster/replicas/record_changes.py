@@ -83,7 +83,9 @@ def apply_primary_report(record: ReplicationRecord, fact: ReplicaReported) -> Re
     report = fact.report
     if report.state is not ReplicaState.PRIMARY:
         return record
-    if not record.identity:
+    # A primary has all acknowledged writes while it runs, even if its agent has had to issue a new `data_id`.
+    is_renamed = report.identity == record.identity and report.data_id not in ("", record.primary.data_id)
+    if not record.identity or is_renamed:
         return replace(
             record, identity=report.identity, primary=replace(record.primary, data_id=report.data_id)
         )
