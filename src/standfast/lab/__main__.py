@@ -13,7 +13,7 @@ from msgspec import json
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.command_line.dispatch import run_program
 from standfast.errors import StandfastError
-from standfast.lab import console, remote_command, starting
+from standfast.lab import console, postgresql, remote_command, starting
 from standfast.lab.client_protocol import DaemonAction, DiskState
 from standfast.lab.cluster import Lab, LabOptions, wait_until_ready
 from standfast.lab.layout import CORE, NODES_MAX, default_directory
@@ -73,8 +73,13 @@ def main(options: Invocation) -> int:
     Option("--disks <count>", "Number of shared disks, /dev/shared1 and so on; requires root", convert=int),
     Option("--watchdogs", "Give each node a simulated watchdog"),
     Option("--console", "Also start a web console that is paired with all nodes"),
+    Option(
+        "--postgres", "Give each node Debian's PostgreSQL, with a server to adopt on the first; requires root"
+    ),
 )
 def _up(options: Invocation, lab: Lab, out: TextIO) -> int:
+    if options.postgres:
+        postgresql.require_host_support(isolated=not options.no_namespaces)
     wanted = LabOptions(
         directory=lab.place.directory,
         nodes=options.nodes,
@@ -85,8 +90,12 @@ def _up(options: Invocation, lab: Lab, out: TextIO) -> int:
         agents=options.console,
         disks=options.disks or 0,
         watchdogs=options.watchdogs,
+        postgresql=options.postgres,
     )
     started = Lab.up(wanted, lambda text: print(text, file=out, flush=True))
+    if options.postgres:
+        print("creating the PostgreSQL servers", file=out, flush=True)
+        postgresql.create_servers(started)
     obstacle = wait_until_ready(started) if wanted.start_daemons else ""
     login = console.start_console(started) if options.console else ""
     started.release()
@@ -99,7 +108,8 @@ def _up(options: Invocation, lab: Lab, out: TextIO) -> int:
             f"warning: the cluster does not accept requests yet: {obstacle}; see: {typed} {where}logs",
             file=out,
         )
-    hint = f"{typed} {where}exec {_first_node(started)} clustat"
+    command = " ".join(postgresql.build_adopt_command(started)) if options.postgres else "clustat"
+    hint = f"{typed} {where}exec {_first_node(started)} {command}"
     print(f"the lab is up in {lab.place.directory}; try: {hint}", file=out)
     return 0
 

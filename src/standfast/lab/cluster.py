@@ -34,6 +34,7 @@ class LabOptions(Struct, frozen=True, kw_only=True):
     `daemon` and `sequencer` are command lines: None selects the default, and () runs nothing. `corosync`
     replaces the embedded engine. `agents` adds the management agents that the console needs, and an example
     service. `disks` is the number of shared disks, which every node sees as /dev/shared1 and so on.
+    `postgresql` gives each node its own PostgreSQL directories and a management agent.
     """
 
     directory: Path
@@ -47,6 +48,11 @@ class LabOptions(Struct, frozen=True, kw_only=True):
     agents: bool = False
     disks: int = 0
     watchdogs: bool = False  # implied by a configuration that needs them
+    postgresql: bool = False
+
+
+class _PairingCode(Struct, frozen=True):
+    code: str
 
 
 def build_lab_layout(wanted: LabOptions) -> LabLayout:
@@ -69,7 +75,7 @@ def build_lab_layout(wanted: LabOptions) -> LabLayout:
     if wanted.config is None:
         machines = layout.build_node_layouts(layout.generate_node_names_and_ids(wanted.nodes or 2))
         text = layout.default_cluster_conf(machines, place, corosync=wanted.corosync)
-        if wanted.agents and wanted.isolated:
+        if wanted.agents and wanted.isolated and not wanted.postgresql:
             text = layout.add_example_service(
                 text, layout.ISOLATED_NETWORK.service_address, layout.WEB_SCRIPT
             )
@@ -91,6 +97,8 @@ def build_lab_layout(wanted: LabOptions) -> LabLayout:
         machines = layout.build_node_layouts(names)
     daemon = layout.corosync_daemon_command() if wanted.corosync else layout.node_daemon_command(place)
     sequencer = () if wanted.corosync else layout.sequencer_command(place)
+    if sequencer and wanted.postgresql:
+        sequencer += ("--token-ms", str(layout.POSTGRESQL_TOKEN_MS))
     return LabLayout(
         directory=str(place.directory),
         machines=machines,
@@ -100,7 +108,8 @@ def build_lab_layout(wanted: LabOptions) -> LabLayout:
         start_daemons=wanted.start_daemons,
         isolated=wanted.isolated,
         corosync=wanted.corosync,
-        agents=wanted.agents,
+        agents=wanted.agents or wanted.postgresql,
+        private=layout.POSTGRESQL_DIRECTORIES if wanted.postgresql else (),
         disks=wanted.disks,
         watchdogs=wanted.watchdogs or (wanted.config is not None and _needs_watchdogs(text)),
     )
@@ -360,6 +369,14 @@ def wait_until_ready(lab: Lab, timeout_s: float = READY_S_MAX) -> str:
                 return f"{name} is not ready after {timeout_s:.0f} s"
             time.sleep(_POLL_S)
     return ""
+
+
+def fetch_pairing_code(node: Node) -> str:
+    """Return a one-time code for a node's management agent. Raises StandfastError or UnreadableError."""
+    shown = node.run(["standfast", "pair", "--json"], timeout_s=READY_S_MAX)
+    if shown.returncode:
+        raise StandfastError(f"{node.name}: {shown.stderr.strip()}", code="lab-failed")
+    return from_json(shown.stdout, _PairingCode, bytes_max=_STATUS_BYTES_MAX).code
 
 
 def read_status(lab: Lab, name: str, timeout_s: float) -> Status | None:

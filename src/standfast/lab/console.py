@@ -19,16 +19,12 @@ from msgspec import Struct, json
 
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import StandfastError
-from standfast.lab.cluster import Lab
+from standfast.lab.cluster import Lab, fetch_pairing_code
 from standfast.lab.layout import get_network
 
 HOST, PORT = "127.0.0.1", 8084
 ANSWER_S = 60.0
 _ANSWER_BYTES_MAX = 1024 * 1024
-
-
-class _PairingCode(Struct, frozen=True):
-    code: str
 
 
 class _SessionInfo(Struct, frozen=True):
@@ -76,10 +72,7 @@ def start_console(lab: Lab) -> str:
 def _pair_nodes(lab: Lab, client: "_Client") -> None:
     layout = lab.layout()
     for machine in layout.machines:
-        shown = lab.node(machine.name).run(["standfast", "pair", "--json"], timeout_s=ANSWER_S)
-        if shown.returncode:
-            raise StandfastError(f"{machine.name}: {shown.stderr.strip()}", code="lab-console")
-        code = from_json(shown.stdout, _PairingCode, bytes_max=_ANSWER_BYTES_MAX).code
+        code = fetch_pairing_code(lab.node(machine.name))
         client.call("/api/clusters", {"address": get_network(layout).address(machine), "code": code})
 
 

@@ -18,10 +18,12 @@ from standfast.lab import address_ownership
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, LabOptions, read_status
 from standfast.lab.demo_output import Narrator, build_failover_timeline, fetch_history, wait_until
+from standfast.lab.demo_postgresql import run_postgresql_demo
 from standfast.lab.emulated.diskless_demo import run_diskless_demo
 from standfast.lab.emulated.storage_demo import run_storage_demo
 from standfast.lab.isolation import reexec_as_namespace_root
 from standfast.lab.layout import SERVICE, TOKEN_MS, add_example_service
+from standfast.lab.postgresql import require_host_support
 from standfast.lab.prober_control import ProberSession
 
 WAIT_S = 20.0  # timeout for each step
@@ -38,13 +40,18 @@ def main(argv: Sequence[str]) -> int:
         default="local",
         help="the embedded engine, or corosync 3 as root",
     )
-    emulated = parser.add_mutually_exclusive_group()
-    emulated.add_argument(
+    subject = parser.add_mutually_exclusive_group()
+    subject.add_argument(
+        "--postgres",
+        action="store_true",
+        help="replicated PostgreSQL through a switchover and a failover; takes about a minute",
+    )
+    subject.add_argument(
         "--storage",
         action="store_true",
         help="GFS2 through a power loss, on emulated machines; takes a few minutes",
     )
-    emulated.add_argument(
+    subject.add_argument(
         "--machines",
         action="store_true",
         help="on emulated machines without disks, which boot from the network; some minutes long",
@@ -54,13 +61,17 @@ def main(argv: Sequence[str]) -> int:
     signal.signal(signal.SIGTERM, _interrupt)
     began = time.monotonic()
     try:
-        if (options.machines or options.storage) and os.geteuid() != 0:
+        if (options.machines or options.storage or options.postgres) and os.geteuid() != 0:
             reexec_as_namespace_root()
+        if options.postgres:
+            require_host_support(isolated=not options.no_namespaces)
         with tempfile.TemporaryDirectory(prefix="standfast-demo-") as directory:
             if options.machines:
                 run_diskless_demo(narrator, Path(directory) / "lab")
             elif options.storage:
                 run_storage_demo(narrator, Path(directory))
+            elif options.postgres:
+                run_postgresql_demo(narrator, Path(directory) / "lab", corosync=options.engine == "corosync")
             else:
                 wanted = LabOptions(
                     directory=Path(directory) / "lab",

@@ -1,11 +1,14 @@
 """Prints the demonstration: headings, commands with their real output, and the failover timeline."""
 
+import os
 import shlex
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
 from typing import Protocol, TextIO
 
 from msgspec import Struct
@@ -18,6 +21,7 @@ from standfast.wire.control import LINE_BYTES_MAX, HistoryLine
 
 COMMAND_S_MAX = 60.0  # default command timeout
 _BOLD, _DIM, _PLAIN = "\x1b[1m", "\x1b[2m", "\x1b[0m"
+_TO_ASCII = str.maketrans("┌┐└┘─│═◀▶▼█·", "++++-|=<>v#.")
 
 
 class Machine(Protocol):
@@ -58,6 +62,20 @@ class Narrator:
         self._print_prompt(node, words)
         return self._print_result(node, words, node.run(words, timeout_s=limit_s), expect)
 
+    def stream(self, node: Node, *words: str) -> None:
+        """Run a long command and print its output as it arrives. Raises StandfastError if it fails."""
+        self._print_prompt(node, words)
+        readable, writable = os.pipe()
+        with os.fdopen(readable, errors="replace") as lines, Path(os.devnull).open("rb") as null:
+            try:
+                command = node.start(words, stdin=null.fileno(), stdout=writable, stderr=writable)
+            finally:
+                os.close(writable)
+            with closing(command):
+                for line in lines:
+                    self._print(line.rstrip("\n"))
+                self._print_result(node, words, subprocess.CompletedProcess(words, command.wait(), "", ""), 0)
+
     def run_on_all(self, nodes: Sequence[Machine], *words: str, limit_s: float = COMMAND_S_MAX) -> None:
         """Run a command on several machines in parallel, and print the results in order. Raises
         StandfastError.
@@ -82,6 +100,11 @@ class Narrator:
                 code="demo-failed",
             )
         return done.stdout
+
+    def print_drawing(self, lines: Sequence[str]) -> None:
+        """Print a drawing between blank lines, in ASCII if the output's encoding lacks its characters."""
+        text = "".join(f"\n   {line}".rstrip(" ") for line in lines) + "\n"
+        self._print(text if (self._out.encoding or "").lower() == "utf-8" else text.translate(_TO_ASCII))
 
     def print_timeline(self, rows: Sequence[tuple[float, str]]) -> None:
         """Print a timeline, in milliseconds since its first row."""

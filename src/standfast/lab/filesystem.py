@@ -31,10 +31,12 @@ _SHARED_MEMORY = "mode=1777,size=512m"
 _TMPFS = "mode=0755,size=32m"
 
 
-def mount_machine_files(directory: Path, root: Path, *, hostname: str, hosts: str, boot_id: Path) -> None:
+def mount_machine_files(
+    directory: Path, root: Path, *, hostname: str, hosts: str, boot_id: Path, private: Sequence[str]
+) -> None:
     """Set up the machine's files from `root` in this mount namespace. The lab's `directory` stays visible.
 
-    Raises OSError.
+    The directories in `private` are isolated in addition to PRIVATE. Raises OSError.
     """
     kernel_calls.make_mounts_private()
     kept = {
@@ -51,10 +53,10 @@ def mount_machine_files(directory: Path, root: Path, *, hostname: str, hosts: st
         path.mkdir(parents=True, exist_ok=True)
         kernel_calls.bind_mount(Path(f"/proc/self/fd/{descriptor}"), path)
         os.close(descriptor)
-    _symlink_host_entries(Path("/etc"), private={"cluster", "corosync", "init.d", "hosts", "hostname"})
-    _symlink_host_entries(Path("/var/lib"), private={"standfast", "corosync"})
-    _symlink_host_entries(Path("/var/log"), private={"cluster"})
-    for name in PRIVATE:
+    hidden = {Path("/", name) for name in (*PRIVATE, *private, "etc/hosts", "etc/hostname")}
+    for mirrored in ("/etc", "/var/lib", "/var/log"):
+        _symlink_host_entries(Path(mirrored), hidden)
+    for name in (*PRIVATE, *private):
         target = Path("/") / name
         target.mkdir()
         kernel_calls.bind_mount(root / name, target)
@@ -92,13 +94,13 @@ def mount_shared_disks(numbers: Sequence[int]) -> None:
         (devices / f"shared{index}").symlink_to(name)
 
 
-def _symlink_host_entries(directory: Path, private: Collection[str]) -> None:
+def _symlink_host_entries(directory: Path, private: Collection[Path]) -> None:
     """Replace a directory with symbolic links to the host's entries, except for the private ones."""
     kernel_calls.mount("tmpfs", directory, _TMPFS)
     original = HOST / directory.relative_to("/")
     with os.scandir(original) as entries:
         for entry in entries:
-            if entry.name in private:
+            if directory / entry.name in private:
                 continue
             aim = Path(entry.path)
             (directory / entry.name).symlink_to(aim.readlink() if entry.is_symlink() else aim)

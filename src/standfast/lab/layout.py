@@ -22,6 +22,8 @@ COROSYNC_DAEMON = ("-m", "standfast.node.daemon", "--foreground", "--engine", "c
 SEQUENCER = ("-m", "standfast.engine.local.sequencer")
 LAYOUT_BYTES_MAX = 16 * 1024 * 1024  # a layout holds a cluster.conf
 TOKEN_MS = 1000  # corosync's token timeout
+POSTGRESQL_DIRECTORIES = ("etc/postgresql", "var/lib/postgresql", "var/log/postgresql")
+POSTGRESQL_TOKEN_MS = 10_000  # of the embedded engine; seeds can stall a small host
 
 
 class MachineLayout(Struct, frozen=True, kw_only=True):
@@ -38,7 +40,8 @@ class LabLayout(Struct, frozen=True, kw_only=True):
     `isolated` requests namespaces. If they are unavailable, the supervisor clears it and stores the reason in
     `fallback`. `corosync` runs corosync on each node instead of a sequencer, and `agents` runs the management
     agent (ricci). `own_disks` (root only) keeps each machine's writes on a private disk, except in the
-    `shared` directories.
+    `shared` directories. `private` lists more directories that each machine has for itself, such as
+    "var/lib/postgresql"; they must be directly in /etc, /var/lib or /var/log.
     """
 
     directory: str
@@ -53,6 +56,7 @@ class LabLayout(Struct, frozen=True, kw_only=True):
     agents: bool = False
     own_disks: bool = False
     shared: tuple[str, ...] = ()
+    private: tuple[str, ...] = ()
     disks: int = 0  # number of shared disks
     watchdogs: bool = False
 

@@ -243,6 +243,7 @@ class MachineController:
         shutil.rmtree(root / "run", ignore_errors=True)
         for directory in (
             *PRIVATE,
+            *self._context.layout.private,
             "run/standfast/addresses",
             "var/www/html",
         ):

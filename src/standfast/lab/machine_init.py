@@ -304,7 +304,9 @@ def _set_up_machine(boot: machine_protocol.Boot) -> None:
         shared = (place.directory, *map(Path, boot.layout.shared))
         private_disk.enter_private_root(shared, root, hostname=name, hosts=hosts, boot_id=boot_id)
     else:
-        filesystem.mount_machine_files(place.directory, root, hostname=name, hosts=hosts, boot_id=boot_id)
+        filesystem.mount_machine_files(
+            place.directory, root, hostname=name, hosts=hosts, boot_id=boot_id, private=boot.layout.private
+        )
     if boot.disks:
         filesystem.mount_shared_disks(boot.disks)
     network.configure_machine(boot.machine)

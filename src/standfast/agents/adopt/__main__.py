@@ -38,7 +38,7 @@ _LINE_CHARS_MAX = 1000
     Option("--check <file>", "List what this node lacks to run the service; - is standard input"),
     Option("--replicas <nodes>", "Replicate PostgreSQL to these nodes, separated by commas"),
     Option("-n, --dry-run", "With --replicas: show the plan and change nothing"),
-    Option("-y, --yes", "With --replicas: do not ask for confirmation"),
+    Option("--yes", "With --replicas: do not ask for confirmation"),
     Option("--ssh-user <user>", "With --replicas: log in to other nodes as this user"),
     Option("--pair <node=code>...", "With --replicas: reach a node through its management agent"),
     description="Inspects the running server and prints its service definition, what must be identical on the other nodes, "
