@@ -2,31 +2,23 @@
 
 import ipaddress
 import secrets
-import time
 from collections.abc import Sequence
 
 from standfast.cli.admin.change import make_change, prepare_change, read_config
-from standfast.cli.client import extract_status, make_daemon_client
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, run_operation
-from standfast.cli.config.plan import ANSWER_S_MAX
+from standfast.cli.cluster.replica_progress import fetch_status, wait_for_standbys
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
 from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
 from standfast.conf.edit.resource_edits import ResourceSpec
 from standfast.conf.edit.service_edits import create_service, list_services
 from standfast.errors import StandfastError
-from standfast.wire.control import GetStatus, Status
 from standfast.wire.postgresql_steps import (
     CheckPostgresqlTarget,
     InspectPostgresql,
     PostgresqlServer,
     ReleasePostgresql,
 )
-from standfast.wire.replica_agent import ReplicaState
-from standfast.wire.replicas import CopyStatus, FailoverRisk
-
-STALL_S_MAX = 300.0  # longest wait without a change, unless a seed is running
-_BAR_WIDTH = 20
 
 
 def _parse_address(text: str) -> str:
@@ -92,24 +84,13 @@ def _adopt(operation: Operation) -> str:
     with operation.undo_on_failure(f"returning the server on {own} to systemd", restore_unit):
         access.run_step(own, ReleasePostgresql(server))
         make_change(args, edit)
-    operation.report(
-        "The cluster continues even if you interrupt this command; see: standfast replica status"
-    )
-    _wait_for_standbys(operation)
+    wait_for_standbys(operation, args.name, [f"{args.name}-ip"] if args.address else [])
     return f"{args.name} is replicated to {', '.join(replicas)}; a failover now loses no acknowledged write"
-
-
-def _fetch_status(args: Invocation) -> Status:
-    return extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
 
 
 def _choose_nodes(args: Invocation) -> list[str]:
     """Return this node, then the standbys. Raises StandfastError unless they are other online members."""
-    status = _fetch_status(args)
-    if status.services is None:
-        raise StandfastError(
-            f"cannot read the replicas: {status.unavailable}; see: standfast status", code="request-failed"
-        )
+    status = fetch_status(args)
     others = {node.name.lower(): node.name for node in status.nodes if node.manager and not node.local}
     names = dict.fromkeys(name.strip().lower() for name in args.replicas.split(","))
     for name in names:
@@ -140,42 +121,3 @@ def _add_services(
         for kind in ("colocate", "after"):
             document = add_constraint(document, ConstraintSpec(name, kind, (args.name,), {"role": "primary"}))
     return document
-
-
-def _wait_for_standbys(operation: Operation) -> None:
-    """Show each copy's progress until all stream, a failover is safe and the virtual IP is up."""
-    args, shown, changed_at = operation.args, set[str](), time.monotonic()
-    while time.monotonic() - changed_at < STALL_S_MAX:
-        status = _fetch_status(args)
-        started = {one.name for one in status.services or () if one.state == "started"}
-        has_address = not args.address or f"service:{args.name}-ip" in started
-        for clone in (one for one in status.replicas if one.service == f"service:{args.name}"):
-            for copy in clone.copies:
-                if (line := _format_progress(copy)) not in shown:
-                    operation.report(line)
-                    shown.add(line)
-                    changed_at = time.monotonic()
-                if copy.report and copy.report.state is ReplicaState.SEEDING and not copy.report.problem:
-                    changed_at = time.monotonic()  # the agent ends a seed that stalls
-            states = {copy.report and copy.report.state for copy in clone.copies}
-            if (
-                has_address
-                and clone.failover is FailoverRisk.SAFE
-                and states == {ReplicaState.PRIMARY, ReplicaState.STREAMING}
-            ):
-                return
-        time.sleep(0.5)
-    text = (
-        f"no progress for {STALL_S_MAX:.0f} s; the service remains configured; see: standfast replica status"
-    )
-    raise StandfastError(text, code="request-failed")
-
-
-def _format_progress(copy: CopyStatus) -> str:
-    if (report := copy.report) is None:
-        return f"{copy.node}: not running"
-    text = f"{copy.node}: {report.state}"
-    if report.progress is not None:
-        done = report.progress * _BAR_WIDTH // 100
-        text += f" [{'#' * done:{_BAR_WIDTH}}] {done * 100 // _BAR_WIDTH}%"
-    return f"{text} ({report.problem})" if report.problem else text
