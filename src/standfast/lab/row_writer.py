@@ -18,7 +18,7 @@ TABLE = "demo"
 CREATE_TABLE = f"create table {TABLE} (n int primary key)"
 INTERVAL_S = 0.02
 
-_INSERT = f"insert into {TABLE} values (%d) returning rtrim(pg_read_file('/etc/hostname'), e'\\n');\n"
+_INSERT = "insert into {} values ({}) returning rtrim(pg_read_file('/etc/hostname'), e'\\n');\n"
 _CONNECTION = "user=postgres sslmode=disable connect_timeout=2 tcp_user_timeout=1000 keepalives_idle=1 keepalives_interval=1"
 _RECONNECT_S = 0.05
 
@@ -31,19 +31,21 @@ class AcknowledgedRow(Struct, frozen=True):
     at_ms: float
 
 
-def build_psql_command(host: str) -> tuple[str, ...]:
-    """Return a psql command that prints only values and exits at the first error."""
+def build_psql_command(host: str, options: str = "") -> tuple[str, ...]:
+    """Return a psql command that prints only values and exits at the first error. `options` extend its conninfo."""
     program = f"/usr/lib/postgresql/{find_version()}/bin/psql"
-    return (program, "-XAtq", "-vON_ERROR_STOP=1", "-h", host, "-d", _CONNECTION)
+    return (program, "-XAtq", "-vON_ERROR_STOP=1", "-h", host, "-d", f"{_CONNECTION} {options}")
 
 
 class RowWriter:
-    """Writes to the lab's virtual IP while its `with` block runs. It reconnects after errors, and never repeats a number."""
+    """Inserts rows while its `with` block runs. It reconnects after errors, and never repeats a number."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: Lab, host: str = "", options: str = "", table: str = TABLE) -> None:
+        """`host` defaults to the lab's virtual IP."""
         self.rows: list[AcknowledgedRow] = []
         self._core = lab.core
-        self._command = build_psql_command(lab.network.service_address)
+        self._command = build_psql_command(host or lab.network.service_address, options)
+        self._table = table
         self._numbers = itertools.count(1)
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._write_until_stopped, daemon=True)
@@ -76,7 +78,7 @@ class RowWriter:
     def _insert_rows(self, sink: BinaryIO, source: BinaryIO) -> None:
         while not self._stop.wait(INTERVAL_S):
             number = next(self._numbers)
-            sink.write((_INSERT % number).encode())
+            sink.write(_INSERT.format(self._table, number).encode())
             if not (node := source.readline().decode().strip()):
                 return
             self.rows.append(AcknowledgedRow(number, node, time.time() * 1000))
