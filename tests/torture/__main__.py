@@ -6,17 +6,21 @@ import math
 import random
 import signal
 import sys
+import tempfile
 import time
 import traceback
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import contextmanager
+from pathlib import Path
 from threading import Event
 
 from tests.corosync import booted, lone_node
 from tests.simulation.breakages import SOURCE, Breakage, breakages, broken_tree
-from tests.torture.clones.breakages import CLONE_BREAKAGES
+from tests.torture.breakages import TORTURE_BREAKAGES
 from tests.torture.judge import Violation
+from tests.torture.postgresql.workload import SERVER
 from tests.torture.seeds import open_trial, run_rounds
 from tests.torture.trial import Interrupted
 from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant
@@ -24,6 +28,11 @@ from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant
 from standfast.linux import kernel_calls
 
 PROGRESS_S = 15
+KINDS = {
+    "clones": "use clones, primaries, constraints and node attributes",
+    "disks": "use fence disks and a quorum disk, and make them fail or hang",
+    "postgresql": "use replicated PostgreSQL and a client that writes numbered rows",
+}
 
 
 class Campaign:
@@ -39,14 +48,14 @@ class Campaign:
         self._seeds = itertools.islice(itertools.count(options.seed), options.seeds)
         self._counts = Counter[str]()
 
-    def run_job(self) -> None:
+    def run_job(self, parent: str) -> None:
         for seed in self._seeds:
             try:
-                self._run_seed(seed)
+                self._run_seed(seed, parent)
             except Violation as violation:
                 self.violations.append(f"seed {seed}: {violation}")
                 again = f"./run torture --seed {seed} --seeds 1 --rounds {self._options.rounds}"
-                again += " --disks" * self._options.disks + " --clones" * self._options.clones
+                again += f" --{self._options.kind}" if self._options.kind else ""
                 again += f' --plant "{self._options.plant.name}"' if self._options.plant else ""
                 _print_lines(f"seed {seed}: FAILED", *violation.__notes__, f"To repeat: {again}")
             except Interrupted:
@@ -59,23 +68,33 @@ class Campaign:
             if time.monotonic() > self._deadline:
                 return
 
-    def _run_seed(self, seed: int) -> None:
+    def _run_seed(self, seed: int, parent: str) -> None:
         def echo(line: str) -> None:
             if self._options.verbose:
                 _print_lines(f"seed {seed}: {line}")
 
-        kind = {"disks": self._options.disks, "clones": self._options.clones}
-        _print_lines(f"seed {seed}: {Variant.from_seed(seed, **kind)}")
-        with open_trial(seed, self._counts, self.interrupt, echo, **kind) as trial:
+        kind = self._options.kind
+        _print_lines(f"seed {seed}: {Variant.from_seed(seed, kind)}")
+        with open_trial(seed, self._counts, self.interrupt, echo, kind, parent=parent) as trial:
             run_rounds(trial, seed, self._options.rounds, self._counts, self._deadline)
         _print_lines(f"seed {seed}: passed")
 
     def describe_progress(self) -> str:
         counts = self._counts
+        if self._options.kind == "postgresql":
+            results = (
+                f"{counts['failover']} failovers ({counts['failover on 2 nodes']} on two nodes,"
+                f" {counts['failover on 3 nodes']} on three), {counts['switchover']} switchovers,"
+                f" {counts['forced promotion']} forced promotions, {counts['row']} acknowledged rows"
+            )
+        else:
+            results = (
+                f"{counts['acknowledged']} acknowledged commands ({counts['update']} updates),"
+                f" {counts['launch'] + counts['begin-start']} server starts"
+            )
         return (
             f"{(time.monotonic() - self._began) / 60:.1f} min: {counts['round']} rounds, {counts['operation']} operations,"
-            f" {counts['acknowledged']} acknowledged commands ({counts['update']} updates),"
-            f" {counts['launch'] + counts['begin-start']} server starts, {len(self.violations)} violations"
+            f" {results}, {len(self.violations)} violations"
         )
 
 
@@ -85,25 +104,42 @@ def main() -> int:
     if reason := booted.reason_against() or lone_node.reason_against("corosync"):
         print(f"torture: {reason}; run ./run torture as root", file=sys.stderr)
         return 2
-    if options.clones and not OCF_PROVIDERS.is_dir():
+    if options.kind == "clones" and not OCF_PROVIDERS.is_dir():
         print(f"torture: --clones needs {OCF_PROVIDERS}; install resource-agents", file=sys.stderr)
         return 2
-    if options.plant or options.clones:
+    if options.kind == "postgresql" and not SERVER.exists():
+        print(f"torture: --postgresql needs {SERVER}; install postgresql-15", file=sys.stderr)
+        return 2
+    if options.plant or options.kind in ("clones", "postgresql"):
         kernel_calls.unshare(kernel_calls.NEW_MOUNTS)
         kernel_calls.make_mounts_private()
-    if options.clones:
+    if options.kind == "clones":
         kernel_calls.bind_mount(PROGRAMS / "ocf", OCF_PROVIDERS)
     if options.plant:
         _plant_bug(options.plant)
     campaign = Campaign(options)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: campaign.interrupt.set())
-    with ThreadPoolExecutor(options.jobs) as executor:
-        jobs = [executor.submit(campaign.run_job) for _ in range(options.jobs)]
+    with _open_parent(options.kind) as parent, ThreadPoolExecutor(options.jobs) as executor:
+        jobs = [executor.submit(campaign.run_job, parent) for _ in range(options.jobs)]
         while wait(jobs, PROGRESS_S).not_done:
             _print_lines(campaign.describe_progress())
     _print_lines(*campaign.violations, *campaign.errors, campaign.describe_progress())
     return 1 if campaign.violations else 2 if campaign.errors else 130 if campaign.interrupt.is_set() else 0
+
+
+@contextmanager
+def _open_parent(kind: str) -> Iterator[str]:
+    """Yield the directory for the clusters. PostgreSQL gets a tmpfs, because its many fsync calls are slow."""
+    if kind != "postgresql":
+        yield "/tmp"
+        return
+    with tempfile.TemporaryDirectory(prefix="sf-", dir="/tmp") as directory:
+        kernel_calls.mount("tmpfs", Path(directory), "mode=0755")
+        try:
+            yield directory
+        finally:
+            kernel_calls.detach_mount(Path(directory))
 
 
 def _plant_bug(breakage: Breakage) -> None:
@@ -114,7 +150,7 @@ def _plant_bug(breakage: Breakage) -> None:
 
 
 def _find_breakage(name: str) -> Breakage:
-    for breakage in (*CLONE_BREAKAGES, *breakages()):
+    for breakage in (*TORTURE_BREAKAGES, *breakages()):
         if breakage.name == name:
             return breakage
     raise argparse.ArgumentTypeError(f'"{name}" is not a name in a breakages.toml below tests/')
@@ -134,10 +170,8 @@ def _parse_options() -> argparse.Namespace:
     add("--rounds", type=count, default=5, help="rounds of faults and recovery for each seed (5)")
     add("--jobs", type=count, default=1, help="seeds that run side by side (1)")
     add_kind = parser.add_mutually_exclusive_group().add_argument
-    add_kind("--clones", action="store_true", help="use clones, primaries, constraints and node attributes")
-    add_kind(
-        "--disks", action="store_true", help="use fence disks and a quorum disk, and make them fail or hang"
-    )
+    for kind, text in KINDS.items():
+        add_kind(f"--{kind}", action="store_const", dest="kind", const=kind, default="", help=text)
     add("--plant", type=_find_breakage, metavar="NAME", help="run with this bug of breakages.toml")
     add("--verbose", action="store_true", help="print the sequence as it happens")
     options = parser.parse_args()

@@ -87,20 +87,20 @@ class Nodes(ABC):
 
 class LabNodes(Nodes):
     def __init__(self, lab: Lab) -> None:
-        self._lab = lab
+        self.lab = lab
         self.power = lab.place.power_socket
 
     def run_command(self, node: str, *words: str) -> CompletedProcess[str]:
-        return self._lab.node(node).run(words, timeout_s=COMMAND_TIMEOUT_S)
+        return self.lab.node(node).run(words, timeout_s=COMMAND_TIMEOUT_S)
 
     def cut_link(self, one: str, other: str) -> None:
-        self._lab.cut(one, other)
+        self.lab.cut(one, other)
 
     def restore_links(self) -> None:
-        self._lab.heal()
+        self.lab.heal()
 
     def set_disk_state(self, node: str, state: DiskState, disk: int | None) -> None:
-        self._lab.set_disk_state(node, state, disk)
+        self.lab.set_disk_state(node, state, disk)
 
     def initialize_disks(self, variant: Variant) -> None:
         commands = [
@@ -114,16 +114,16 @@ class LabNodes(Nodes):
 
     def read_log(self, node: str) -> str:
         files = (
-            self._lab.place.log(node),
-            self._lab.place.get_machine_root(node) / "var/log/cluster/standfastd.log",
+            self.lab.place.log(node),
+            self.lab.place.get_machine_root(node) / "var/log/cluster/standfastd.log",
         )
         return "".join(file.read_text(errors="replace") for file in files if file.exists())
 
     def _locate_socket(self, node: str) -> Path:
-        return self._lab.place.control_socket(node)
+        return self.lab.place.control_socket(node)
 
     def _locate_boot_id(self, node: str) -> Path:
-        return self._lab.place.get_machine_root(node) / "boot_id"
+        return self.lab.place.get_machine_root(node) / "boot_id"
 
 
 class SystemdNodes(Nodes):

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 from threading import Event
+from typing import NamedTuple
 
 from tests.torture import disk_faults
 from tests.torture.clones import operations as clone_operations
@@ -19,11 +20,23 @@ from tests.torture.clones.policy import CloneWorkload
 from tests.torture.judge import Violation
 from tests.torture.nodes import boot_nodes
 from tests.torture.operations import NODE_FAULTS, WEIGHTS, apply_operation, slow_down_servers
+from tests.torture.postgresql import operations as database_operations
+from tests.torture.postgresql.trial import DatabaseTrial, create_database
+from tests.torture.postgresql.workload import DatabaseWorkload
 from tests.torture.recovery import await_recovery
 from tests.torture.trial import Transcript, Trial
 from tests.torture.workload import Variant, Workload
 
 COMMANDS_MAX = 32  # running at the same time
+
+
+class Kind(NamedTuple):
+    """The parts of one kind of cluster."""
+
+    workload: type[Workload]
+    trial: type[Trial]
+    await_start: Callable[[Trial], None]
+    run_round: Callable[[Trial, int, int], None]
 
 
 @contextmanager
@@ -32,25 +45,26 @@ def open_trial(
     counts: Counter[str],
     interrupt: Event,
     echo: Callable[[str], None],
+    kind: str = "",
     *,
-    disks: bool = False,
-    clones: bool = False,
+    parent: str = "/tmp",
 ) -> Iterator[Trial]:
-    """Boot the seed's cluster and wait for its servers.
+    """Boot the seed's cluster in a directory below `parent`, and wait for its servers.
 
     A Violation leaves the block with the sequence as a note, and with the logs kept in a directory below /tmp.
     """
     transcript = Transcript(echo)
-    with tempfile.TemporaryDirectory(prefix="sf-torture-", dir="/tmp") as directory:
-        variant = Variant.from_seed(seed, disks=disks, clones=clones)
-        workload = (CloneWorkload if clones else Workload)(Path(directory, "shared"), variant)
+    with tempfile.TemporaryDirectory(prefix="sf-torture-", dir=parent) as directory:
+        variant = Variant.from_seed(seed, kind)
+        parts = _get_kind(variant)
+        workload = parts.workload(Path(directory, "shared"), variant)
         services = workload.create_services(Random(seed))
         transcript.add_line(f"{workload.variant}; {workload.describe_services(services)}")
         with (
             ThreadPoolExecutor(COMMANDS_MAX) as executor,
             boot_nodes(workload, services, lambda text: transcript.add_line(f"      power: {text}")) as nodes,
         ):
-            trial = (clone_trial.CloneTrial if clones else Trial)(
+            trial = parts.trial(
                 nodes=nodes,
                 workload=workload,
                 services=services,
@@ -60,7 +74,7 @@ def open_trial(
                 interrupt=interrupt,
             )
             try:
-                (clone_trial.await_recovery if clones else await_recovery)(trial)
+                parts.await_start(trial)
                 yield trial
             except Violation as violation:
                 transcript.add_line(f"VIOLATION: {violation}")
@@ -70,6 +84,16 @@ def open_trial(
                 raise
 
 
+def _get_kind(variant: Variant) -> Kind:
+    if variant.replication:
+        return Kind(DatabaseWorkload, DatabaseTrial, create_database, database_operations.run_round)
+    if variant.clones:
+        return Kind(
+            CloneWorkload, clone_trial.CloneTrial, clone_trial.await_recovery, clone_operations.run_round
+        )
+    return Kind(Workload, Trial, await_recovery, _run_round)
+
+
 def _keep_evidence(trial: Trial, transcript: Transcript, directory: Path) -> None:
     (directory / "sequence").write_text("\n".join(transcript.lines) + "\n")
     for file in (trial.workload.directory / "journal", *trial.workload.directory.glob("*.conf")):
@@ -77,6 +101,7 @@ def _keep_evidence(trial: Trial, transcript: Transcript, directory: Path) -> Non
     for node in trial.names:
         (directory / f"{node}.log").write_text(trial.nodes.read_log(node))
         (directory / f"{node}.status").write_text(f"{trial.nodes.read_status(node)}\n")
+    trial.keep_evidence(directory)
 
 
 def run_rounds(
@@ -88,7 +113,7 @@ def run_rounds(
     """
     for number in range(1, rounds + 1):
         trial.log(f"round {number}")
-        (clone_operations.run_round if trial.workload.variant.clones else _run_round)(trial, seed, number)
+        _get_kind(trial.workload.variant).run_round(trial, seed, number)
         counts["round"] += 1
         if time.monotonic() > deadline:
             return

@@ -1,8 +1,6 @@
 """The torture test's rules for clones and constraints, on written journals."""
 
 import pytest
-from tests.simulation.breakages import SOURCE, Breakage
-from tests.torture.clones.breakages import CLONE_BREAKAGES
 from tests.torture.clones.judge import CloneJudge, list_differences
 from tests.torture.clones.policy import PRIMARY, UPLINK, Policy, Rules
 from tests.torture.judge import Event, Violation
@@ -78,9 +76,3 @@ def test_settled_cluster_runs_all_that_it_can_and_nothing_else() -> None:
         "sidecar runs on a although it is not allowed there",
         "primary could run on a",
     ]
-
-
-@pytest.mark.parametrize("breakage", CLONE_BREAKAGES, ids=lambda one: one.name)
-def test_planted_bug_matches_the_source(breakage: Breakage) -> None:
-    for edit in breakage.edits:
-        assert (SOURCE / edit.file).read_text().count(edit.old) == 1

@@ -5,6 +5,8 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.simulation.breakages import SOURCE, Breakage
+from tests.torture.breakages import TORTURE_BREAKAGES
 from tests.torture.expectations import DISABLED, DRAINED, Decision, Expectations
 from tests.torture.judge import Event, Judge, Violation
 
@@ -88,3 +90,9 @@ def test_lock_holder_with_an_outdated_token_is_rejected(line: str) -> None:
     judge_lines(f"{allowed}; revoke n1; {line}")
     with pytest.raises(Violation, match="locked twice"):
         judge_lines(f"{allowed}; {line}")
+
+
+@pytest.mark.parametrize("breakage", TORTURE_BREAKAGES, ids=lambda one: one.name)
+def test_planted_bug_matches_the_source(breakage: Breakage) -> None:
+    for edit in breakage.edits:
+        assert (SOURCE / edit.file).read_text().count(edit.old) == 1

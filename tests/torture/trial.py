@@ -5,6 +5,7 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
+from pathlib import Path
 from threading import Event
 from typing import NamedTuple
 
@@ -94,7 +95,7 @@ class Trial:
         }
         self.expected.expire_decisions(self.boot_ids)
         for event in events:
-            if event.kind not in ("write", "locked", "monitor"):
+            if event.kind not in self.judge.QUIET_KINDS:
                 self.log(f"      {event.node}: {event.kind} {event.server}", float(event.time))
                 self.counts[event.kind] += 1
             if event.kind == "crash":
@@ -166,6 +167,9 @@ class Trial:
 
         self.log(f"version {version}: {description}; {self.workload.describe_services(services)}")
         self.start_command("configuration", node, f"ccs_tool update {path}", acknowledge)
+
+    def keep_evidence(self, directory: Path) -> None:
+        """Save the files that are specific to this kind of trial."""
 
     def switch_power(self, node: str, action: str) -> None:
         self.log(f"power {action} {node}")

@@ -32,15 +32,21 @@ class Variant(NamedTuple):
     fence_disks: int = 0
     quorum_disk: bool = False
     clones: bool = False
+    replication: str = ""  # the initial policy of a PostgreSQL cluster
+    fence_action: str = "reboot"
 
     @classmethod
-    def from_seed(cls, seed: int, *, disks: bool = False, clones: bool = False) -> "Variant":
+    def from_seed(cls, seed: int, kind: str = "") -> "Variant":
+        """`kind` is "", or the name of the option that selects a kind of cluster."""
         nodes = ("vapp1", "vapp2", "vapp3")[: 2 + seed % 2]
-        if clones:
+        if kind == "postgresql":
+            policy, action = "strict" if seed & 2 else "degrade", "reboot" if seed & 4 else "off"
+            return cls(nodes, False, False, replication=policy, fence_action=action)
+        if kind == "clones":
             return cls(nodes, bool(seed & 2), False, clones=True)
-        if disks:
+        if kind == "disks":
             return cls(nodes, False, False, fence_disks=3 if seed & 2 else 1, quorum_disk=not seed & 4)
-        return cls(nodes, bool(seed & 2), bool(seed & 4))
+        return cls(nodes, bool(seed & 2), bool(seed & 4), fence_action="off" if seed & 4 else "reboot")
 
     @property
     def disks(self) -> range:
@@ -52,6 +58,8 @@ class Variant(NamedTuple):
         return {f"/dev/shared{number}": str(UUID(int=number)) for number in self.disks[: self.fence_disks]}
 
     def __str__(self) -> str:
+        if self.replication:
+            return f"{len(self.nodes)} nodes, policy {self.replication}, fence action {self.fence_action}"
         if self.disks:
             return f"{len(self.nodes)} nodes, fence disks: {self.fence_disks}, quorum disks: {self.quorum_disk:d}"
         init = "systemd and cgroup v2" if self.systemd else "no systemd or cgroups"
@@ -128,7 +136,7 @@ class Workload:
         for number, node in enumerate(self.variant.nodes, 1):
             port = "" if self.variant.disks else f'port="{node}"'
             device = f'<device name="fence" {port} action="%s"/>'
-            fence = f'<fence><method name="1">{device % ("off" if storage else "reboot")}</method></fence>'
+            fence = f'<fence><method name="1">{device % self.variant.fence_action}</method></fence>'
             unfence = f"<unfence>{device % 'on'}</unfence>" if storage else ""
             nodes += (
                 f'<clusternode name="{node}" nodeid="{number}">{fence}{unfence}{settings}</clusternode>\n'

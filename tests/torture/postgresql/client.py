@@ -1,0 +1,107 @@
+"""The database client. It runs on the lab's client machine, which no partition separates from any node.
+
+usage: client.py JOURNAL VIRTUAL_IP NODE...
+
+It writes numbered rows to the virtual IP and to every server that accepts them, probes each server on its node's own
+address, and appends what it learns to the journal. It calls libpq directly, so that a connection costs no process.
+"""
+
+import ctypes
+import itertools
+import os
+import sys
+import threading
+import time
+from contextlib import closing, suppress
+
+PROBE_S = 0.05
+WRITE_S = 0.05
+READ_S = 1.0
+RECONNECT_S = 0.1
+CONNINFO = (
+    "user=postgres sslmode=disable gssencmode=disable connect_timeout=5"
+    " keepalives_idle=1 keepalives_interval=1 tcp_user_timeout=3000"
+)
+_COMMAND_OK, _TUPLES_OK = 1, 2
+
+_libpq = ctypes.CDLL("libpq.so.5")
+_libpq.PQconnectdb.restype = _libpq.PQexec.restype = ctypes.c_void_p
+_libpq.PQgetvalue.restype = ctypes.c_char_p
+
+
+class Connection:
+    def __init__(self, host: str) -> None:
+        self._handle = ctypes.c_void_p(_libpq.PQconnectdb(f"host={host} {CONNINFO}".encode()))
+
+    def query(self, sql: str) -> str:
+        """Return the first value of a statement's result. Raises ConnectionError unless it has succeeded."""
+        result = ctypes.c_void_p(_libpq.PQexec(self._handle, sql.encode()))
+        try:
+            if (status := _libpq.PQresultStatus(result)) not in (_COMMAND_OK, _TUPLES_OK):
+                raise ConnectionError
+            return _libpq.PQgetvalue(result, 0, 0).decode() if status == _TUPLES_OK else ""
+        finally:
+            _libpq.PQclear(result)
+
+    def close(self) -> None:
+        _libpq.PQfinish(self._handle)
+
+
+class Client:
+    def __init__(self, journal: str, nodes: list[str]) -> None:
+        self._journal = os.open(journal, os.O_WRONLY | os.O_APPEND)
+        self._numbers = itertools.count(1)
+        self._is_writable = {node: threading.Event() for node in nodes}
+
+    def _record(self, *words: object) -> None:
+        os.write(self._journal, " ".join(map(str, (time.time(), *words))).encode() + b"\n")
+
+    def write_rows(self, host: str) -> None:
+        """Insert rows forever. A commit that waits for a standby is never cancelled."""
+        while True:
+            if host in self._is_writable:
+                self._is_writable[host].wait()
+            with suppress(ConnectionError), closing(Connection(host)) as connection:
+                while True:
+                    number = next(self._numbers)
+                    connection.query(f"insert into numbers values ({number})")
+                    self._record("acknowledged", host, number)
+                    time.sleep(WRITE_S)
+            time.sleep(RECONNECT_S)
+
+    def probe_server(self, node: str) -> None:
+        """Record forever whether a server is writable and which rows it has, even while its commits block."""
+        while True:
+            with suppress(ConnectionError), closing(Connection(node)) as connection:
+                self._follow_server(node, connection)
+            self._is_writable[node].clear()
+            time.sleep(RECONNECT_S)
+
+    def _follow_server(self, node: str, connection: Connection) -> None:
+        started = connection.query("select extract(epoch from pg_postmaster_start_time())")
+        read_at, last_role = 0.0, ""
+        while True:
+            asked = time.monotonic_ns()
+            role = "primary" if connection.query("select pg_is_in_recovery()") == "f" else "standby"
+            if role == "primary":
+                self._record("writable", node, started, f"{asked}-{time.monotonic_ns()}")
+                self._is_writable[node].set()
+            if role != last_role or time.monotonic() > read_at:
+                self._record("reading", node)
+                rows = connection.query("select range_agg(int4range(n, n + 1)) from numbers")
+                self._record("rows", node, role, rows or "{}")
+                read_at, last_role = time.monotonic() + READ_S, role
+            time.sleep(PROBE_S)
+
+
+def main() -> None:
+    journal, address, *nodes = sys.argv[1:]
+    client = Client(journal, nodes)
+    for host in (address, *nodes):
+        threading.Thread(target=client.write_rows, args=(host,)).start()
+    for node in nodes:
+        threading.Thread(target=client.probe_server, args=(node,)).start()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,55 @@
+"""The configuration of a replicated PostgreSQL database with a virtual IP."""
+
+from pathlib import Path
+from random import Random
+from typing import NamedTuple
+
+from tests.torture.workload import Workload
+
+from standfast.lab.layout import ISOLATED_NETWORK
+
+ADDRESS = ISOLATED_NETWORK.service_address
+HOME = Path("/var/lib/corosync/postgresql")  # below a directory that is private to each lab machine
+SERVER = Path("/usr/lib/postgresql/15/bin/postgres")
+
+
+class Settings(NamedTuple):
+    """One version of the configuration. A change of `listen_addresses` restarts the copies."""
+
+    policy: str
+    sync_standbys: int = 1
+    recovery: str = "relocate"
+    listen_addresses: str = "*"
+
+    def edit(self, rng: Random, nodes: int) -> "Settings":
+        """Return the settings with one of them changed."""
+        choices = {
+            "policy": ("degrade", "strict"),
+            "sync_standbys": range(1, nodes),
+            "recovery": ("relocate", "restart"),
+            "listen_addresses": ("*", "0.0.0.0"),
+        }
+        edits = [{name: one} for name, all_ in choices.items() for one in all_ if one != getattr(self, name)]
+        return self._replace(**rng.choice(edits))
+
+
+class DatabaseWorkload(Workload):
+    """The first version has no database service, so that the data can be created on a running node."""
+
+    def create_services(self, rng: Random) -> None:
+        return None
+
+    def describe_services(self, services: Settings | None) -> str:
+        return str(services or "no database")
+
+    def render_services(self, services: Settings | None) -> str:
+        if services is None:
+            return ""
+        return f"""<clone primaries="1" replication="{services.policy}" sync_standbys="{services.sync_standbys}">
+<service name="db" recovery="{services.recovery}">
+<postgresql-replica name="db" directory="{HOME}/data" password="torture-test-password"
+  listen_addresses="{services.listen_addresses}"/>
+</service></clone>
+<service name="db-ip">
+<colocate service="db" role="primary"/><after service="db" role="primary"/><ip address="{ADDRESS}"/>
+</service>"""

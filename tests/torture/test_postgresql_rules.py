@@ -1,0 +1,60 @@
+"""The torture test's rules for replicated PostgreSQL, on written journals."""
+
+import pytest
+from tests.torture.judge import Event, Violation
+from tests.torture.postgresql.judge import DatabaseJudge
+
+
+def judge_lines(lines: str, changes: list[tuple[str, str]] | None = None) -> DatabaseJudge:
+    judge = DatabaseJudge(lambda *nodes: changes is None or changes.append(nodes))
+    for line in lines.split(";"):
+        judge.check_event(Event("0", *line.split()))
+    return judge
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "writable a 1 10-11; writable b 1 12-13; writable a 1 14-15",
+        "writable a 1 10-11; writable a 1 14-15; writable b 1 12-13",
+        "writable a 1 10-11; writable b 1 12-13; writable b 1 18-19; writable a 2 15-16",
+    ],
+)
+def test_overlapping_writable_servers_are_a_violation(lines: str) -> None:
+    with pytest.raises(Violation, match="two writable servers"):
+        judge_lines(lines)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "writable a 1 10-11; writable b 1 14-15; writable b 1 16-17; writable a 1 12-18",  # a late answer
+        "writable a 1 10-11; writable b 1 12-13; writable a 2 14-15",  # a new server on the first node
+    ],
+)
+def test_consecutive_writable_servers_pass(lines: str) -> None:
+    assert judge_lines(lines).primary == ""
+
+
+def test_primary_must_have_the_rows_that_were_acknowledged_before_the_read() -> None:
+    lines = (
+        "acknowledged a 1; acknowledged a 3; acknowledged a 4; reading b; acknowledged a 5; rows b primary "
+    )
+    assert judge_lines(lines + "{[1,2),[3,5)}").verified == {"b": 3}
+    for rows in ("{[1,4)}", "{[1,3),[4,9)}", "{}"):
+        with pytest.raises(Violation, match="acknowledged rows missing"):
+            judge_lines(lines + rows)
+
+
+def test_standby_may_lag() -> None:
+    judge = judge_lines("acknowledged a 1; acknowledged a 2; reading b; rows b standby {[1,2)}")
+    assert judge.verified == {"b": 1}
+
+
+def test_new_primary_counts_once_it_acknowledges_a_write_on_another_node() -> None:
+    changes = []
+    restart = "writable a 1 1-2; acknowledged a 1; writable a 2 3-4; acknowledged a 2; writable b 1 5-6"
+    judge_lines(restart, changes)
+    assert not changes
+    judge_lines(f"{restart}; acknowledged b 4; acknowledged a 3; acknowledged b 5", changes)
+    assert changes == [("a", "b")]
