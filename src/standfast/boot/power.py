@@ -1,20 +1,13 @@
 """Controls node power from the boot server, using the fence devices in cluster.conf."""
 
 import asyncio
-import os
 from collections.abc import Sequence
 from enum import StrEnum
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from standfast.conf.model import ClusterNode, FenceMethod
 from standfast.fencing.method import HEURISTIC_AGENTS, DeviceTask
-from standfast.node.agents.executor import AgentExecutor
-from standfast.node.agents.forkserver import ForkServer
-from standfast.node.agents.installed_fence_agents import FenceAgentCatalog
-from standfast.node.corosync.corosync_process import SBIN
 from standfast.node.fencing.devices import FenceDeviceController
-from standfast.node.services.gate import AgentCallGate
+from standfast.node.fencing.standalone_devices import open_fence_devices
 
 
 class PowerAction(StrEnum):
@@ -29,17 +22,8 @@ async def switch_node_power(
     nodes: Sequence[ClusterNode], power: PowerAction, prefix: str = ""
 ) -> dict[str, str]:
     """Switch all nodes in parallel. Return each node's error message, or "" on success."""
-    with TemporaryDirectory(prefix="standfast-") as directory:
-        async with asyncio.TaskGroup() as tasks:
-            path = f"{os.environ.get('PATH', '')}:{SBIN}"
-            server = ForkServer((("PATH", path), ("LANG", "C.UTF-8")), tasks)
-            agency = AgentExecutor(Path(directory), server)
-            devices = FenceDeviceController(
-                agency, AgentCallGate(lambda: None), FenceAgentCatalog(agency, path, prefix)
-            )
-            begun = {node.name: tasks.create_task(_try_fence_methods(devices, node, power)) for node in nodes}
-            await asyncio.wait(begun.values())
-            await server.close()
+    async with open_fence_devices(prefix) as devices, asyncio.TaskGroup() as tasks:
+        begun = {node.name: tasks.create_task(_try_fence_methods(devices, node, power)) for node in nodes}
     return {name: task.result() for name, task in begun.items()}
 
 

@@ -66,10 +66,11 @@ def inspect_node(paths: NodePaths, step: Inspect, name_override: str) -> NodeFac
         if not identity.is_example:
             problem = f'corosync is running for the cluster "{identity.cluster}"; stop it there first'
             return replace(facts, problems=(problem,))
-    return _check_suitability(facts, step, name_override)
+    return check_suitability(facts, step, name_override)
 
 
-def _check_suitability(facts: NodeFacts, step: Inspect, name_override: str) -> NodeFacts:
+def check_suitability(facts: NodeFacts, step: Inspect, name_override: str) -> NodeFacts:
+    """Return `facts` with this machine's addresses and problems as a node of `step.conf`."""
     cluster, hostname = load_cluster("cluster.conf", step.conf.encode()), os.uname().nodename
     me = require_own_node(cluster, step.node or name_override, hostname, _FILE)
     problems: list[str] = []

@@ -57,6 +57,7 @@ class Difference(Struct, frozen=True):
     kind: DifferenceKind
     subject: str
     text: str
+    node: str = ""  # where a started or moved service will be adopted
 
 
 class MaintenancePlan(Struct, frozen=True, tag="maintenance-plan", kw_only=True):

@@ -87,7 +87,12 @@ def start_nodes(operation: Operation, facts: Facts) -> None:
     if stopped := list_stopped_nodes(facts):
         operation.report(f"Starting {', '.join(stopped)}")
         operation.access.map(stopped, start)
-    _wait_for_cluster(operation, list(facts), with_services=False)
+    wait_for_members(operation, facts)
+
+
+def wait_for_members(operation: Operation, nodes: Collection[str]) -> None:
+    """Wait until the nodes are members of a quorate cluster. Raises StandfastError."""
+    _wait_for_cluster(operation, list(nodes), with_services=False)
 
 
 def wait_for_services(operation: Operation, nodes: Collection[str]) -> None:

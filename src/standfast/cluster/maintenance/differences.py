@@ -142,12 +142,11 @@ class SurveyComparison:
     def _adopt(self, record: ServiceRecord, nodeid: NodeId) -> ServiceRecord:
         node = self._state.name_of(nodeid)
         if record.owner is None:
-            self._report(
-                DifferenceKind.STARTED, record.name, f"was started on {node}; it will be adopted there"
-            )
+            text = f"was started on {node}; it will be adopted there"
+            self._report(DifferenceKind.STARTED, record.name, text, node)
         else:
             text = f"has moved from {self._state.name_of(record.owner)} to {node}; it will be adopted there"
-            self._report(DifferenceKind.MOVED, record.name, text)
+            self._report(DifferenceKind.MOVED, record.name, text, node)
         return replace(
             record,
             state=ServiceState.STARTED,
@@ -161,8 +160,8 @@ class SurveyComparison:
             because=ReasonCode.FOUND_AFTER_MAINTENANCE(),
         )
 
-    def _report(self, kind: DifferenceKind, subject: str, text: str) -> None:
-        self._found.append(Difference(kind, subject, text))
+    def _report(self, kind: DifferenceKind, subject: str, text: str, node: str = "") -> None:
+        self._found.append(Difference(kind, subject, text, node))
 
     def _join_names(self, nodes: Iterable[NodeId]) -> str:
         return " and ".join(map(self._state.name_of, nodes))

@@ -99,10 +99,15 @@ def write_persistent_store(paths: NodePaths, task: WriteStore) -> str:
     # A rollout's command line may contain secrets, and is of no use after a reboot.
     records = tuple(record for record in records if record.kind != ROLLOUT or task.keep_temporary)
     try:
-        files.replace_file_durably(paths.store, json.encode(_PersistentStoreFile(records)))
+        files.replace_file_durably(paths.store, encode_store_file(records))
     except OSError as failure:
         return f"{paths.store}: {failure.strerror or failure}"
     return ""
+
+
+def encode_store_file(records: Store) -> bytes:
+    """Return the content of a disk copy."""
+    return json.encode(_PersistentStoreFile(records))
 
 
 def export_permanent_decisions(paths: NodePaths) -> bytes:
@@ -116,7 +121,7 @@ def export_permanent_decisions(paths: NodePaths) -> bytes:
         for record in (disk.records if disk else ())
         if record.permanent and record.kind in (SERVICE, FREEZE, DRAIN, ATTRIBUTE, TOKENS)
     )
-    return json.encode(_PersistentStoreFile(records)) if records else b""
+    return encode_store_file(records) if records else b""
 
 
 def remove_volatile_store(paths: NodePaths) -> None:
