@@ -117,6 +117,7 @@ def _build_node(node: Element, agents: dict[str, Element]) -> model.ClusterNode:
         unfence=_build_fence_steps(name, node.get_section("unfence"), agents),
         attributes=build_node_attributes(node),
         capacity=build_amounts(node, "capacity"),
+        address=node.get("address") or "",
     )
 
 

@@ -296,7 +296,9 @@ SHAPES = {
     "service": ElementSchema(is_open=True),
     "gulm": ElementSchema(is_open=True),
     "clusternodes": ElementSchema(once=True),
-    "clusternodes/clusternode": ElementSchema({"name": OWN, "nodeid": OWN, "votes": OWN, "weight": COUNT}),
+    "clusternodes/clusternode": ElementSchema(
+        {"name": OWN, "nodeid": OWN, "votes": OWN, "weight": COUNT, "address": TEXT}
+    ),
     "clusternode/altname": ElementSchema(
         {"name": OWN, "port": AttributeSchema(AttributeType.INTEGER, least=2, most=65535), "mcast": OWN}
     ),
@@ -364,7 +366,13 @@ SHAPES = {
     ),
     "service/colocate": ElementSchema(_CONSTRAINT),
     "service/separate": ElementSchema(_CONSTRAINT),
-    "service/after": ElementSchema({**_CONSTRAINT, "local": FLAG}),
+    "service/after": ElementSchema(
+        {
+            **_CONSTRAINT,
+            "local": FLAG,
+            "mode": AttributeSchema(AttributeType.WORD, ("hard", "soft", "demote-first")),
+        }
+    ),
     "service/require": ElementSchema(_ATTRIBUTE_RULE),
     "service/prefer": ElementSchema(
         {**_ATTRIBUTE_RULE, "rank": AttributeSchema(AttributeType.WORD, ("highest", "lowest"))}

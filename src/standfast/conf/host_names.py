@@ -23,7 +23,7 @@ def is_host_name(text: str) -> bool:
 
 def list_link_names(node: ClusterNode) -> tuple[str, ...]:
     """Return the node's name or address on each corosync link, link 0 first."""
-    return (node.name, *(altname.name for altname in node.altnames))
+    return (node.address or node.name, *(altname.name for altname in node.altnames))
 
 
 def list_fence_hosts(step: FenceStep) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ from functools import lru_cache
 from msgspec.structs import replace
 
 from standfast.conf.model import Cluster, Service
-from standfast.conf.policy_model import AttributeRule, Clone, Constraint, Relation, Role
+from standfast.conf.policy_model import AttributeRule, Clone, Constraint, OrderMode, Relation, Role
 from standfast.ids import ServiceName
 
 
@@ -67,7 +67,8 @@ def _localize_order(service: Service, clones: Mapping[ServiceName, Clone]) -> Se
         ):
             return rule
         has_several = rule.role is not Role.PRIMARY or clones[rule.service].primaries > 1
-        is_colocated = replace(rule, relation=Relation.COLOCATE, required=True) in service.rules
+        colocation = replace(rule, relation=Relation.COLOCATE, required=True, mode=OrderMode.HARD)
+        is_colocated = colocation in service.rules
         return replace(rule, local=True) if has_several and is_colocated else rule
 
     return replace(service, rules=tuple(map(localize, service.rules))) if len(service.rules) > 1 else service

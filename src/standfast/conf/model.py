@@ -54,6 +54,7 @@ class ClusterNode(Struct, frozen=True, kw_only=True, gc=False):
     unfence: tuple[FenceStep, ...] = ()
     attributes: Arguments = ()  # its static node attributes
     capacity: Amounts = ()
+    address: str = ""  # its address or host name on link 0, if that is not `name`
 
 
 class FenceDaemon(Struct, frozen=True, kw_only=True, gc=False):

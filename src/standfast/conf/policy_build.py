@@ -13,6 +13,7 @@ from standfast.conf.policy_model import (
     Constraint,
     NodeCheck,
     OnFail,
+    OrderMode,
     Relation,
     Replication,
     ReplicationPolicy,
@@ -92,6 +93,7 @@ def build_rules(element: Element) -> Iterator[Constraint | AttributeRule]:
             required=_read_flag(element, "required", default=True),
             for_primary=read_keyword(element, "for") == Role.PRIMARY,
             local=_read_flag(element, "local", default=False),
+            mode=OrderMode(read_keyword(element, "mode") or OrderMode.HARD),
         )
 
 
@@ -124,7 +126,7 @@ def build_node_check(element: Element) -> NodeCheck:
 
 
 def describe_policy_use(config: Cluster) -> str:
-    """Name the features of this module that a configuration uses and earlier releases overlook; "" if none."""
+    """Name the placement and node settings that a configuration uses and earlier releases overlook; "" if none."""
     if any(
         one.clone or one.rules or one.demand or one.on_fail is not OnFail.RECOVER
         for one in config.rm.services
@@ -132,6 +134,8 @@ def describe_policy_use(config: Cluster) -> str:
         return "clones, constraints or on_fail"
     if config.rm.checks or any(node.attributes or node.capacity for node in config.nodes):
         return "node attributes, capacity or health checks"
+    if any(node.address for node in config.nodes):
+        return "clusternode addresses"
     return ""
 
 

@@ -21,7 +21,7 @@ from standfast.conf.policy_build import (
     parse_amount,
     read_keyword,
 )
-from standfast.conf.policy_model import Clone, ReplicationPolicy, Role
+from standfast.conf.policy_model import Clone, OrderMode, ReplicationPolicy, Role
 from standfast.conf.service_attributes import parse_dependency
 from standfast.conf.service_elements import CLONE, RULE_ELEMENTS, iter_services_with_clones, service_name
 from standfast.conf.spelling import did_you_mean
@@ -239,6 +239,15 @@ def _check_constraint(rule: Element, own: str, clones: Mapping[str, Clone | None
                 "I406",
                 f'local="1" needs a clone, but {target} is not one; use <colocate> to share its node',
             )
+        yield from _check_order_mode(rule)
+
+
+def _check_order_mode(rule: Element) -> Iterator[Finding]:
+    mode, spot = read_keyword(rule, "mode"), rule.locate_attribute("mode")
+    if mode in {OrderMode.SOFT, OrderMode.DEMOTE_FIRST} and read_flag(rule.get("required") or "") is False:
+        yield error(spot, "I406", f'mode="{mode}" needs a required order, but this one has required="0"')
+    elif mode == OrderMode.DEMOTE_FIRST and read_keyword(rule, "role") != Role.PRIMARY:
+        yield error(spot, "I406", f'mode="{mode}" needs role="primary"')
 
 
 def _suggest_service(text: str, known: Mapping[str, object]) -> str:

@@ -60,6 +60,14 @@ class Relation(StrEnum):
     AFTER = "after"
 
 
+class OrderMode(StrEnum):
+    """What happens to the dependent of a required <after> when its target stops."""
+
+    HARD = "hard"  # it stops first
+    SOFT = "soft"  # it keeps running
+    DEMOTE_FIRST = "demote-first"  # it stops once the target, a primary, has been demoted
+
+
 class Constraint(Struct, frozen=True, tag=True, kw_only=True, gc=False):
     """A relation to `service` in `role`. The service that declares the constraint is the one that follows or yields."""
 
@@ -69,6 +77,7 @@ class Constraint(Struct, frozen=True, tag=True, kw_only=True, gc=False):
     required: bool = True
     for_primary: bool = False  # in a clone: applies to the primary role instead of the copies
     local: bool = False  # for AFTER a clone: only the copy on the same node counts
+    mode: OrderMode = OrderMode.HARD  # for AFTER
 
 
 class Comparison(StrEnum):

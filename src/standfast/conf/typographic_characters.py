@@ -43,9 +43,11 @@ def check_invisible_characters(root: Element, text: str) -> Iterator[Finding]:
 
     `text` is the source, if available. ASCII text without character references needs no scan of the values.
     """
-    names = [one for node in list_node_elements(root) for one in (node, *node.elements("altname"))]
-    for element in names:
-        host = element.get("name") or ""
+    nodes = list_node_elements(root)
+    names = [(one, "name") for node in nodes for one in (node, *node.elements("altname"))]
+    names += [(node, "address") for node in nodes]
+    for element, key in names:
+        host = element.get(key) or ""
         sign = next((sign for sign in host if sign in BLANKS or _is_invisible(sign)), None)
         if sign is not None:
             place = (
@@ -56,17 +58,17 @@ def check_invisible_characters(root: Element, text: str) -> Iterator[Finding]:
                 else "in it"
             )
             what = (
-                f"{element.name} name {host!a} has {describe_character(sign)} {place}, which is not valid "
+                f"{element.name} {key} {host!a} has {describe_character(sign)} {place}, which is not valid "
                 "in a host name; remove it"
             )
-            yield error(element.locate_attribute("name"), "I121", what)
+            yield error(element.locate_attribute(key), "I121", what)
     is_plain = bool(text) and text.isascii() and "&#" not in text
     for section in () if is_plain else root.elements():
         for element in walk(section):
             for key, value in element.attributes:
                 sign = None if value.isascii() else next(filter(_is_invisible, value), None)
                 # reported above or in service_checks.py
-                is_name = key == "name" and (section.name == "rm" or element in names)
+                is_name = (key == "name" and section.name == "rm") or (element, key) in names
                 if sign is not None and not is_name and not is_secret(key, element.name):
                     what = (
                         f"{element.name}/@{key} contains {describe_character(sign)}, which is invisible; "

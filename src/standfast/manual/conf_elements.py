@@ -111,6 +111,7 @@ _OTHERS: Mapping[str, ElementDescription] = {
         "A node.",
         {
             "name": ("The host name on the primary network", ""),
+            "address": ("The IP address or host name that corosync uses on link 0", "the name"),
             "nodeid": ("A unique ID, which must not change", ""),
             "votes": ("The node's quorum votes; 0 for a non-voting member", "1"),
             "weight": ("The node's share of each dlm/lockspace that lists no master", "1"),

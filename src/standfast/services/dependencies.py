@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from standfast.conf.instances import get_copy_node, is_primary
 from standfast.conf.model import Cluster, Service
-from standfast.conf.policy_model import Constraint, Relation, Role
+from standfast.conf.policy_model import Constraint, OrderMode, Relation, Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
@@ -28,6 +28,7 @@ class Dependency(Struct, frozen=True):
     is_local: bool = False  # only the instance on the dependent's node counts
     is_required: bool = False  # the dependent cannot start without it
     is_hard: bool = False  # the dependent cannot keep running without it
+    stops_last: bool = False  # the dependent stops after the service, not before it
 
     def __str__(self) -> str:  # type: ignore[explicit-override]
         if self.role is Role.ANY:
@@ -42,8 +43,9 @@ Edge = tuple[ServiceName, ServiceName, Dependency]
 class DependencyGraph(Struct, frozen=True):
     """The order of a configuration's instances.
 
-    `dependents` maps an instance to those that stop before it, and has no cycles. `followers` maps an ordinary
-    service or a primary to the instances that must share its node. `services` has the instances that declare a rule.
+    `dependents` maps an instance to those that stop before it, and has no cycles; a dependency with `stops_last` is
+    therefore reversed. `followers` maps an ordinary service or a primary to the instances that must share its node.
+    `services` has the instances that declare a rule.
     """
 
     targets: Targets = Targets()
@@ -58,7 +60,9 @@ def iter_dependencies(service: Service) -> Iterator[Dependency]:
         yield Dependency(service.depend, is_required=True, is_hard=service.depend_hard)
     for rule in service.rules:
         if isinstance(rule, Constraint) and rule.relation is Relation.AFTER:
-            yield Dependency(rule.service, rule.role, rule.local, rule.required, rule.required)
+            is_hard = rule.required and rule.mode is not OrderMode.SOFT
+            stops_last = rule.mode is OrderMode.DEMOTE_FIRST
+            yield Dependency(rule.service, rule.role, rule.local, rule.required, is_hard, stops_last)
 
 
 def iter_leader_rules(service: Service, targets: Targets) -> Iterator[Constraint]:
@@ -104,11 +108,14 @@ def build_dependency_graph(config: Cluster, removed: tuple[Edge, ...]) -> Depend
     targets = index_targets(instances)
     dependents: dict[ServiceName, list[tuple[ServiceName, Dependency]]] = {}
     followers: dict[ServiceName, list[tuple[ServiceName, Constraint]]] = {}
+    reversed_edges: list[Edge] = []
     for service in services.values():
         for dependency in iter_dependencies(service):
             node = get_copy_node(service.name) if dependency.is_local else None
             for name in targets.list_instances(dependency.service, dependency.role):
-                if node is None or get_copy_node(name) in (None, node):
+                if dependency.stops_last:
+                    reversed_edges.append((service.name, name, dependency))
+                elif node is None or get_copy_node(name) in (None, node):
                     dependents.setdefault(name, []).append((service.name, dependency))
         for rule in iter_leader_rules(service, targets):
             for name in targets.list_instances(rule.service, rule.role):
@@ -116,6 +123,9 @@ def build_dependency_graph(config: Cluster, removed: tuple[Edge, ...]) -> Depend
     for name, dependent, dependency in removed:
         dependents.setdefault(name, []).append((dependent, dependency))
     _break_cycles(dependents)
+    for name, first, dependency in reversed_edges:
+        if not _stops_before(name, first, dependents):  # other rules take precedence
+            dependents.setdefault(name, []).append((first, dependency))
     return DependencyGraph(targets, services, dependents, followers)
 
 
@@ -127,6 +137,20 @@ def list_removed_edges(old: DependencyGraph, removed: Collection[ServiceName]) -
         for dependent, dependency in dependents
         if name in removed or dependent in removed
     )
+
+
+def _stops_before(
+    name: ServiceName,
+    other: ServiceName,
+    dependents: Mapping[ServiceName, list[tuple[ServiceName, Dependency]]],
+) -> bool:
+    """Return True if the stop of `other` waits, directly or indirectly, for that of `name`."""
+    seen, pending = {other}, [other]
+    while pending:
+        found = {dependent for dependent, _ in dependents.get(pending.pop(), ())} - seen
+        seen |= found
+        pending += found
+    return name in seen
 
 
 def _break_cycles(dependents: dict[ServiceName, list[tuple[ServiceName, Dependency]]]) -> None:

@@ -30,6 +30,7 @@ from standfast.cli.doctor.machine_checks import (
 from standfast.cli.doctor.samba_users import find_samba_problems
 from standfast.cli.subcommand_process import run_tool
 from standfast.conf.document import Document, Element, walk
+from standfast.conf.host_names import list_link_names
 from standfast.conf.messaging_build import list_fence_device_elements
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
@@ -58,17 +59,15 @@ def gather_machine_facts(
     """Collect the facts about this machine. `path` is the location of its cluster.conf."""
     own = find_own_node(cluster, find_name_override(environ), os.uname().nodename)
     networks = list_local_networks(build_search_path(environ))
-    own_names = {own.name, *(altname.name for altname in own.altnames)} if own else set()
-    names = [name for node in cluster.nodes for name in (node.name, *(alt.name for alt in node.altnames))]
+    own_names = set(list_link_names(own)) if own else set()
+    names = [name for node in cluster.nodes for name in list_link_names(node)]
     with ThreadPoolExecutor(_WORKERS) as pool:
         addresses = tuple(pool.map(_resolve_name, names))
     devices, missing = probe_fence_devices(list_fence_device_elements(document.root), environ)
     resources = [element for rm in document.root.elements("rm") for element in walk(rm)]
     resolved = dict(zip(names, addresses, strict=True))
     nodes = {
-        node.name: [
-            found for name in (node.name, *(alt.name for alt in node.altnames)) if (found := resolved[name])
-        ]
+        node.name: [found for name in list_link_names(node) if (found := resolved[name])]
         for node in cluster.nodes
     }
     return MachineFacts(

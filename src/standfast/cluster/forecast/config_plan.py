@@ -73,10 +73,13 @@ def _describe_order(plan: ServicePlan, after: ClusterState, affected: Collection
 
 def _map_interrupted_dependencies(after: ClusterState, plans: Sequence[ServicePlan]) -> dict[str, str]:
     """Map each service that is not interrupted itself to an interrupted one that it depends on."""
-    children: dict[str, list[str]] = {
-        name: [dependent for dependent, dependency in edges if dependency.is_local or not is_copy(name)]
-        for name, edges in build_dependency_graph(after.config, ()).dependents.items()
-    }
+    children: dict[str, list[str]] = {}
+    for first, edges in build_dependency_graph(after.config, ()).dependents.items():
+        for second, dependency in edges:
+            if dependency.stops_last:
+                children.setdefault(second, []).append(first)
+            elif dependency.is_local or not is_copy(first):
+                children.setdefault(first, []).append(second)
     interrupted = {plan.service for plan in plans if plan.outage_ms != 0}
     found: dict[str, str] = {}
     pending = sorted(interrupted)

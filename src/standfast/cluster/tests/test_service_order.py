@@ -27,7 +27,8 @@ def build_config(services: tuple[str, ...], version: int = 1) -> Cluster:
     nodes = domains = ""
     for n in (1, 2, 3):
         fence = f'<fence><method name="1"><device name="pdu" port="{n}"/></method></fence>'
-        nodes += f'<clusternode name="node{n}" nodeid="{n}">{fence}</clusternode>'
+        score = '<attribute name="master-db" value="1"/>' * any("primaries" in one for one in services)
+        nodes += f'<clusternode name="node{n}" nodeid="{n}">{fence}{score}</clusternode>'
         domains += f'<failoverdomain name="on{n}"><failoverdomainnode name="node{n}"/></failoverdomain>'
     text = f"""<cluster name="story" config_version="{version}"><clusternodes>{nodes}</clusternodes>
     <fencedevices><fencedevice name="pdu" agent="fence_story"/></fencedevices>
@@ -167,7 +168,14 @@ def test_evicted_node_stops_in_order(app):
     assert scene.finish("fencing by hand", "freezes 2", "thaws 2")[:2] == ["-app@2", "-db@2"]
 
 
-@pytest.mark.parametrize("rule", [(PREFERS_DB, ""), ("", 'depend="service:db" depend_mode="soft"')])
+@pytest.mark.parametrize(
+    "rule",
+    [
+        (PREFERS_DB, ""),
+        ('<after service="db" mode="soft"/>', ""),
+        ("", 'depend="service:db" depend_mode="soft"'),
+    ],
+)
 def test_weak_order_applies_only_when_both_act(rule):
     scene = Scene(define("fs", 3), define("db", 1, '<after service="fs"/>'), define("app", 2, *rule))
     assert scene.boot_waves == ["+fs@3", "+db@1", "+app@2"]
@@ -251,6 +259,49 @@ def test_leader_starts_elsewhere_only_after_its_follower_has_stopped():
     assert scene.run("ask -r service:db by=1 on=3", "ended 1 service:db ok") == "-app@1"
     assert "service:app" in scene.explain("db")
     assert scene.finish() == ["-app@1", "+app@3 +db@3"]
+
+
+def test_soft_order_is_required_for_a_start():
+    scene = Scene(
+        define("db", 1, attributes='autostart="0"'), define("app", 2, '<after service="db" mode="soft"/>')
+    )
+    assert scene.boot_waves == []
+    assert scene.finish("ask -e service:db by=1") == ["+db@1", "+app@2"]
+    assert scene.finish("ask -d service:db by=1") == ["-db@1"]
+
+
+def build_primary_with_address(*more: str, rule: str = "") -> Scene:
+    """Start a clone whose virtual IP stops after the demotion, with the primary on node1."""
+    scene = Scene(
+        '<clone primaries="1" notify="0"><service name="db"/></clone>',
+        '<service name="vip"><colocate service="db" role="primary"/>'
+        f'<after service="db" role="primary" mode="demote-first"/>{rule}</service>',
+        *more,
+    )
+    assert scene.boot_waves[-1] == "+vip@1"
+    return scene
+
+
+def test_demote_first_keeps_the_dependent_until_the_demotion_has_ended():
+    waves = build_primary_with_address().finish("ask -r primary:db by=1 on=2")
+    assert waves == ["-primary:db@1", "-vip@1", "+primary:db@2", "+vip@2"]
+
+
+@pytest.mark.parametrize("commands", [("halt by=1 version=2",), ("fencing by hand", "cut 2,3 1")])
+def test_demote_first_applies_when_the_node_stops_everything(commands):
+    waves = [wave.split() for wave in build_primary_with_address().finish(*commands)]
+    turns = {step: number for number, wave in enumerate(waves) for step in wave}
+    assert turns["-primary:db@1"] < turns["-vip@1"]
+
+
+def test_dependent_with_demote_first_can_restart_alone():
+    assert build_primary_with_address().finish("ask -R service:vip by=1") == ["-vip@1", "+vip@1"]
+
+
+def test_other_rules_take_precedence_over_demote_first():
+    app = define("app", 3, '<after service="db" role="primary"/>')
+    scene = build_primary_with_address(app, rule='<after service="app"/>')
+    assert scene.finish("ask -d primary:db by=1") == ["-vip@1", "-app@3", "-primary:db@1"]
 
 
 def test_block_leaves_the_service_untouched_until_it_is_disabled():

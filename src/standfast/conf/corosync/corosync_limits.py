@@ -176,13 +176,15 @@ def check_link_names_and_characters(root: Element) -> Iterator[Finding]:
     names = {(node.get("name") or "").lower(): node.get("name") or "" for node in list_node_elements(root)}
     for node in list_node_elements(root):
         owner = node.get("name") or ""
-        for altname in node.elements("altname"):
-            name = altname.get("name") or ""
+        links = [(one, "altname", one.get("name") or "") for one in node.elements("altname")]
+        if (address := node.get("address")) and address.lower() != owner.lower():
+            links.insert(0, (node, "address", address))
+        for element, kind, name in links:
             if name and name.lower() in names:
                 yield error(
-                    altname.spot,
+                    element.spot,
                     "I98",
-                    f'node {owner}: altname "{name}" is already used by node {names[name.lower()]}; each '
+                    f'node {owner}: {kind} "{name}" is already used by node {names[name.lower()]}; each '
                     "link of each node needs its own address",
                 )
             names.setdefault(name.lower(), owner)

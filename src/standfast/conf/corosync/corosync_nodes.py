@@ -27,20 +27,21 @@ def parse_node_addresses(text: str) -> dict[NodeId, tuple[str, ...]]:
 def find_rendered_addresses(text: str, cluster: Cluster) -> dict[str, str]:
     """Return the address that each link name of `cluster` had when this corosync.conf was rendered.
 
-    The file does not record altnames, so they are matched only if it was rendered from the same version.
+    The file records only the nodes' own names, so others are matched only if it was rendered from the same version.
     """
     header = "# Written by Standfast from version "
     if not text.startswith(header) or f" cluster_name: {cluster.name}\n" not in text:
         return {}
-    links = None if text.startswith(f"{header}{cluster.config_version} ") else 1
+    is_current = text.startswith(f"{header}{cluster.config_version} ")
     blocks = {
         pairs.get("name"): pairs for pairs in (dict(_PAIR.findall(b)) for b in NODE_BLOCK.findall(text))
     }
     found = {}
     for node in cluster.nodes:
-        for link, name in enumerate(list_link_names(node)[:links]):
+        for link, name in enumerate(list_link_names(node)):
             with suppress(KeyError, ValueError):
-                found[name] = str(ip_address(blocks[node.name][f"ring{link}_addr"]))
+                if is_current or name == node.name:
+                    found[name] = str(ip_address(blocks[node.name][f"ring{link}_addr"]))
     return found
 
 

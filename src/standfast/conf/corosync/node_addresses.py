@@ -56,8 +56,8 @@ def check_service_addresses(
 
 
 def read_link_names(node: Element) -> tuple[str, ...]:
-    """Return the names by which a node is reached: its own, then its altnames."""
-    names = (node.get("name"), *(altname.get("name") for altname in node.elements("altname")))
+    """Return the names by which a node is reached: its address or else its own name, then its altnames."""
+    names = (node.get("address") or node.get("name"), *(one.get("name") for one in node.elements("altname")))
     return tuple(name for name in names if name)
 
 

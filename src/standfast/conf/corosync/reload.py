@@ -157,6 +157,8 @@ def _find_node_changes(old: Cluster, new: Cluster) -> Iterator[Change]:
             )
         elif was.name != node.name:
             yield _make_full_stop_change(f"node {was.name} with nodeid {nodeid} becomes {node.name}")
+        elif (new_link := list_link_names(node)[0]) != (old_link := list_link_names(was)[0]):
+            yield _make_full_stop_change(f"node {node.name}: link 0 uses {new_link} instead of {old_link}")
         elif was.votes != node.votes:
             yield Change(
                 ReloadRequirement.LIVE,

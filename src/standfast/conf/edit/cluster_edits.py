@@ -39,11 +39,13 @@ def set_cluster_settings(document: Document, settings: Settings) -> Document:
 
 
 def list_links(document: Document) -> list[dict[str, str]]:
-    """Return each node's address on each link. Link 0 uses the node names."""
+    """Return each node's address on each link. On link 0 it defaults to the node's name."""
     links: dict[int, dict[str, str]] = {}
     for node in named.list_nodes(document):
         for number, one in enumerate((node.element, *node.element.elements("altname"))):
-            links.setdefault(number, {})[get_display_name(node.element)] = get_display_name(one)
+            links.setdefault(number, {})[get_display_name(node.element)] = one.get(
+                "address"
+            ) or get_display_name(one)
     return list(links.values())
 
 

@@ -47,6 +47,20 @@ def list_codes(*rows):
     return [finding.code for finding in load("f", make_file(*rows).encode()).findings]
 
 
+@pytest.mark.parametrize(
+    ("attributes", "codes"),
+    [
+        ('mode="soft"', []),
+        ('mode="demote-first" role="primary"', []),
+        ('mode="demote-first"', ["I406"]),
+        ('mode="soft" required="0"', ["I406"]),
+        ('mode="weak"', ["I401"]),
+    ],
+)
+def test_order_mode_must_fit_its_rule(attributes, codes):
+    assert list_codes(DB, make_service("app", f'<after service="db" {attributes}/>')) == codes
+
+
 def test_the_sample_is_read_into_the_model():
     result = loaded(SAMPLE)
     assert result.lines == ()

@@ -73,7 +73,14 @@ POLICY_ELEMENTS = {
     ),
     "service/after": ElementDescription(
         "Starts this service after another service, and stops it first.",
-        {**_CONSTRAINT, "local": ("Count only the clone's copy on the same node", "0")},
+        {
+            **_CONSTRAINT,
+            "local": ("Count only the clone's copy on the same node", "0"),
+            "mode": (
+                "When the other service stops: hard (stop first), soft (keep running) or demote-first",
+                "hard",
+            ),
+        },
     ),
     "service/require": ElementDescription(
         "Runs this service only on nodes whose attribute passes the tests.", _ATTRIBUTE_RULE

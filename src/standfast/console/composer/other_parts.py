@@ -25,6 +25,7 @@ _ELSEWHERE = frozenset(
 )
 _ABOUT = {
     "clusternode/name": "Host name of the node",
+    "clusternode/address": "Address for the first corosync link, if it is not that of the node's name",
     "clusternode/nodeid": "Unique node id",
     "clusternode/votes": "Quorum votes; 0 for a non-voting member",
     "altname/name": "Name of the node on an additional network; all nodes need the same number of names",
