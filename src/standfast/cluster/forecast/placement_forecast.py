@@ -3,7 +3,7 @@
 No running cluster is contacted. `standfast place` shows the result.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from functools import reduce
 
 from msgspec import Struct
@@ -16,7 +16,7 @@ from standfast.cluster.forecast.assumed_attributes import list_assumed_attribute
 from standfast.cluster.forecast.dry_run import ROUNDS_MAX, DryRunCluster
 from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.scheduler_input import build_scheduler_context
-from standfast.cluster.state import PROTOCOL_VERSION, ClusterState
+from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, Drained
 from standfast.conf.model import Cluster, FenceDaemon
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, MembersChanged, apply_quorum_event
@@ -35,7 +35,7 @@ from standfast.services.placement import (
     find_unmet_dependency,
     rank_candidate_nodes,
 )
-from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.record import Flag, ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.waiting import explain_stopped_service
 from standfast.wire.attributes import NodeAttribute
@@ -120,6 +120,44 @@ def forecast_placement(
             for record in before.services
         ),
     )
+
+
+def forecast_owners(
+    cluster: Cluster,
+    online: Collection[NodeId],
+    running: Mapping[ServiceName, NodeId],
+    attributes: Iterable[NodeAttribute],
+    *,
+    drained: Collection[NodeId] = (),
+    frozen: Collection[ServiceName] = (),
+    disabled: Collection[ServiceName] = (),
+) -> dict[ServiceName, NodeId] | None:
+    """Return the node of each instance that runs once the cluster has settled, or None if it has no quorum.
+
+    Nodes that are not `online` are fenced first. No attribute is assumed. `frozen` and `disabled` name instances.
+    """
+    all_nodes = tuple(sorted(node.nodeid for node in cluster.nodes))
+    ballot = apply_quorum_event(Ballot(table=build_vote_table(cluster)), MembersChanged(all_nodes))
+    if not would_be_quorate(cluster, ballot, online):
+        return None
+    state = _build_initial_state(replace(cluster, fence_daemon=NO_FENCE_DELAYS), all_nodes, ballot, running)
+    records = (
+        replace(
+            record,
+            flags=record.flags | (Flag.FROZEN if record.name in frozen else Flag.NONE),
+            state=ServiceState.DISABLED if record.name in disabled and record.owner is None else record.state,
+        )
+        for record in state.services
+    )
+    state = replace(state, services=tuple(records), drained=tuple(map(Drained, sorted(drained))))
+    dry_run = DryRunCluster(reduce(write_attribute, attributes, state), fence_ms=lambda _victim: 0)
+    dry_run.fail_nodes(*(nodeid for nodeid in all_nodes if nodeid not in online))
+    dry_run.run()
+    return {
+        record.name: record.owner
+        for record in dry_run.state.services
+        if record.state is ServiceState.STARTED and record.owner is not None and record.owner in online
+    }
 
 
 def _build_initial_state(
