@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from urllib.parse import urlsplit
 
 from standfast.console.accounts.account import Account
 from standfast.console.accounts.logins import Authenticator
@@ -36,6 +37,7 @@ class Console:
     ) -> None:
         """Load the state from `database`. `identity` authenticates the console to nodes; users reach it at `address`."""
         self.clock_ms = clock_ms
+        self.url = urlsplit(address)  # its path is "" or a prefix such as "/ha"
         self.accounts = Records(database, Account)
         self.changes = ChangeNotifier()
         self.clusters = ClusterRegistry(database, identity, self.changes, clock_ms)

@@ -2,8 +2,10 @@
 
 import importlib.util
 import os
+import re
 import sys
 from collections.abc import Mapping
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
 
 from standfast.command_line.declaration import Command, Invocation, Option
@@ -18,6 +20,10 @@ _PACKAGES = {  # modules, by the names of their packages
     "cryptography": "cryptography",
     "python-pam": "pam",
 }
+_PUBLIC_URL = re.compile(
+    r"https://(?P<host>[a-z0-9_.-]+|\[[0-9a-f:]+\])(?::(?P<port>[0-9]{1,5}))?(?P<path>(?:/[\w~-][\w.~-]*)*)/?",
+    re.ASCII | re.IGNORECASE,
+)
 
 
 def _parse_listen_address(text: str) -> tuple[str, int]:
@@ -27,6 +33,21 @@ def _parse_listen_address(text: str) -> tuple[str, int]:
     return host.removeprefix("[").removesuffix("]"), int(port)
 
 
+def _parse_public_url(text: str) -> str:
+    """Return the URL as browsers write it, without a trailing slash."""
+    url = _PUBLIC_URL.fullmatch(text)
+    if url is None or not 0 < (port := int(url["port"] or 443)) <= 65535:
+        raise ValueError("expected an HTTPS URL with an optional path, such as https://example.com/ha")
+    return f"https://{url['host'].lower()}{'' if port == 443 else f':{port}'}{url['path']}"
+
+
+def _parse_networks(text: str) -> tuple[IPv4Network | IPv6Network, ...]:
+    try:
+        return tuple(ip_network(part.strip()) for part in text.split(","))
+    except ValueError:
+        raise ValueError("expected IP addresses or networks, such as 127.0.0.1,10.1.4.0/24") from None
+
+
 @Command(
     PROGRAM,
     Option(
@@ -34,6 +55,18 @@ def _parse_listen_address(text: str) -> tuple[str, int]:
         f"Where to listen (default: all addresses, port {PORT})",
         convert=_parse_listen_address,
         default=("", PORT),
+    ),
+    Option(
+        "--public-url <url>",
+        "The URL at which users reach the console, such as https://example.com/ha behind a reverse proxy",
+        convert=_parse_public_url,
+        default="",
+    ),
+    Option(
+        "--trusted-proxies <addresses>",
+        "Accept X-Forwarded-For from these addresses or networks, separated by commas",
+        convert=_parse_networks,
+        default=(),
     ),
     Option("--listener <descriptor>", convert=int),  # an open socket, for standfast lab
     Option("--data <directory>", "Use this data directory instead of the default one", convert=Path),
@@ -62,7 +95,10 @@ def main(args: Invocation) -> int:
         if args.listener is None
         else serving.adopt_listening_socket(args.listener)
     )
-    return serving.serve(directory, listener, args.out, is_journal=_is_output_to_journal(args.environ))
+    options = serving.ServerOptions(public_url=args.public_url, trusted_proxies=args.trusted_proxies)
+    return serving.serve(
+        directory, listener, options, args.out, is_journal=_is_output_to_journal(args.environ)
+    )
 
 
 def _is_output_to_journal(environ: Mapping[str, str]) -> bool:

@@ -6,11 +6,13 @@ import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from importlib.metadata import version
+from ipaddress import IPv4Network, IPv6Network
 from pathlib import Path
 from time import time_ns
 from typing import Any, TextIO, cast
 
 import uvicorn
+from msgspec import Struct
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from standfast.console.accounts.account import Account
@@ -33,8 +35,25 @@ FIRST_REQUEST_S = 20.0
 THREADS_MAX = 64  # mostly blocked in DNS lookups
 _ADDRESS_FILE = "address"  # where the running console is reached, for --login
 
+ROUTES = (*PAGES, *add_openapi_endpoint(API, version("standfast")))
+"""Every route of the console."""
 
-def serve(directory: DataDirectory, listener: socket.socket, out: TextIO, *, is_journal: bool = False) -> int:
+
+class ServerOptions(Struct, frozen=True, kw_only=True):
+    """How clients reach the console. Without `public_url`, they use the listening address."""
+
+    public_url: str = ""
+    trusted_proxies: tuple[IPv4Network | IPv6Network, ...] = ()
+
+
+def serve(
+    directory: DataDirectory,
+    listener: socket.socket,
+    options: ServerOptions,
+    out: TextIO,
+    *,
+    is_journal: bool = False,
+) -> int:
     """Serve browsers on `listener` until shutdown. `is_journal` is set if `out` goes to the systemd journal."""
     lock = directory.create_and_lock()
     try:
@@ -43,20 +62,17 @@ def serve(directory: DataDirectory, listener: socket.socket, out: TextIO, *, is_
         make_certificate(directory.client_certificate, f"standfast console on {name}")
         identity = ClientIdentity(directory.client_certificate, name)
         host, port, *_ = listener.getsockname()
-        address = f"https://{_format_url_host(host, name)}:{port}"
+        address = options.public_url or f"https://{_format_url_host(host, name)}:{port}"
         console = Console(Database(directory.database), identity, _now_ms, address)
         config = uvicorn.Config(
-            build_application(
-                console,
-                (*PAGES, *add_openapi_endpoint(API, version("standfast"))),
-                Path(__file__).with_name("pages"),
-            ),
+            build_application(console, ROUTES, Path(__file__).with_name("pages")),
             ssl_certfile=directory.server_certificate,
             http=cast("type[asyncio.Protocol]", _create_http_protocol),
             log_config=None,
             access_log=False,
             server_header=False,
-            proxy_headers=False,
+            proxy_headers=bool(options.trusted_proxies),
+            forwarded_allow_ips=_list_proxy_networks(options.trusted_proxies),
             ws="none",
             lifespan="off",
             limit_concurrency=CONNECTIONS_MAX,
@@ -78,6 +94,12 @@ def serve(directory: DataDirectory, listener: socket.socket, out: TextIO, *, is_
     finally:
         os.close(lock)
     return 0
+
+
+def _list_proxy_networks(networks: tuple[IPv4Network | IPv6Network, ...]) -> list[str]:
+    """Return the networks, and each IPv4 network also in the form that a dual-stack socket reports."""
+    mapped = (f"::ffff:{one.network_address}/{96 + one.prefixlen}" for one in networks if one.version == 4)
+    return [*map(str, networks), *mapped]
 
 
 def _create_http_protocol(**arguments: Any) -> H11Protocol:

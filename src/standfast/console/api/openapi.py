@@ -86,8 +86,8 @@ def add_openapi_endpoint(endpoints: tuple[Endpoint, ...], release: str) -> tuple
     extended = EndpointRegistry(endpoints)
 
     @extended.route("GET", "/openapi.json", AccessRequirement.ACCOUNT)
-    async def get_document(_: RequestContext) -> dict[str, Any]:
+    async def get_document(visit: RequestContext) -> dict[str, Any]:
         """Get this document."""
-        return described
+        return {**described, "servers": [{"url": visit.console.url.path or "/"}]}
 
     return tuple(extended)

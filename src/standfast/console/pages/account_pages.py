@@ -10,7 +10,7 @@ from standfast.console.pages.template_functions import quote_path_segment
 from standfast.console.permissions import Grants
 from standfast.console.store.audit import PAGE
 from standfast.console.web import operations
-from standfast.console.web.request_context import RequestContext, get_cookie_name
+from standfast.console.web.request_context import RequestContext, get_cookie_name, set_session_cookie
 from standfast.wire.ricci import Right
 
 RIGHTS = {  # labels
@@ -177,9 +177,7 @@ async def login(visit: RequestContext) -> Response:
     visit.audit_action = f"sign in as {account}"
     code, _ = visit.console.sessions.create_session(account, visit.host)
     answer = visit.redirect(_sanitize_redirect_path(fields.get("next", "/")))
-    answer.set_cookie(
-        get_cookie_name(visit.console), code, path="/", secure=True, httponly=True, samesite="lax"
-    )
+    set_session_cookie(answer, visit.console, code)
     return answer
 
 
@@ -187,7 +185,7 @@ async def logout(visit: RequestContext) -> Response:
     """End the session."""
     visit.console.sessions.delete_session(visit.request.cookies.get(get_cookie_name(visit.console), ""))
     answer = visit.redirect("/login")
-    answer.delete_cookie(get_cookie_name(visit.console), path="/", secure=True, httponly=True, samesite="lax")
+    set_session_cookie(answer, visit.console, "")
     return answer
 
 

@@ -7,7 +7,7 @@ from urllib.parse import quote, urlsplit
 from msgspec import Struct, json
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
-from starlette.responses import RedirectResponse, Response
+from starlette.responses import Response
 from starlette.routing import Route
 
 from standfast.conf.edit.element_paths import EditConflictError
@@ -24,6 +24,7 @@ from standfast.console.store.audit import AuditLine
 from standfast.console.store.database import StoreError
 from standfast.console.web.endpoint import Endpoint
 from standfast.console.web.request_context import RequestContext, Templates
+from standfast.console.web.url_prefix import remove_prefix
 from standfast.errors import StandfastError
 
 API = "/api/"  # prefix of the REST API
@@ -71,12 +72,13 @@ class AccessControl(Struct, eq=False):
     async def handle_http_error(self, request: Request, failure: Exception) -> Response:
         """Respond to a request that reaches no endpoint: unknown path, wrong method or oversized body."""
         assert isinstance(failure, HTTPException)
-        path = request.url.path
+        visit = RequestContext(request, self._console, self._templates)
+        path = visit.path
         if failure.status_code == NotFoundError.status:
             reason: RequestError = NotFoundError(f"{path} was not found", code="address-unknown")
         else:
             reason = RequestError(f"invalid request for {path} ({failure.detail})", code="request-unfit")
-        answer = _build_error_response(RequestContext(request, self._console, self._templates), reason)
+        answer = _build_error_response(visit, reason)
         answer.status_code = failure.status_code
         return answer
 
@@ -87,7 +89,7 @@ class AccessControl(Struct, eq=False):
             host=visit.host,
             token=visit.visitor.token,
             cluster=visit.cluster,
-            action=visit.audit_action or visit.request.url.path,
+            action=visit.audit_action or visit.path,
             outcome=outcome,
         )
         try:
@@ -103,12 +105,15 @@ async def _check_csrf(visit: RequestContext) -> None:
         return
     origin = headers.get("origin")
     if headers.get("sec-fetch-site", "same-origin") not in {"same-origin", "none"} or (
-        origin is not None and urlsplit(origin).netloc != headers.get("host")
+        origin is not None and not _is_console_url(visit, origin)
     ):
-        raise ForbiddenError("cross-site request rejected; open the console directly", code="other-site")
+        raise ForbiddenError(
+            "cross-site request rejected; open the console directly, or set --public-url if it is behind a proxy",
+            code="other-site",
+        )
     if visit.account:
         token = headers.get(FORGERY_HEADER, "")
-        if not token and not visit.request.url.path.startswith(API):
+        if not token and not visit.path.startswith(API):
             token = (await visit.read_form()).get(FORGERY_FIELD, "")
         if not hmac.compare_digest(token.encode(), visit.forgery_token.encode()):
             raise ForbiddenError(
@@ -120,12 +125,12 @@ def _build_error_response(visit: RequestContext, failure: StandfastError) -> Res
     if isinstance(failure, EditConflictError):
         failure = ConflictError(str(failure), code=failure.code)
     status, details = (failure.status, failure.details) if isinstance(failure, RequestError) else (500, {})
-    path = visit.request.url.path
-    if path.startswith(API):
+    if visit.path.startswith(API):
         text = json.encode({"code": failure.code, "text": str(failure), **details})
         return Response(text, status, media_type="application/json")
     if isinstance(failure, SignedOutError) and visit.request.method == "GET":
-        return RedirectResponse(f"/login?next={quote(path)}", 303)
+        query = visit.request.scope["query_string"].decode("latin-1")
+        return visit.redirect("/login?next=" + quote(f"{visit.path}?{query}" if query else visit.path))
     return visit.page(
         "error.html",
         status,
@@ -138,7 +143,19 @@ def _build_error_response(visit: RequestContext, failure: StandfastError) -> Res
 
 def _get_referring_path(visit: RequestContext) -> str:
     """Return the referring console page, or ""."""
-    referer = urlsplit(visit.request.headers.get("referer", ""))
-    is_here = referer.netloc == visit.request.headers.get("host") and referer.path.startswith("/")
-    is_here = is_here and not referer.path.startswith("//")
-    return f"{referer.path}{'?' if referer.query else ''}{referer.query}" if is_here else ""
+    url = visit.request.headers.get("referer", "")
+    if not _is_console_url(visit, url):
+        return ""
+    referer = urlsplit(url)
+    path = remove_prefix(referer.path, visit.console.url.path)
+    is_local = path.startswith("/") and not path.startswith("//")
+    return f"{path}{'?' if referer.query else ''}{referer.query}" if is_local else ""
+
+
+def _is_console_url(visit: RequestContext, url: str) -> bool:
+    """Whether `url` is on the host that the request was sent to, or on the host of the public URL."""
+    try:
+        host = urlsplit(url).netloc
+    except ValueError:
+        return False
+    return bool(host) and host in {visit.request.headers.get("host"), visit.console.url.netloc}

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
+from urllib.parse import unquote
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from msgspec import Struct
@@ -14,12 +15,12 @@ from standfast.console.console import Console
 from standfast.console.http_errors import ForbiddenError, NotFoundError, RequestError
 from standfast.console.nodes.connection import AgentAddress
 from standfast.console.permissions import AccessRequirement, Grants, intersect_grants
+from standfast.console.web.url_prefix import add_prefix_to_page
 from standfast.console.work.commands import Requester
 from standfast.console.work.task import Task
 from standfast.decoding import UnreadableError, from_json
 from standfast.wire.ricci import Right
 
-_COOKIE = "__Host-standfast"  # browsers take it over HTTPS only, for this host alone, whatever the port
 _BEARER = "bearer "
 
 BODY_BYTES_MAX = 8 * 1024 * 1024
@@ -44,8 +45,25 @@ ANONYMOUS = Principal()
 
 
 def get_cookie_name(console: Console) -> str:
-    """Return the name of the session cookie, which differs between consoles on the same host."""
-    return f"{_COOKIE}-{console.clusters.identity.fingerprint[:8]}"
+    """Return the name of the session cookie, which differs between consoles on the same host.
+
+    Browsers accept both name prefixes only over HTTPS. The stricter "__Host-" cannot be limited to a path.
+    """
+    kind = "__Secure" if console.url.path else "__Host"
+    return f"{kind}-standfast-{console.clusters.identity.fingerprint[:8]}"
+
+
+def set_session_cookie(response: Response, console: Console, code: str) -> None:
+    """Set the session cookie, or delete it if `code` is "". Applications under other paths do not receive it."""
+    response.set_cookie(
+        get_cookie_name(console),
+        code,
+        max_age=None if code else 0,
+        path=console.url.path or "/",
+        secure=True,
+        httponly=True,
+        samesite="lax",
+    )
 
 
 def authenticate_request(console: Console, request: Request, *, is_used: bool = True) -> Principal:
@@ -98,7 +116,8 @@ class RequestContext:
     def __init__(self, request: Request, console: Console, templates: Templates) -> None:
         """Authenticate a request and create its context."""
         self.request = request
-        self.path_params: Mapping[str, str] = request.path_params
+        self.path: str = request.scope["path"]  # percent-encoded, without the URL prefix
+        self.path_params = {name: unquote(value) for name, value in request.path_params.items()}
         self.console = console
         self.visitor = authenticate_request(console, request)
         self.audit_action = ""  # the audit log text; defaults to the request path
@@ -127,7 +146,7 @@ class RequestContext:
     @property
     def cluster(self) -> str:
         """The id of the cluster that the request is about; "": none."""
-        return str(self.request.path_params.get("cluster", ""))
+        return self.path_params.get("cluster", "")
 
     @property
     def requester(self) -> Requester:
@@ -205,7 +224,8 @@ class RequestContext:
 
     def page(self, template: str, /, status: int = 200, **values: object) -> Response:
         """Return a page made from a file in `pages/templates`; it knows this `visit`, too."""
-        return HTMLResponse(self._templates.render(template, visit=self, **values), status)
+        page = self._templates.render(template, visit=self, **values)
+        return HTMLResponse(add_prefix_to_page(page, self.console.url.path), status)
 
     def redirect(self, path: str) -> Response:
         """Redirect the browser to another console page."""

@@ -14,6 +14,7 @@ from standfast.console.console import Console
 from standfast.console.web.access_control import AccessControl
 from standfast.console.web.endpoint import Endpoint
 from standfast.console.web.request_context import BODY_BYTES_MAX, Templates
+from standfast.console.web.url_prefix import serve_under_prefix
 
 REQUEST_S = 60.0  # until a request has arrived as a whole
 
@@ -31,13 +32,12 @@ def build_application(console: Console, endpoints: Iterable[Endpoint], pages: Pa
     """Build the ASGI application. `pages` is the directory that contains `templates` and `static`."""
     gate = AccessControl(console, Templates(pages / "templates"))
     routes = [gate.build_route(endpoint) for endpoint in endpoints]
-    return _add_timeout_and_headers(
-        Starlette(
-            routes=[*routes, Mount("/static", StaticFiles(directory=pages / "static"))],
-            max_body_size=BODY_BYTES_MAX,
-            exception_handlers={HTTPException: gate.handle_http_error},
-        )
+    application = Starlette(
+        routes=[*routes, Mount("/static", StaticFiles(directory=pages / "static"))],
+        max_body_size=BODY_BYTES_MAX,
+        exception_handlers={HTTPException: gate.handle_http_error},
     )
+    return _add_timeout_and_headers(serve_under_prefix(application, console.url.path))
 
 
 def _add_timeout_and_headers(app: ASGIApp) -> ASGIApp:

@@ -1,6 +1,7 @@
 // Shows an action's confirmation page and its result in a dialog.
 import { reason, showFormError } from "./refusals.js";
 import { followTask } from "./tasks.js";
+import { consoleUrl } from "./urls.js";
 
 export function openDialogs(dialog) {
   let asked = 0;
@@ -61,7 +62,7 @@ export function openDialogs(dialog) {
     for (const button of form.querySelectorAll("button")) button.disabled = true;
     const body = fields(form);
     if (chosen) body.append(...chosen);
-    if (form.method === "post") show(form.action, { method: "POST", body }, form).catch(() => location.assign("/tasks")); // the task may have started, so do not retry
+    if (form.method === "post") show(form.action, { method: "POST", body }, form).catch(() => location.assign(consoleUrl("/tasks"))); // the task may have started, so do not retry
     else show(`${form.action}?${body}`);
   });
 }

@@ -1,5 +1,6 @@
 // Follows the console: each change comes as the page's new content. When the console is silent, the page says so and turns grey.
 import { morphChildren } from "./morph.js";
+import { consoleUrl, currentPath } from "./urls.js";
 
 const SILENT_MS = 8000; // the console sends a heartbeat every two seconds
 
@@ -31,7 +32,7 @@ export function follow(main, lost) {
     main.dispatchEvent(new CustomEvent("standfast:beat"));
   };
   const listen = () => {
-    source = new EventSource(`/live${location.pathname}${location.search}`);
+    source = new EventSource(consoleUrl(`/live${currentPath()}${location.search}`));
     source.addEventListener("page", showPage);
     source.addEventListener("beat", showBeat);
     source.addEventListener("gone", () => location.reload()); // the reloaded page shows the error

@@ -1,8 +1,10 @@
 // Appends a task's live output to the page and shows its result.
+import { consoleUrl } from "./urls.js";
+
 export function followTask(task) {
   const output = task.querySelector(".output");
   const looks = JSON.parse(task.dataset.looks);
-  const source = new EventSource(`/api/tasks/${task.dataset.task}/events?since=${task.dataset.since}`);
+  const source = new EventSource(consoleUrl(`/api/tasks/${task.dataset.task}/events?since=${task.dataset.since}`));
   source.addEventListener("printed", (event) => {
     if (!task.isConnected) return source.close(); // its dialog was closed
     const piece = JSON.parse(event.data);

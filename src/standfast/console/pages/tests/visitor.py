@@ -21,8 +21,8 @@ from standfast.console.console import Console
 from standfast.console.http_errors import NodeError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.nodes.connection import ClientIdentity
-from standfast.console.pages.routes import ENDPOINTS
 from standfast.console.permissions import EVERYTHING, Grants
+from standfast.console.serving import ROUTES
 from standfast.console.store.database import Database
 from standfast.console.web.request_context import get_cookie_name
 from standfast.console.web.server import build_application
@@ -112,12 +112,17 @@ class Visitor:
     """Signed in, with these rights."""
 
     def __init__(
-        self, folder: Path, clusters: tuple[ClusterPicture, ...], now_ms: int, grants: Grants = EVERYTHING
+        self,
+        folder: Path,
+        clusters: tuple[ClusterPicture, ...],
+        now_ms: int,
+        grants: Grants = EVERYTHING,
+        url: str = "",
     ) -> None:
         make_certificate(folder / "client.pem", "console")
         identity = ClientIdentity(folder / "client.pem", "console")
         database = Database(folder / "console.db")
-        self.console = Console(database, identity, lambda: now_ms)
+        self.console = Console(database, identity, lambda: now_ms, url)
         shown = ShownClusters(database, identity, self.console.changes, lambda: now_ms)
         shown.shown = clusters
         self.console.clusters = shown
@@ -129,7 +134,7 @@ class Visitor:
         self._cookie = f"{get_cookie_name(self.console)}={code}".encode()
         self._token = session.forgery_token
         self.came_from = ""  # the page on which the link or the form was
-        self._app = build_application(self.console, ENDPOINTS, Path(pages.__file__).parent)
+        self._app = build_application(self.console, ROUTES, Path(pages.__file__).parent)
 
     def get(self, path: str) -> tuple[int, str]:
         """Return status and text of a page."""
