@@ -41,14 +41,9 @@ def check_clone_resources(rm: Element) -> Iterator[Finding]:
 def _suggest_alternative(kind: str, values: Mapping[str, str]) -> str:
     """Return what to do instead of cloning a single-node resource, or "" if the resource can be cloned."""
     agent = kind.removeprefix(_OCF) if kind.startswith(_OCF) else ""
-    if kind in {"ip", "vm", "drbd", "iscsi-export"} or agent in {
-        "ipaddr",
-        "ipv6addr",
-        "virtualdomain",
-        "xen",
-    }:
+    if kind in {"ip", "vm", "drbd", "iscsi-export"} or agent in {"ipv6addr", "virtualdomain", "xen"}:
         return _MOVE
-    if agent == "ipaddr2" and values.get("nic") != "lo":
+    if agent in {"ipaddr", "ipaddr2"} and values.get("nic", "").partition(":")[0] != "lo":
         return _MOVE
     if kind == "fs" and values.get("fstype") != "tmpfs":
         return f"use <clusterfs> for a cluster file system, or {_MOVE}"

@@ -1,0 +1,114 @@
+"""What the import says about each construct, and the log that guarantees that none is left out."""
+
+from collections.abc import Callable, Iterable
+from enum import StrEnum
+from typing import TypeVar
+
+from msgspec import Struct
+
+from standfast.pacemaker.cib import Setting, Source
+
+Value = TypeVar("Value")
+
+
+class Verdict(StrEnum):
+    """How well a construct was translated, best first."""
+
+    EXACT = "exact"
+    DIFFERENT = "different"
+    UNSUPPORTED = "unsupported"
+
+    @property
+    def exit_status(self) -> int:
+        """0, 1 or 2."""
+        return list(Verdict).index(self)
+
+
+class Finding(Struct, frozen=True, kw_only=True):
+    """A statement about one construct. Its text never contains the value of an agent's parameter.
+
+    `resources` are the primitives that it concerns directly. With `affects_placement`, they and their followers and
+    dependents may run on other nodes, or in other roles, than under Pacemaker.
+    """
+
+    verdict: Verdict
+    source: Source
+    text: str
+    resources: tuple[str, ...] = ()
+    affects_placement: bool = False
+
+
+class FindingLog:
+    """Collects findings, and records which settings the translation has used."""
+
+    def __init__(self) -> None:
+        self._findings: dict[tuple[Source, Verdict, str, bool], dict[str, None]] = {}
+        self._used: set[tuple[Source, str]] = set()
+        self._reported: set[Source] = set()
+
+    def add_exact(self, source: Source, text: str, resources: Iterable[str] = ()) -> None:
+        """Record a construct that keeps its meaning, or that has no effect in Pacemaker either."""
+        self._add(source, Verdict.EXACT, text, resources, affects_placement=False)
+
+    def add_difference(self, source: Source, text: str, resources: Iterable[str] = ()) -> None:
+        """Record a difference that does not change where resources run."""
+        self._add(source, Verdict.DIFFERENT, text, resources, affects_placement=False)
+
+    def add_placement_difference(self, source: Source, text: str, resources: Iterable[str]) -> None:
+        """Record a difference that can change where resources run."""
+        self._add(source, Verdict.DIFFERENT, text, resources, affects_placement=True)
+
+    def add_unsupported(self, source: Source, text: str, resources: Iterable[str] = ()) -> None:
+        """Record a construct that cannot be translated."""
+        self._add(source, Verdict.UNSUPPORTED, text, resources, affects_placement=True)
+
+    def mark_used(self, settings: Iterable[Setting]) -> None:
+        """Record settings that are translated, or covered by another finding."""
+        self._used.update((one.source, one.name) for one in settings)
+
+    def is_used(self, setting: Setting) -> bool:
+        """Whether `mark_used` was called for a setting."""
+        return (setting.source, setting.name) in self._used
+
+    def is_reported(self, source: Source) -> bool:
+        """Whether a construct has a finding."""
+        return source in self._reported
+
+    def parse_value(
+        self, setting: Setting | None, parse: Callable[[str], Value | None], default: Value
+    ) -> Value:
+        """Return a setting's parsed value. Report an invalid one, and use `default` instead."""
+        if setting is None:
+            return default
+        value = parse(setting.value)
+        if value is None:
+            self.add_difference(
+                setting.source, f"{setting.name} has an invalid value, so the default is used"
+            )
+        return default if value is None else value
+
+    def list_findings(self) -> tuple[Finding, ...]:
+        """Return the findings in file order. A construct with a difference is not also listed as exact."""
+        inexact = {source for source, verdict, _, _ in self._findings if verdict is not Verdict.EXACT}
+        found = (
+            Finding(
+                verdict=verdict, source=source, text=text, resources=tuple(ids), affects_placement=affects
+            )
+            for (source, verdict, text, affects), ids in self._findings.items()
+            if verdict is not Verdict.EXACT or source not in inexact
+        )
+        return tuple(sorted(found, key=lambda one: (one.source.file, one.source.line)))
+
+    def _add(
+        self,
+        source: Source,
+        verdict: Verdict,
+        text: str,
+        resources: Iterable[str],
+        *,
+        affects_placement: bool,
+    ) -> None:
+        self._reported.add(source)
+        self._findings.setdefault((source, verdict, text, affects_placement), {}).update(
+            dict.fromkeys(resources)
+        )

@@ -1,0 +1,195 @@
+"""Translates a CIB and a corosync.conf into a cluster.conf, with a finding for every construct.
+
+docs/decisions/0059-pacemaker-import.md describes the design.
+"""
+
+from collections.abc import Iterator
+from math import gcd
+
+from msgspec import Struct
+
+from standfast.conf.document import Comment, Document, Element, walk
+from standfast.conf.findings import Level, strip_line_citations
+from standfast.conf.load import load
+from standfast.conf.semantic_checks import POLL_S_DEFAULT
+from standfast.conf.write import render_canonical_xml
+from standfast.pacemaker.cib import Cib, PacemakerInputError, Source
+from standfast.pacemaker.corosync import Section
+from standfast.pacemaker.draft import Draft, ServiceDraft, build_comment
+from standfast.pacemaker.fencing import translate_fencing
+from standfast.pacemaker.findings import Finding, FindingLog, Verdict
+from standfast.pacemaker.leftovers import report_leftovers
+from standfast.pacemaker.locations import translate_locations
+from standfast.pacemaker.membership import translate_membership
+from standfast.pacemaker.nodes import translate_nodes
+from standfast.pacemaker.properties import translate_alerts_and_tickets, translate_properties
+from standfast.pacemaker.recovery import translate_resources
+from standfast.pacemaker.relations import translate_relations
+from standfast.pacemaker.services import translate_services
+from standfast.pacemaker.settings import SettingResolver
+
+
+class Translation(Struct, frozen=True, kw_only=True):
+    """The result of an import. `text` contains the passwords of the CIB; the findings and notes do not."""
+
+    text: str
+    findings: tuple[Finding, ...]
+    notes: tuple[str, ...]  # about the input as a whole; they do not change the verdict
+    services: dict[
+        str, str
+    ]  # the service of each primitive, group and clone that has one, without "service:"
+    # State that cluster.conf cannot hold:
+    standby: tuple[str, ...]  # nodes
+    frozen: tuple[str, ...]  # services
+    unpromoted: tuple[str, ...]  # clones whose primary role is disabled
+    is_in_maintenance: bool
+    node_attributes: dict[str, dict[str, str]]  # permanent attributes that agents own, by node
+    cluster_attributes: dict[str, str]
+
+    @property
+    def verdict(self) -> Verdict:
+        """The worst verdict of all findings."""
+        return max(
+            (one.verdict for one in self.findings), key=lambda one: one.exit_status, default=Verdict.EXACT
+        )
+
+
+def translate(cib: Cib, corosync: Section | None = None) -> Translation:
+    """Translate a cluster. Unless a finding is unsupported, the text is a valid cluster.conf.
+
+    Raises PacemakerInputError if neither file names a node.
+    """
+    draft = _start_draft(cib)
+    translate_nodes(draft, corosync)
+    if not draft.nodes:
+        raise PacemakerInputError(
+            "the CIB names no cluster node; add the cluster's corosync.conf with --corosync FILE",
+            code="pacemaker-input",
+        )
+    translate_membership(draft, corosync)
+    translate_fencing(draft, translate_services(draft))
+    translate_relations(draft)
+    translate_locations(draft)
+    translate_resources(draft)
+    _report_placement_strategy(draft)
+    translate_alerts_and_tickets(draft)
+    translate_properties(draft)
+    report_leftovers(draft)
+    _report_invalid_elements(draft, _build_document(draft))
+    state = draft.state
+    return Translation(
+        text=render_canonical_xml(_build_document(draft)),
+        findings=draft.log.list_findings(),
+        notes=(*draft.notes, *_describe_status(cib)),
+        services={name: services[0].name for name, services in draft.services_by_id.items()},
+        standby=tuple(state.standby),
+        frozen=tuple(state.frozen),
+        unpromoted=tuple(dict.fromkeys(state.unpromoted)),
+        is_in_maintenance=state.is_in_maintenance,
+        node_attributes=state.node_attributes,
+        cluster_attributes=state.cluster_attributes,
+    )
+
+
+def _start_draft(cib: Cib) -> Draft:
+    log = FindingLog()
+    resolver = SettingResolver(log)
+    properties = resolver.view(cib.properties)
+    # These provide defaults, so they are translated even if no resource needs them.
+    for name in (
+        "stop-all-resources",
+        "is-managed-default",
+        "default-resource-stickiness",
+        "default-action-timeout",
+    ):
+        properties.take(name)
+    return Draft(
+        cib=cib,
+        log=log,
+        resolver=resolver,
+        properties=properties,
+        resources={one.id: one for one in cib.walk_resources()},
+        has_fencing=properties.is_true("fencing-enabled", "stonith-enabled", default=True),
+        has_capacity=properties.parse(str, "default", "placement-strategy") != "default",
+    )
+
+
+def _report_placement_strategy(draft: Draft) -> None:
+    ids = [
+        one
+        for service in draft.services
+        if any(rule.name == "demand" for rule in service.rules)
+        for one in service.ids
+    ]
+    if ids and (setting := draft.properties.take("placement-strategy")):
+        text = "capacity is respected, but a service goes to the node with the fewest services and is not repacked"
+        draft.log.add_placement_difference(setting.source, text, ids)
+
+
+def _describe_status(cib: Cib) -> Iterator[str]:
+    if offline := [node.name for node in cib.status if not node.is_online]:
+        yield f"Offline nodes: {', '.join(offline)}. A takeover needs all nodes."
+    if failed := [
+        f"{one.resource} {one.action} on {node.name}" for node in cib.status for one in node.failed
+    ]:
+        yield f"Failed actions: {', '.join(failed)}. Clean them up before a takeover."
+
+
+def _build_document(draft: Draft) -> Document:
+    build = draft.build_element
+    unsupported = [one for one in draft.log.list_findings() if one.verdict is Verdict.UNSUPPORTED]
+    blocked = {name for one in unsupported for name in one.resources}
+    poll_s = gcd(POLL_S_DEFAULT, *draft.check_intervals_s)  # so that every interval is kept
+    nodes = (build("clusternode", node.xml, node.children, node.source) for node in draft.nodes)
+    rm = (
+        *([build("failoverdomains", {}, draft.domains)] if draft.domains else ()),
+        *(part for service in draft.services for part in _build_service(draft, service, blocked)),
+    )
+    sections = (
+        *draft.sections,
+        build("clusternodes", {}, nodes),
+        *([build("fencedevices", {}, draft.fence_devices)] if draft.fence_devices else ()),
+        build("rm", {"status_poll_interval": poll_s if poll_s < POLL_S_DEFAULT else None}, rm),
+    )
+    header = ["Imported from Pacemaker."]
+    header += [
+        "INCOMPLETE: the import report lists unsupported constructs. Resolve them before you use this file."
+    ] * bool(unsupported)
+    root = build("cluster", {**draft.xml, "config_version": 1}, sections)
+    return Document(root=root, before=tuple(map(build_comment, header)))
+
+
+def _build_service(draft: Draft, service: ServiceDraft, blocked: set[str]) -> Iterator[Element | Comment]:
+    """Yield a service with its comments. It does not start if something that it needs is unsupported."""
+    values = {"name": service.name, "domain": None, **service.xml}
+    for one in service.top.walk():
+        if one.description and one.source.kind != "primitive":
+            yield build_comment(one.description)
+    if not blocked.isdisjoint(service.ids):
+        values["autostart"] = 0
+        yield build_comment("Disabled, because a part of its configuration is unsupported.")
+    element = draft.build_element("service", values, (*service.rules, *service.resources), service.top.source)
+    yield (
+        draft.build_element("clone", service.clone_xml, [element], service.top.source)
+        if service.is_clone
+        else element
+    )
+
+
+def _report_invalid_elements(draft: Draft, document: Document) -> None:
+    """Validate the result, and report each error for the construct that its element comes from."""
+    loaded = load("cluster.conf", render_canonical_xml(document).encode())
+    errors = [one for one in loaded.findings if one.level is not Level.WARNING]
+    origins: dict[int, Source] = {}  # by line
+    if errors and loaded.document:
+        inherited: dict[int, Source] = {}
+        for built, parsed in zip(walk(document.root), walk(loaded.document.root), strict=True):
+            own = draft.origins.get(id(built))
+            if source := own[1] if own else inherited.get(id(built)):
+                inherited |= dict.fromkeys(map(id, built.children), source)
+                origins[parsed.line] = source
+    for error in errors:
+        source = origins.get(error.spot.line, Source("configuration", "", 0))
+        ids = draft.list_primitive_ids(source.id) if source.id in draft.services_by_id else []
+        text = strip_line_citations(error.text).replace(" ()", "")
+        draft.log.add_unsupported(source, f"cluster.conf does not allow this: {text}", ids)

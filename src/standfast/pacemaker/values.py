@@ -1,0 +1,94 @@
+"""Parses Pacemaker's scores, booleans, durations, roles and patterns. Each function returns None for invalid text.
+
+Source: Pacemaker Explained, "Option Value Types".
+"""
+
+import re
+
+from standfast.pacemaker.cib import INFINITY, Role
+
+PATTERN_CHARS_MAX = 500
+_REPEATS_MAX = (
+    4  # unbounded repetitions in a pattern; the time to match grows with this power of a name's length
+)
+
+_BOOLEANS = {
+    **dict.fromkeys(("1", "true", "on", "yes", "y"), True),
+    **dict.fromkeys(("0", "false", "off", "no", "n"), False),
+}
+_ROLES = {**{role.lower(): role for role in Role}, "master": Role.PROMOTED, "slave": Role.UNPROMOTED}
+_UNITS_MS = {
+    **dict.fromkeys(("us", "usec"), 0.001),
+    **dict.fromkeys(("ms", "msec"), 1),
+    **dict.fromkeys(("", "s", "sec"), 1000),
+    **dict.fromkeys(("m", "min"), 60_000),
+    **dict.fromkeys(("h", "hr"), 3_600_000),
+}
+_DURATION = re.compile(r"([0-9]{1,12})(?:\.[0-9]*)?\s*([a-z]*)")
+_ISO_DURATION = re.compile(
+    r"p(?:N{0}w)?(?:N{0}d)?(?:t(?:N{0}h)?(?:N{0}m)?(?:N{0}s)?)?".replace("N{0}", "([0-9]{1,9})")
+)
+_ISO_UNITS_S = (604_800, 86_400, 3600, 60, 1)
+_POSIX_CLASSES = {
+    "[:alnum:]": "A-Za-z0-9",
+    "[:alpha:]": "A-Za-z",
+    "[:digit:]": "0-9",
+    "[:lower:]": "a-z",
+    "[:upper:]": "A-Z",
+    "[:xdigit:]": "0-9A-Fa-f",
+}
+_UNSAFE_PATTERN = re.compile(r"\)[*+{]|\(\?|\[\[|\[:|--|&&|~~|\|\|")
+
+
+def parse_score(text: str) -> int | None:
+    """Parse an integer or INFINITY, limited to Pacemaker's range."""
+    match = re.fullmatch(r"([+-]?)(?:([0-9]{1,30})|inf(?:inity)?)", text.strip().lower())
+    if match is None:
+        return None
+    size = min(int(match[2] or INFINITY), INFINITY)
+    return -size if match[1] == "-" else size
+
+
+def add_scores(one: int, other: int) -> int:
+    """Add two scores. -INFINITY outweighs INFINITY, which outweighs any finite score."""
+    if -INFINITY in (one, other):
+        return -INFINITY
+    return INFINITY if INFINITY in (one, other) else max(-INFINITY, min(INFINITY, one + other))
+
+
+def parse_boolean(text: str) -> bool | None:
+    """Parse true, on, yes, y, 1 and their opposites."""
+    return _BOOLEANS.get(text.strip().lower())
+
+
+def parse_role(text: str) -> Role | None:
+    """Parse a role in its current or its old spelling."""
+    return _ROLES.get(text.strip().lower())
+
+
+def parse_duration_ms(text: str) -> int | None:
+    """Parse a number with an optional unit, by default seconds, or an ISO 8601 duration such as PT5M."""
+    word = text.strip().lower()
+    if match := _DURATION.fullmatch(word):
+        return int(int(match[1]) * _UNITS_MS[match[2]]) if match[2] in _UNITS_MS else None
+    if (match := _ISO_DURATION.fullmatch(word)) and any(match.groups()):
+        return 1000 * sum(int(n or 0) * unit for n, unit in zip(match.groups(), _ISO_UNITS_S, strict=True))
+    return None
+
+
+def round_up_to_seconds(duration_ms: int) -> int:
+    """Return whole seconds, the resolution of cluster.conf."""
+    return -(-duration_ms // 1000)
+
+
+def compile_pattern(text: str) -> re.Pattern[str] | None:
+    """Compile a POSIX extended regular expression, unless matching it could take very long."""
+    for name, members in _POSIX_CLASSES.items():
+        text = text.replace(name, members)
+    repeats = sum(map(text.count, "*+{")) + (text.count("?") + text.count("|")) // 6
+    if len(text) > PATTERN_CHARS_MAX or repeats > _REPEATS_MAX or _UNSAFE_PATTERN.search(text):
+        return None
+    try:
+        return re.compile(text)
+    except (re.error, OverflowError):
+        return None
