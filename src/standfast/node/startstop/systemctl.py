@@ -34,6 +34,15 @@ class Systemd:
         """Whether the unit starts at boot."""
         return self._run("is-enabled", unit).returncode == 0
 
+    def read_property(self, unit: str, name: str) -> str:
+        """Return a property of a unit, such as MainPID."""
+        return self._run("show", "--value", f"--property={name}", unit).stdout.strip()
+
+    def list_loaded_units(self, *patterns: str) -> list[str]:
+        """Return the matching units that are active, enabled, or referenced by another unit."""
+        listing = self._run("list-units", "--all", "--plain", "--no-legend", "--full", *patterns).stdout
+        return [words[0] for words in map(str.split, listing.splitlines()) if words]
+
     def is_shutting_down(self) -> bool:
         """Whether the machine is shutting down."""
         return self._run("is-system-running").stdout.strip() == "stopping"
