@@ -73,6 +73,18 @@ class Systemd:
         """Disable the unit at boot. Raises EngineError."""
         self._run_checked("disable", unit)
 
+    def is_masked(self, unit: str) -> bool:
+        """Whether the unit is permanently masked."""
+        return self._run("is-enabled", unit).stdout.strip() == "masked"
+
+    def mask(self, unit: str) -> None:
+        """Prevent any start of the unit. A running unit loses its settings, such as KillMode. Raises EngineError."""
+        self._run_checked("mask", unit)
+
+    def unmask(self, unit: str) -> None:
+        """Allow the unit to start again. Raises EngineError."""
+        self._run_checked("unmask", unit)
+
     def reload_units(self) -> None:
         """Run `systemctl daemon-reload`. Raises OSError, SubprocessError."""
         self._run("daemon-reload").check_returncode()
