@@ -1,0 +1,143 @@
+"""Prepares a CIB for crm_simulate: the state to start from, and constraints that settle a tie."""
+
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping
+
+from msgspec.structs import replace
+
+from standfast.conf.document import Element
+from standfast.conf.parse import parse
+from standfast.conf.write import render_xml_node
+from standfast.pacemaker.cib import Cib, Resource, flatten_settings
+from standfast.pacemaker.places import NodeAttributes, Places
+from standfast.pacemaker.values import parse_boolean, parse_score
+
+ASSUMED_SCORE = 1000  # a typical promotion score
+_PREFIX = "standfast-compare"  # of the ids that are added
+_OLD_PROPERTY_NAMES = {
+    "fencing-enabled": "stonith-enabled",
+    "fencing-watchdog-timeout": "stonith-watchdog-timeout",
+}
+_ONLINE = {"in_ccm": "true", "crmd": "online", "join": "member", "expected": "member"}
+
+
+def assume_attributes(cib: Cib) -> dict[str, str]:
+    """Return the node attributes that agents would set on a healthy node, for those agents that do not run yet."""
+    active = {one.resource for node in cib.status for one in node.active}
+    known = {name for node in cib.status if node.is_online for name in node.attributes}
+    known |= {name for node in cib.nodes for name in flatten_settings(node.attributes)}
+    return {
+        name: str(value)
+        for top in cib.resources
+        for one in top.list_primitives()
+        for name, value in _list_agent_attributes(top, one)
+        if one.id not in active and name not in known
+    }
+
+
+def build_start(cib_xml: bytes, cold_nodes: Collection[str], assumed: NodeAttributes) -> bytes:
+    """Return the CIB without maintenance mode, and with the assumed attributes.
+
+    `cold_nodes`, if any, replace the status: they are online and run nothing.
+    """
+    root = parse("cib", cib_xml).root
+    if root.name == "configuration":
+        root = _build(
+            "cib", {"validate-with": "none", "admin_epoch": "0", "epoch": "1", "num_updates": "0"}, root
+        )
+    root = _edit(root, ("configuration", "crm_config"), _adapt_properties)
+    states = root.find_all("status", "node_state")
+    if cold_nodes:
+        ids = {
+            one.get("uname"): one.get("id") or "" for one in root.find_all("configuration", "nodes", "node")
+        }
+        missing = [_build("node", {"id": name, "uname": name}) for name in cold_nodes if name not in ids]
+        root = _edit(root, ("configuration", "nodes"), lambda nodes: _append(nodes, *missing))
+        states = tuple(
+            _build("node_state", {"id": ids.get(name, name), "uname": name, **_ONLINE}) for name in cold_nodes
+        )
+    states = tuple(
+        _add_attributes(state, f"{_PREFIX}-{number}", assumed.get(state.get("uname") or "", {}))
+        for number, state in enumerate(states)
+    )
+    return _render(_edit(root, ("status",), lambda status: replace(status, children=states)))
+
+
+def confine_resources(cib_xml: bytes, cib: Cib, places: Places) -> bytes:
+    """Return the CIB with constraints that ban these subjects from all other nodes."""
+    root = parse("cib", cib_xml).root
+    version = tuple(map(int, re.findall(r"[0-9]{1,9}", root.get("validate-with") or "")))
+    promoted = "Master" if version and version < (3, 7) else "Promoted"
+    clones = {one.id: top.id for top in cib.resources if top.source.kind == "clone" for one in top.walk()}
+    bans = []
+    for number, (subject, nodes) in enumerate(places.items()):
+        name = f"{_PREFIX}-ban-{number}"
+        tests = (
+            _build(
+                "expression", {"id": f"{name}-{n}", "attribute": "#uname", "operation": "ne", "value": node}
+            )
+            for n, node in enumerate(sorted(nodes))
+        )
+        role = {"role": promoted} if subject.is_primary else {}
+        rule = _build("rule", {"id": f"{name}-rule", "score": "-INFINITY", **role}, *tests)
+        bans.append(
+            _build("rsc_location", {"id": name, "rsc": clones.get(subject.resource, subject.resource)}, rule)
+        )
+    return _render(_edit(root, ("configuration", "constraints"), lambda section: _append(section, *bans)))
+
+
+def _list_agent_attributes(top: Resource, primitive: Resource) -> Iterator[tuple[str, int]]:
+    meta, parameters = flatten_settings(top.meta), flatten_settings((*primitive.parameters, *top.parameters))
+    if parse_boolean(meta.get("promotable") or meta.get("master") or ""):
+        yield f"master-{primitive.id}", ASSUMED_SCORE
+    if primitive.agent in {"ping", "pingd"}:
+        hosts = len(parameters.get("host_list", "").split()) or 1
+        yield parameters.get("name") or "pingd", hosts * (parse_score(parameters.get("multiplier", "")) or 1)
+    elif primitive.agent == "ethmonitor":
+        name = parameters.get("name") or f"ethmonitor-{parameters.get('interface', '')}"
+        yield name, parse_score(parameters.get("multiplier", "")) or 1
+
+
+def _adapt_properties(element: Element) -> Element:
+    """Remove maintenance-mode, and use the property names that every version of crm_simulate knows."""
+    if element.name == "nvpair" and (name := _OLD_PROPERTY_NAMES.get(element.get("name") or "")):
+        return _build("nvpair", dict(element.attributes) | {"name": name})
+    kept = (
+        one for one in element.elements() if (one.name, one.get("name")) != ("nvpair", "maintenance-mode")
+    )
+    return replace(element, children=tuple(map(_adapt_properties, kept)))
+
+
+def _add_attributes(state: Element, prefix: str, values: Mapping[str, str]) -> Element:
+    pairs = (
+        _build("nvpair", {"id": f"{prefix}-{number}", "name": name, "value": value})
+        for number, (name, value) in enumerate(values.items())
+    )
+    section = state.find_child("transient_attributes") or _build(
+        "transient_attributes", {"id": state.get("id") or ""}
+    )
+    section = _append(section, _build("instance_attributes", {"id": prefix}, *pairs))
+    return _edit(state, ("transient_attributes",), lambda _old: section)
+
+
+def _edit(element: Element, path: tuple[str, ...], change: Callable[[Element], Element]) -> Element:
+    """Return the element with the descendant at `path` changed. A missing one is created."""
+    if not path:
+        return change(element)
+    old = element.find_child(path[0])
+    new = _edit(old or Element(name=path[0]), path[1:], change)
+    if old is None:
+        return _append(element, new)
+    return replace(element, children=tuple(new if one is old else one for one in element.children))
+
+
+def _append(element: Element, *children: Element) -> Element:
+    return replace(element, children=(*element.children, *children))
+
+
+def _build(name: str, attributes: Mapping[str, str], *children: Element) -> Element:
+    return Element(name=name, attributes=tuple(attributes.items()), children=children)
+
+
+def _render(root: Element) -> bytes:
+    return render_xml_node(root).encode()

@@ -1,0 +1,79 @@
+"""Reads the XML output of `crm_simulate --simulate --show-scores`, as Pacemaker 2.1 and later print it."""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from standfast.conf.document import Element, walk
+from standfast.conf.findings import Finding
+from standfast.conf.parse import parse_or_report
+from standfast.pacemaker.cib import INFINITY, PacemakerInputError, Role
+from standfast.pacemaker.places import Places, Subject
+from standfast.pacemaker.values import parse_role, parse_score
+
+_FINAL_SCORES = ("pcmk__primitive_assign", "pcmk__native_allocate")  # the second name is used up to 2.1.4
+
+
+class Transition(Struct, frozen=True, kw_only=True):
+    """One decision of Pacemaker's scheduler.
+
+    `scores` lists the subjects in the order in which they were placed. Each has the final node scores of every
+    instance, or the promotion scores of a primary.
+    """
+
+    before: Places
+    after: Places
+    scores: Mapping[Subject, Mapping[str, Mapping[str, int]]]
+
+    def is_tie(self, subject: Subject, chosen: str, other: str) -> bool:
+        """Return True if the subject had the same score on the `other` node as on the `chosen` one."""
+        return any(
+            chosen in scores
+            and scores[chosen] == scores.get(other)
+            and (subject.is_primary or scores[chosen] == max(scores.values()) >= 0)
+            for scores in self.scores.get(subject, {}).values()
+        )
+
+
+def parse_transition(output: bytes) -> Transition:
+    """Parse the output. Raises PacemakerInputError if it has another format."""
+    document = parse_or_report(output)
+    if isinstance(document, Finding) or document.root.find_child("revised_cluster_status") is None:
+        raise PacemakerInputError(
+            "cannot read the output of crm_simulate; compare on a machine with Pacemaker 2.1 or later",
+            code="pacemaker-compare",
+        )
+    root = document.root
+    scores: dict[Subject, dict[str, dict[str, int]]] = {}
+    for one in root.get_section("allocations").elements("node_weight", "promotion_score"):
+        instance, node, is_primary = one.get("id") or "", one.get("node"), one.name == "promotion_score"
+        if node and (is_primary or one.get("function") in _FINAL_SCORES):
+            tables = scores.setdefault(Subject(_strip_number(instance), is_primary), {})
+            score = parse_score(one.get("score") or "")
+            tables.setdefault("" if is_primary else instance, {})[node] = (
+                -INFINITY if score is None else score
+            )
+    return Transition(
+        before=_read_places(root.get_section("cluster_status")),
+        after=_read_places(root.get_section("revised_cluster_status")),
+        scores=scores,
+    )
+
+
+def _read_places(status: Element) -> Places:
+    online = {one.get("name") for one in status.find_all("nodes", "node") if one.get("online") == "true"}
+    places: dict[Subject, frozenset[str]] = {}
+    for resource in walk(status.get_section("resources")):
+        nodes = {name for one in resource.elements("node") if (name := one.get("name")) and name in online}
+        if resource.name == "resource" and nodes:
+            name = _strip_number(resource.get("id") or "")
+            for subject in {
+                Subject(name),
+                Subject(name, parse_role(resource.get("role") or "") is Role.PROMOTED),
+            }:
+                places[subject] = places.get(subject, frozenset()) | nodes
+    return places
+
+
+def _strip_number(instance: str) -> str:
+    return instance.partition(":")[0]
