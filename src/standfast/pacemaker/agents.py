@@ -67,6 +67,24 @@ def explain_unsupported_agent(member: Member) -> str:
     return ""
 
 
+def accept_parameter(
+    draft: Draft, setting: Setting, reserved: tuple[str, ...], ids: Iterable[str] = ()
+) -> bool:
+    """Return whether an agent's parameter can become an XML attribute, and report it if not."""
+    if setting.value == "lrm://":
+        text = "the value is stored outside the CIB; read it with cibsecret, and add it to cluster.conf"
+        draft.log.add_unsupported(setting.source, text, ids)
+    elif setting.name in reserved:
+        draft.log.add_unsupported(setting.source, "cluster.conf uses this parameter name itself", ids)
+    elif not ATTRIBUTE_NAME.fullmatch(setting.name):
+        draft.log.add_difference(
+            setting.source, "the parameter is left out: its name is not a valid one", ids
+        )
+    else:
+        return True
+    return False
+
+
 def build_resource(
     draft: Draft,
     service: ServiceDraft,
@@ -76,18 +94,15 @@ def build_resource(
 ) -> Element:
     """Return the element of a primitive. `special` are attributes for Standfast, not for the agent."""
     resource, log = member.resource, draft.log
-    parents = [one for one in service.top.walk() if one.source.kind != "primitive"]
+    parents = [one for one in (service.top, *service.top.children[:1]) if one.children]
     blocks = (block for one in (resource, *reversed(parents)) for block in one.parameters)
     parameters = draft.resolver.view(blocks, resource).take_all()
     values: dict[str, str | int | None]
     if resource.standard == "ocf":
         name, values = f"ocf.{resource.provider}.{resource.agent}", {ID_ATTRIBUTE: resource.id}
         for setting in parameters:
-            if ATTRIBUTE_NAME.fullmatch(setting.name) and setting.name != "ref" and setting.value != "lrm://":
+            if accept_parameter(draft, setting, ("ref",), [resource.id]):
                 values[setting.name] = setting.value
-            else:
-                text = "cluster.conf cannot hold a parameter of this name, or a value that is stored with cibsecret"
-                log.add_unsupported(setting.source, text, [resource.id])
     else:
         name, values = _translate_system_service(draft, resource)
         for setting in parameters:
@@ -140,6 +155,10 @@ def translate_operations(draft: Draft, service: ServiceDraft, member: Member) ->
         else:
             timeouts.setdefault(operation.name, timeout_s)
     probe_s = timeouts.pop("monitor", 0)
+    if probe_s and any(timeout_s != probe_s for _, timeout_s in monitors.values()):
+        draft.log.add_difference(
+            resource.source, "probes and checks share the longer of their timeouts", [resource.id]
+        )
     actions.elements = [
         draft.build_element("action", {"name": n, "timeout": f"{s}s"}) for n, s in timeouts.items()
     ]

@@ -97,7 +97,9 @@ class Draft(Struct, kw_only=True):
     services_by_id: dict[
         str, list[ServiceDraft]
     ] = {}  # in start order; several only for a group that was split
-    replaced: set[str] = set()  # ids of the resources whose job Standfast does itself, such as fence devices
+    replaced: dict[
+        str, bool
+    ] = {}  # by id: True for fence devices, False for daemons that Standfast runs itself
     check_intervals_s: set[int] = set()
     state: ClusterState = field(default_factory=ClusterState)
     notes: list[str] = []

@@ -10,6 +10,7 @@ from msgspec import Struct
 from standfast.conf.document import Element
 from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, CUT_ACCESS, WATCHDOG, is_fence_agent
 from standfast.conf.fencing.fence_option_names import PLUG_KEYS
+from standfast.pacemaker.agents import accept_parameter
 from standfast.pacemaker.cib import INFINITY, FencingLevel, Role, Rule, Setting, Source
 from standfast.pacemaker.draft import ATTRIBUTE_NAME, Draft, Member, NodeDraft
 from standfast.pacemaker.node_rules import reduce_rule
@@ -26,6 +27,13 @@ GET_FENCING = (
     "fence_watchdog with three nodes"
 )
 _WITHOUT_PLUG = BMC_AGENTS | {"fence_kdump", "fence_scsi", "fence_heuristics_ping", WATCHDOG}
+_RESOURCE_OPTIONS = (
+    "resource-stickiness",
+    "migration-threshold",
+    "failure-timeout",
+    "is-managed",
+    "requires",
+)
 _HOST_KEYS = ("hostname", "hostlist", "instance_name")  # how plugins name the nodes that they fence
 _PLUGINS: dict[str, tuple[str, dict[str, str]]] = {
     "external/ipmi": (
@@ -103,7 +111,8 @@ def _translate_device(draft: Draft, member: Member, *, is_off: bool) -> _Device 
     provides = member.meta.take("provides") or settings.pop("provides", None)
     priority = member.meta.score("priority")
     # Every node checks every device, so a device has no monitor, placement or recovery of its own.
-    member.meta.take_all()
+    member.meta.take(*_RESOURCE_OPTIONS)
+    log.mark_used(one for block in resource.meta for one in block.settings)
     for operation in resource.operations:
         log.mark_used(one for block in (*operation.meta, *operation.parameters) for one in block.settings)
     if is_stopped:
@@ -135,8 +144,9 @@ def _translate_device(draft: Draft, member: Member, *, is_off: bool) -> _Device 
             argument.value
         )
         device.plug_option = argument.value if is_usable else ""
-    elif agent not in _WITHOUT_PLUG and PLUG_KEYS.isdisjoint(device.options):
-        device.plug_option = "port"
+    elif PLUG_KEYS.isdisjoint(device.options):
+        is_mapped = any(plugs != [name] for name, plugs in device.plugs.items())
+        device.plug_option = "port" if is_mapped or agent not in _WITHOUT_PLUG else ""
     if agent == "fence_sbd":
         missing = "" if "devices" in device.options else "set devices to SBD_DEVICE of sbd's settings, and "
         log.add_difference(device.source, f"{missing}keep the sbd daemon running with SBD_PACEMAKER=no")
@@ -224,9 +234,7 @@ def _translate_option(draft: Draft, device: _Device, setting: Setting) -> None:
             setting.source,
             f"{name} is left out: Standfast uses off, status and on, with the agent's own timeouts, and retries",
         )
-    elif name in {"name", "agent"} or not ATTRIBUTE_NAME.fullmatch(name):
-        log.add_unsupported(setting.source, "cluster.conf cannot hold a fence option of this name")
-    else:
+    elif accept_parameter(draft, setting, ("name", "agent")):
         device.options[name] = setting.value
 
 

@@ -18,7 +18,10 @@ def report_leftovers(draft: Draft) -> None:
     """Add the remaining findings. Call it last."""
     log, cib = draft.log, draft.cib
     for source in cib.unread:
-        log.add_unsupported(source, "the import does not know this, and leaves it out")
+        if source.name == "description":
+            log.add_exact(source, "has no effect, and is not copied")
+        else:
+            log.add_unsupported(source, "the import does not know this, and leaves it out")
     for source in cib.expanded:
         log.add_exact(source, "applied wherever it is used")
     for source in cib.constraints:

@@ -51,10 +51,11 @@ def translate_locations(draft: Draft) -> None:
         for name, rules in _list_targets(draft, location):
             for service in draft.services_by_id.get(name, ()):
                 _read_location(draft, location, rules, service, wishes[service])
-            if name in draft.replaced:
-                draft.log.add_exact(
-                    location.source, "is not needed: every node can fence and runs the lock manager"
-                )
+            if draft.replaced.get(name):
+                draft.log.add_exact(location.source, "is not needed: a fence device does not run on a node")
+            elif name in draft.replaced:
+                text = "the lock manager runs on every node, so this no longer confines what depends on it"
+                draft.log.add_placement_difference(location.source, text, draft.list_primitive_ids())
             elif name not in draft.services_by_id:
                 draft.log.add_unsupported(location.source, "concerns a resource that is left out")
     allowed = {service: _restrict(draft, service, wishes[service]) for service in draft.services}

@@ -12,7 +12,7 @@ from standfast.pacemaker.nodes import list_link_numbers
 from standfast.pacemaker.settings import SettingView
 from standfast.pacemaker.values import parse_boolean
 
-_PORT = 5405
+_PORT, _TOKEN_MS = 5405, 3000  # the defaults of corosync 3
 _TOTEM = ("token", "token_coefficient", "join", "fail_recv_const", *TOTEM_SETTINGS)
 _LINK = tuple(name for name in SHAPES["totem/interface"].attributes if name.startswith("knet_"))
 _NO_EFFECT = re.compile(
@@ -89,6 +89,8 @@ def _translate_name(draft: Draft, *settings: Setting | None) -> None:
 
 def _translate_totem(draft: Draft, corosync: Section, view: SettingView, cman: _Xml) -> None:
     log, totem = draft.log, _copy(view, *_TOTEM)
+    if totem:  # with any other timer, cluster.conf would default to the token timeout of RHCS
+        totem = {"token": _TOKEN_MS, **totem}
     if (mode := view.take("link_mode", "rrp_mode")) and mode.value == "active":
         totem["rrp_mode"] = "active"
     elif mode and mode.value not in {"passive", "none"}:

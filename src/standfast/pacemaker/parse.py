@@ -22,6 +22,7 @@ from standfast.pacemaker.cib import (
     SettingSet,
     Source,
 )
+from standfast.pacemaker.old_spellings import apply_old_spellings
 from standfast.pacemaker.parse_constraints import ConstraintReader
 from standfast.pacemaker.parse_status import parse_status
 from standfast.pacemaker.values import parse_boolean, parse_duration_ms, parse_role, parse_score
@@ -55,7 +56,7 @@ def parse_cib(name: str, data: bytes) -> Cib:
     )
     constraints = ConstraintReader(reader, configuration, resources, groups)
     devices = {one.id for top in resources for one in top.list_primitives() if one.standard == "stonith"}
-    return Cib(
+    cib = Cib(
         schema=root.get("validate-with") or "",
         has_quorum=parse_boolean(root.get("have-quorum") or "") or False,
         properties=_read_properties(reader, configuration),
@@ -81,6 +82,17 @@ def parse_cib(name: str, data: bytes) -> Cib:
         status=parse_status(root),
         unread=(*reader.list_unread(configuration), *_list_unknown_sections(root)),
     )
+    reader.count_records(configuration, _estimate_translation_work(cib))
+    return apply_old_spellings(cib)
+
+
+def _estimate_translation_work(cib: Cib) -> int:
+    """Return a measure of the combinations that the translation must try, so that extreme files are refused."""
+    resources = list(cib.walk_resources())
+    patterns = sum(bool(one.pattern) for one in cib.locations)
+    targets = sum(len(one.resources) * len(one.rules) for one in cib.locations) + patterns * len(resources)
+    defaults = (len(cib.resource_defaults) + len(cib.operation_defaults)) * len(resources)
+    return defaults + len(cib.nodes) * (len(resources) + targets + len(cib.fencing_levels)) // 4
 
 
 def _parse_root(name: str, data: bytes) -> Element:
@@ -132,7 +144,7 @@ def _refuse(where: str, problem: str) -> NoReturn:
 def _list_unknown_sections(root: Element) -> list[Source]:
     others = root.elements() if root.name == "cib" else ()
     return [
-        Source(f"element <{one.name}>", one.get("id") or "", one.line)
+        Source(one.name, one.get("id") or "", one.line)
         for one in others
         if one.name not in {"configuration", "status"}
     ]
@@ -167,7 +179,6 @@ def _read_nodes(reader: XmlReader, configuration: Element) -> tuple[Node, ...]:
         name = reader.require(element, "uname")
         if name.lower() in nodes:
             reader.refuse(element, f'repeats the node name "{name}"')
-        reader.get(element, "description")
         nodes[name.lower()] = Node(
             source=Source("node", name, element.line),
             name=name,
@@ -267,7 +278,6 @@ class _ResourceReader:
 
     def _read_operation(self, element: Element) -> Operation:
         reader = self._reader
-        reader.get(element, "description")
         role = parse_role(reader.get(element, "role"))
         # Pacemaker accepts a CIB with an unknown role here. As a setting, it is reported as left out.
         fields = _OPERATION_FIELDS if role else (*_OPERATION_FIELDS, "role")

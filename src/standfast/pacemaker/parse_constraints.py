@@ -57,13 +57,10 @@ class ConstraintReader:
         self.sources: list[Source] = []
         self.tags: list[Source] = []
         for tag in reader.find_all(configuration, "tags", "tag"):
-            tagged = (
-                self._members.get(reader.require(one, "id"), ()) for one in reader.children(tag, "obj_ref")
-            )
             members: dict[str, None] = {}
-            for names in tagged:  # other objects than resources can be tagged too
-                reader.count_records(tag, len(names))
-                members |= dict.fromkeys(names)
+            for name in (reader.require(one, "id") for one in reader.children(tag, "obj_ref")):
+                if name in self._members or not reader.has_id(name):  # other objects can be tagged too
+                    members |= dict.fromkeys(self._resolve(tag, name))
             self._members[reader.require(tag, "id")] = list(members)
             self.tags.append(reader.locate(tag))
         methods = {

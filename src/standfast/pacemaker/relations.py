@@ -53,7 +53,7 @@ def translate_relations(draft: Draft) -> None:
     starts = {
         (one.first, one.first_action, one.then, one.then_action)
         for one in draft.cib.orders
-        if one.kind == "Mandatory"
+        if one.kind == "Mandatory" and not one.is_symmetrical
     }
     stops = {(one.first, one.first_action, one.then, one.then_action) for one in draft.cib.orders}
     links += [link for one in draft.cib.orders for link in _translate_order(draft, one, starts, stops)]
@@ -101,7 +101,7 @@ def _find_services(
     missing = {follower, leader} - draft.services_by_id.keys()
     if not missing:
         return draft.services_by_id[follower][0], draft.services_by_id[leader][-1]
-    if missing <= draft.replaced:
+    if missing <= draft.replaced.keys():
         draft.log.add_exact(
             source, "is not needed: every node can fence, and starts the lock manager before any service"
         )
@@ -158,7 +158,7 @@ def _translate_colocation(draft: Draft, colocation: Colocation) -> list[_Link]:
 
 
 def _translate_order(draft: Draft, order: Order, starts: set[_Pair], stops: set[_Pair]) -> list[_Link]:
-    """Translate one pair. `starts` are all mandatory pairs of actions, and `stops` all pairs."""
+    """Translate one pair. `starts` are the mandatory pairs that are not symmetrical, and `stops` all pairs."""
     log, source = draft.log, order.source
     is_stopping = order.first_action in _OPPOSITES
     if is_stopping != (order.then_action in _OPPOSITES):
@@ -196,14 +196,16 @@ def _translate_order(draft: Draft, order: Order, starts: set[_Pair], stops: set[
         is_local=is_cloned_pair and service.is_interleaved,
         awaits_all_copies=other.is_clone and first_action == "start" and order.requires_all_copies,
     )
-    if is_stopping and not order.is_symmetrical:
-        if (first, first_action, then, then_action) in starts or (
-            (then, then_action, first, first_action) in starts
-            and order.first_action == "demote"
-            and order.then_action == "stop"
-        ):
-            log.add_exact(source, "is part of the matching start order", link.ids)
-            return []
+    is_demoted_first = (order.first_action, order.then_action) == ("demote", "stop") and (
+        (then, then_action, first, first_action) in starts
+    )
+    if (
+        is_stopping
+        and not order.is_symmetrical
+        and (is_demoted_first or (first, first_action, then, then_action) in starts)
+    ):
+        log.add_exact(source, "is part of the matching start order", link.ids)
+        return []
     if order.kind == "Serialize":
         log.add_difference(
             source, "the services start in this order and stop in reverse, instead of in any order", link.ids

@@ -27,7 +27,7 @@ def translate_services(draft: Draft) -> list[Member]:
             resource = member.resource
             if resource.standard == "stonith":
                 devices.append(member)
-                draft.replaced.add(resource.id)
+                draft.replaced[resource.id] = True
             elif storage := STORAGE_SECTIONS.get(AGENT_NAME.format(resource)):
                 sections.update(storage)
                 _replace_storage_daemon(draft, member, storage[-1])
@@ -58,7 +58,7 @@ def _discard(draft: Draft, member: Member) -> None:
 
 def _replace_storage_daemon(draft: Draft, member: Member, section: str) -> None:
     _discard(draft, member)
-    draft.replaced.add(member.resource.id)
+    draft.replaced[member.resource.id] = False
     draft.log.add_difference(
         member.resource.source,
         f'<{section} enabled="1"/> replaces this resource: Standfast runs the daemon on every node, with default options',
@@ -68,12 +68,13 @@ def _replace_storage_daemon(draft: Draft, member: Member, section: str) -> None:
 def _add_services(draft: Draft, top: Resource, members: list[Member]) -> None:
     containers = [one for one in top.walk() if one.source.kind != "primitive"]
     if not members:
-        is_replaced = draft.replaced.issuperset(draft.list_primitive_ids(top.id))
+        kinds = {draft.replaced.get(one) for one in draft.list_primitive_ids(top.id)}
+        is_replaced = None not in kinds
         for one in containers:
             draft.log.mark_used(
                 s for block in (*one.meta, *one.parameters, *one.utilization) for s in block.settings
             )
-            draft.replaced |= {one.id} if is_replaced else set()
+            draft.replaced |= {one.id: all(kinds)} if is_replaced else {}
             report = draft.log.add_exact if is_replaced else draft.log.add_unsupported
             report(
                 one.source, "needs no service" if is_replaced else "contains only resources that are left out"

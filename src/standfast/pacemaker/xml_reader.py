@@ -42,6 +42,9 @@ class XmlReader:
         self._read: dict[int, set[str]] = {}  # the attributes read, by the identity of their element
         self._skipped: set[int] = set()
         self._records = 0
+        self._ids = {
+            one.get("id") for one in walk(configuration) if one.name not in {"obj_ref", "resource_ref"}
+        }
         self._definitions = {(one.name, one.get("id")): one for one in reversed(walk(configuration))}
 
     def refuse(self, element: Element, problem: str) -> NoReturn:
@@ -101,6 +104,10 @@ class XmlReader:
         """Return the children with these names of a section below `element`."""
         return [one for parent in self.children(element, section) for one in self.children(parent, *names)]
 
+    def has_id(self, name: str) -> bool:
+        """Whether any element of the configuration has this id."""
+        return name in self._ids
+
     def skip(self, element: Element) -> None:
         """Mark an element and its content as read. The caller reports it as a whole."""
         self._skipped.add(id(element))
@@ -146,15 +153,15 @@ class XmlReader:
         """Yield the attributes, text and outermost elements at or below `element` that nobody has read."""
         if id(element) in self._skipped:
             return
-        read, label = self._read.get(id(element)), element.get("id") or ""
+        read = self._read.get(id(element))
         if read is None:
-            yield Source(f"element <{element.name}>", label, element.line)
+            yield self.locate(element)
             return
         for name, _ in element.attributes:
             if name not in read:
-                yield Source(f"attribute {name} of {element.name}", label, element.line)
+                yield self.locate(element, name)
         if any(isinstance(child, Text) for child in element.children):
-            yield Source(f"text in {element.name}", label, element.line)
+            yield self.locate(element, "text")
         for child in element.elements():
             yield from self.list_unread(child)
 

@@ -71,7 +71,7 @@ def import_pacemaker(args: Invocation) -> int:
 
 
 def build_json_report(imported: Imported) -> dict[str, object]:
-    """Return the fields of the JSON output. Passwords are masked."""
+    """Return the fields of the JSON output."""
     translation = imported.translation
     rows = [
         FindingJsonRow(
@@ -92,7 +92,6 @@ def build_json_report(imported: Imported) -> dict[str, object]:
         "findings": rows,
         "notes": translation.notes,
         "services": translation.services,
-        "cluster_conf": _mask_passwords(translation.text),
     }
 
 
