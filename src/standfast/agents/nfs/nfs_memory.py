@@ -12,6 +12,7 @@ from msgspec import Struct, json, structs
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.file_replacement import replace_file_durably
 
 NAME = "standfast.json"
 
@@ -45,18 +46,8 @@ def assign_export_id(directory: Path, path: str) -> int:
 
 def _save_identity(directory: Path, memory: ServerIdentity) -> None:
     """Replace the identity stored in a directory and sync it to disk."""
-    beside = directory / f"{NAME}.new"
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with beside.open("wb") as file:
-            file.write(json.encode(memory))
-            file.flush()
-            os.fsync(file.fileno())
-        beside.replace(directory / NAME)
-        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        replace_file_durably(directory / NAME, json.encode(memory), mode=0o666)
     except OSError as error:
-        raise OperationError(Exit.GENERIC, f"{error.filename or beside}: {error.strerror}") from None
+        raise OperationError(Exit.GENERIC, f"{error.filename or directory}: {error.strerror}") from None

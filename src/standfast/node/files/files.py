@@ -1,4 +1,4 @@
-"""Atomic file replacement and bounded reads. A reader sees the old or the new file, even if the writer crashes.
+"""File access for the daemon: bounded reads, atomic replacement, and replacement on a full disk.
 
 A file may be damaged or not be a regular file, so reads have a size limit and never block on a pipe or device.
 """
@@ -7,13 +7,36 @@ import ctypes
 import errno
 import os
 import stat
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
 from standfast.decoding import from_json
+from standfast.linux.file_replacement import (
+    open_descriptor,
+    remove_file,
+    replace_file,
+    replace_file_durably,
+    sync_directory,
+    write_file,
+)
 from standfast.wire.agent_calls import NO_ROOM
+
+__all__ = [
+    "FILE_BYTES_MAX",
+    "get_spare_path",
+    "open_descriptor",
+    "preallocate_spare",
+    "read_file",
+    "read_file_tail",
+    "read_typed_json",
+    "remove_file",
+    "replace_by_spare",
+    "replace_file",
+    "replace_file_durably",
+    "replace_or_overwrite_file",
+    "sync_directory",
+]
 
 _AT_FDCWD = -100
 _RENAME_EXCHANGE = 2
@@ -23,16 +46,6 @@ FILE_BYTES_MAX = 16 * 1024 * 1024  # default read limit, well above the size of 
 _PIECE_BYTES = 16 * 1024
 
 T = TypeVar("T")
-
-
-@contextmanager
-def open_descriptor(path: Path | str, flags: int, mode: int = 0o600) -> Iterator[int]:
-    """Open a file descriptor that child processes do not inherit, and close it afterwards. Raises OSError."""
-    descriptor = os.open(path, flags | os.O_CLOEXEC, mode)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
 
 
 def read_file(path: Path, bytes_max: int = FILE_BYTES_MAX) -> bytes:
@@ -66,21 +79,6 @@ def read_typed_json(path: Path, kind: type[T], bytes_max: int = FILE_BYTES_MAX) 
     return from_json(read_file(path, bytes_max), kind, bytes_max=bytes_max)
 
 
-def replace_file(path: Path, data: bytes, *, mode: int = 0o600, sync: bool = False) -> None:
-    """Replace a file atomically. A power failure may undo the change. Raises OSError.
-
-    With `sync`, the data is fsynced, but the directory entry is not.
-    """
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
-    try:
-        _write(temporary, data, mode, flags=os.O_TRUNC, sync=sync)
-        temporary.replace(path)
-    except OSError as failure:
-        remove_file(temporary)
-        failure.filename = str(path)  # a disk-full error has no file name
-        raise
-
-
 def replace_or_overwrite_file(path: Path, data: bytes) -> None:
     """Replace a file atomically, or overwrite it in place if the disk has no space for a copy. Raises OSError.
 
@@ -98,33 +96,6 @@ def replace_or_overwrite_file(path: Path, data: bytes) -> None:
             raise
 
 
-def replace_file_durably(path: Path, data: bytes, *, mode: int = 0o600) -> None:
-    """Replace a file atomically, and fsync both the file and its directory. Raises OSError."""
-    replace_file(path, data, mode=mode, sync=True)
-    sync_directory(path.parent)
-
-
-def remove_file(path: Path) -> None:
-    """Remove the file if it is there and can be removed."""
-    with suppress(OSError):
-        path.unlink()
-
-
-def sync_directory(directory: Path) -> None:
-    """Flush a directory's entries to disk. Raises OSError."""
-    with open_descriptor(directory, os.O_RDONLY | os.O_DIRECTORY) as descriptor:
-        os.fsync(descriptor)
-
-
-def _write(path: Path, data: bytes, mode: int, *, flags: int = 0, sync: bool = True) -> None:
-    with open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | flags, mode) as descriptor:
-        rest = memoryview(data)
-        while rest:
-            rest = rest[os.write(descriptor, rest) :]
-        if sync:
-            os.fsync(descriptor)
-
-
 def replace_by_spare(path: Path, data: bytes) -> None:
     """Replace a small file durably, even on a full disk, by swapping it with a preallocated spare. Raises OSError.
 
@@ -132,7 +103,7 @@ def replace_by_spare(path: Path, data: bytes) -> None:
     A reader sees the old or the new content, even after a crash or power failure. Blocks on fsync.
     """
     spare = get_spare_path(path)
-    _write(spare, data, 0o644)  # truncating would release its disk space
+    write_file(spare, data, 0o644)  # truncating would release its disk space
     try:
         _swap_files_atomically(spare, path)
     except OSError as failure:
@@ -148,7 +119,7 @@ def preallocate_spare(path: Path, length: int) -> None:
     """Ensure that a spare file of at least `length` bytes exists. Blocks on fsync. Raises OSError."""
     spare = get_spare_path(path)
     if not spare.exists() or spare.stat().st_size < length:
-        _write(spare, b"\n" * length, 0o644)
+        write_file(spare, b"\n" * length, 0o644)
         sync_directory(path.parent)
 
 

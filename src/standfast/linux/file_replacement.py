@@ -1,0 +1,59 @@
+"""Atomic file replacement. A reader sees the old or the new file, even if the writer crashes."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+
+@contextmanager
+def open_descriptor(path: Path | str, flags: int, mode: int = 0o600) -> Iterator[int]:
+    """Open a file descriptor that child processes do not inherit, and close it afterwards. Raises OSError."""
+    descriptor = os.open(path, flags | os.O_CLOEXEC, mode)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def replace_file(path: Path, data: bytes, *, mode: int = 0o600, sync: bool = False) -> None:
+    """Replace a file atomically. A power failure may undo the change. Raises OSError.
+
+    With `sync`, the data is fsynced, but the directory entry is not.
+    """
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    try:
+        write_file(temporary, data, mode, flags=os.O_TRUNC, sync=sync)
+        temporary.replace(path)
+    except OSError as failure:
+        remove_file(temporary)
+        failure.filename = str(path)  # a disk-full error has no file name
+        raise
+
+
+def replace_file_durably(path: Path, data: bytes, *, mode: int = 0o600) -> None:
+    """Replace a file atomically, and fsync both the file and its directory. Raises OSError."""
+    replace_file(path, data, mode=mode, sync=True)
+    sync_directory(path.parent)
+
+
+def remove_file(path: Path) -> None:
+    """Remove the file if it is there and can be removed."""
+    with suppress(OSError):
+        path.unlink()
+
+
+def sync_directory(directory: Path) -> None:
+    """Flush a directory's entries to disk. Raises OSError."""
+    with open_descriptor(directory, os.O_RDONLY | os.O_DIRECTORY) as descriptor:
+        os.fsync(descriptor)
+
+
+def write_file(path: Path, data: bytes, mode: int, *, flags: int = 0, sync: bool = True) -> None:
+    """Write a file in place, without following a symbolic link. Raises OSError."""
+    with open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | flags, mode) as descriptor:
+        rest = memoryview(data)
+        while rest:
+            rest = rest[os.write(descriptor, rest) :]
+        if sync:
+            os.fsync(descriptor)
