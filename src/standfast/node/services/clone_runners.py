@@ -40,6 +40,7 @@ class CopyRunner(ServiceRunner):
         super().__init__(service, context, stored)
         self._lock = asyncio.Lock()
         self._notifications: list[asyncio.Future[None]] = []  # each cancels a `notify` or `replicate`
+        self._replicate_cancel: asyncio.Future[None] | None = None  # of the last `replicate`
         self._is_role_known = False  # otherwise a probe precedes the next stop
         self._was_seen_promoted = False  # by a probe, and neither demoted nor stopped since
         self._has_demote_failed = False  # the next stop does not try again
@@ -108,12 +109,17 @@ class CopyRunner(ServiceRunner):
                 return ReplicaReport(
                     problem="the clone needs exactly one promotable resource, with the action replicate"
                 )
-            cancel = self._loop.create_future()
+            cancel = self._replicate_cancel = self._loop.create_future()
             self._notifications.append(cancel)
             context = structs.replace(self._make_walk_context(root, cancel), order=order)
             outcome = await self._context.walker.query(context, steps[0].call)
             self._notifications.remove(cancel)
             return None if outcome is None or outcome.cancelled else parse_replica_report(outcome)
+
+    def cancel_replicate(self) -> None:
+        """Terminate `replicate`, if it is running."""
+        if self._replicate_cancel is not None and not self._replicate_cancel.done():
+            self._replicate_cancel.set_result(None)
 
     def distrust_role(self) -> None:
         """Probe the role before the next stop, because an operator may have promoted the copy."""

@@ -60,8 +60,12 @@ class ReplicaDriver:
             }
         for name in sorted(before.keys() | self._assignments.keys()):
             if name in self._wakeups:
-                if before.get(name) != self._assignments.get(name):
+                old, new = before.get(name), self._assignments.get(name)
+                if old != new:
                     self._wakeups[name].set()
+                if old and new and old.order.source not in {"", new.order.source}:
+                    # The agent may be waiting for a dead source, which would delay the election.
+                    self._services.get_copy_runner(name).cancel_replicate()
             elif self._assignments.get(name) is not None:
                 self._wakeups[name] = asyncio.Event()
                 self._services.tasks.create_task(self._follow_assignments(name))
