@@ -5,7 +5,7 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -14,6 +14,7 @@ from tests.contract.agents.network import eventually
 from tests.contract.agents.postgresql_copies import (
     BINDIR,
     MARKS,
+    WAIT_S_MAX,
     Copy,
     create_template,  # noqa: F401 - a fixture
     open_copies,
@@ -22,6 +23,7 @@ from tests.contract.agents.postgresql_copies import (
 )
 
 from standfast.agents.postgresql.sql import derive_standby_name
+from standfast.cluster.replicas.promotion_rule import contains_log
 from standfast.wire.replica_agent import ReplicaState
 
 pytestmark = MARKS
@@ -46,6 +48,18 @@ def suspend(pid: int) -> Iterator[None]:
     finally:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGCONT)
+
+
+@contextmanager
+def receive_wal(primary: Copy, name: str) -> Iterator[subprocess.Popen[bytes]]:
+    run_as_postgres("mkdir", directory := primary.folder / name)
+    conninfo = f"host={primary.folder} port=15432 application_name={name}"
+    words = [f"{BINDIR}/pg_receivewal", "--synchronous", "-nD", directory, "-d", conninfo]
+    with subprocess.Popen(words, user="postgres", cwd="/") as receiver:
+        try:
+            yield receiver
+        finally:
+            receiver.kill()
 
 
 def begin_blocked_commit(primary: Copy) -> subprocess.Popen[str]:
@@ -141,37 +155,130 @@ def test_foreign_receiver_with_the_name_of_a_standby_never_counts(template: Path
         a.order = structs.replace(a.order, nodes=(a.node, *odd), wait_for=odd, wait_count=1)
         a.wait_for(lambda _: a.query("show synchronous_standby_names"))
         a.wait_for(lambda _: a.query("select count(*) from pg_replication_slots") == "2")
-        conninfo = f"host={a.folder} port=15432 application_name={derive_standby_name(odd[0])}"
-        with subprocess.Popen(
-            [f"{BINDIR}/pg_receivewal", "--synchronous", "-nD", a.folder, "-d", conninfo],
-            user="postgres",
-            cwd="/",
-        ) as receiver:
-            try:
-                report = a.wait_for(lambda report: report.has_drifted)
-                assert (report.links, report.has_passed_barrier) == ((), False)
-                a.wait_for(lambda _: receiver.poll() is not None)
-            finally:
-                receiver.kill()
+        with receive_wal(a, derive_standby_name(a.node)):
+            a.wait_for(lambda _: a.query("select sync_state from pg_stat_replication") == "async")
+            report = a.reach(ReplicaState.PRIMARY)
+            assert (report.links, report.has_passed_barrier) == ((), False)
+        with receive_wal(a, derive_standby_name(odd[0])) as receiver:
+            report = a.wait_for(lambda report: report.has_drifted)
+            assert (report.links, report.has_passed_barrier) == ((), False)
+            a.wait_for(lambda _: receiver.poll() is not None)
 
 
-def test_failed_rewind_is_never_a_candidate_and_is_seeded(pair: list[Copy]) -> None:
+def diverge(old: Copy, new: Copy) -> None:
+    """Leave `new` as the primary with the row 1, and `old` as a crashed and restarted primary with the row -1."""
+    new.promote()
+    old.query("insert into t values (-1)")
+    old.crash()
+    new.query("set synchronous_commit = local", "insert into t values (1)")
+    old.call("start")
+
+
+def test_rewind_immediately_after_a_promotion_does_its_work(pair: list[Copy]) -> None:
+    a, b = pair
+    with suspend(b.find_pid("checkpointer")):
+        diverge(a, b)
+        assert b.query("select timeline_id from pg_control_checkpoint()") == "2"  # of 3
+        a.give_order(source=b.node, may_rebuild=True)
+        a.wait_for(
+            lambda _: (
+                b.query("select count(*) from pg_stat_activity where wait_event ~ '^Checkpoint(Start|Done)'")
+                == "1"
+            )
+        )
+    a.reach(ReplicaState.STREAMING)
+    assert a.states & REBUILDS == {ReplicaState.REWINDING}
+    a.await_rows("1")
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        pytest.param('exec prlimit --fsize=100000 --core=0 $real "$@"', id="killed-while-writing"),
+        pytest.param('rm "${2#*=}"/pg_wal/0*; exec $real "$@"', id="without-wal"),
+        pytest.param('$real "$@" && kill -KILL $$', id="killed-at-the-end"),
+    ],
+)
+def test_unfinished_rewind_never_counts_even_without_the_state_file(template: Path, script: str) -> None:
+    with open_copies(template, layout="debian") as (a, b):
+        b.follow(a)
+        a.wrap_program("pg_rewind", script)
+        diverge(a, b)
+        a.give_order(source=b.node, may_rebuild=True)
+        a.reach(ReplicaState.REWINDING)
+        a.give_order()
+        assert "rewinding failed" in a.reach(ReplicaState.EMPTY).problem
+        a.call("stop")
+        (a.work / "state.json").unlink()
+        a.call("start")
+        a.reach(ReplicaState.EMPTY)
+        a.give_order(is_primary=True)
+        assert "not an intact copy" in a.call("promote", 1)
+        a.follow(b)
+        a.await_rows("1")
+        assert (a.work / "previous/PG_VERSION").exists()
+
+
+@pytest.mark.parametrize("layout", ["debian", "redhat"])
+@pytest.mark.parametrize("crash", ["never", "after-pg_rewind", "before-the-start"])
+def test_rewound_copy_returns_read_only_under_its_own_name(template: Path, layout: str, crash: str) -> None:
+    with open_copies(template, layout=layout) as (a, b):
+        b.follow(a)
+        for copy in (a, b):
+            (copy.config / "conf.d/own.local.conf").write_text(f"event_source = '{copy.node}'\n")
+        done, proceed = a.folder / "done", a.folder / "proceed"
+        os.mkfifo(proceed)
+        a.wrap_program("pg_rewind", f'$real "$@" && touch {done} && cat {proceed}')
+        diverge(a, b)
+        b.query("alter system set primary_slot_name = 'other'")
+        a.give_order(source=b.node, may_rebuild=True)
+        a.reach(ReplicaState.REWINDING)
+        assert eventually(done.exists, WAIT_S_MAX)
+        if crash != "after-pg_rewind":
+            proceed.write_text("")
+            assert eventually(a.data.exists, WAIT_S_MAX)
+        if crash != "never":
+            a.call("stop")
+            (a.work / "state.json").unlink()
+            a.call("start")
+        a.follow(b)
+        assert (ReplicaState.SEEDING in a.states) == (crash == "after-pg_rewind")
+        shown = a.query("select pg_is_in_recovery()", "show primary_slot_name", "show event_source")
+        assert shown.split() == ["t", derive_standby_name(a.node), a.node]
+        a.await_rows("1")
+
+
+def test_interrupted_seed_never_counts_and_leaves_the_old_data_in_place(pair: list[Copy]) -> None:
+    a, b = pair
+    done = b.folder / "done"
+    b.wrap_program("pg_basebackup", f'$real "$@" && touch {done} && sleep infinity')
+    before = b.detach()
+    b.give_order(source=a.node, may_rebuild=True, discard=before.data_id)
+    b.reach(ReplicaState.SEEDING)
+    assert eventually(done.exists, WAIT_S_MAX)
+    b.call("stop")
+    b.call("start")
+    after = b.detach()
+    assert (after.data_id, after.history) == (before.data_id, before.history)
+
+
+def test_diverged_copy_that_cannot_accept_connections_is_seeded(pair: list[Copy]) -> None:
     a, b = pair
     b.promote()
     b.query("insert into t values (1)")
-    a.query("insert into t values (-1)")
-    a.call("demote")
-    b.query("revoke execute on function pg_stat_file(text, boolean) from standfast_replication")
-    a.give_order(source=b.node, may_rebuild=True)
-    a.reach(ReplicaState.REWINDING)
-    a.give_order()
-    assert "pg_rewind" in a.reach(ReplicaState.EMPTY).problem
-    a.call("stop")
+    subtransactions = ["savepoint s; insert into t values (-1)"] * 70
+    with subprocess.Popen(
+        a.build_psql("begin", *subtransactions, "checkpoint", "select pg_sleep(600)"),
+        user="postgres",
+        cwd="/",
+    ):
+        assert eventually(
+            lambda: a.query("select count(*) from pg_stat_activity where wait_event = 'PgSleep'") == "1"
+        )
+        a.crash()
     a.call("start")
-    a.reach(ReplicaState.EMPTY)
-    a.give_order(is_primary=True)
-    assert "not an intact copy" in a.call("promote", 1)
     a.follow(b)
+    assert a.states & REBUILDS == {ReplicaState.SEEDING}
     a.await_rows("1")
 
 
@@ -201,13 +308,56 @@ def test_short_absence_needs_no_seed_and_a_long_one_does_not_fill_the_disk(pair:
     b.await_rows("1 2")
 
 
-def test_demotion_does_not_wait_for_a_frozen_standby(pair: list[Copy]) -> None:
-    a, b = pair
-    a.query("alter system set wal_sender_timeout = 0", "select pg_reload_conf()")
-    a.given_s = 3600
-    with suspend(b.find_pid("walreceiver")):
+def test_standby_keeps_the_wal_that_an_absent_copy_needs_after_a_failover(template: Path) -> None:
+    with open_copies(template, 3) as (a, b, c):
+        small = (f"alter system set {name} = 2" for name in ("wal_keep_size", "min_wal_size", "max_wal_size"))
+        a.query(*small, "select pg_reload_conf()")
+        b.follow(a)
+        c.follow(a)
+        c.call("stop")
+        for number in range(6):
+            a.query(f"create table t{number} ()", "select pg_switch_wal()", "checkpoint")
+        end = a.query("insert into t values (1) returning pg_current_wal_lsn()")
+        slot = "select restart_lsn >= '{}' from pg_replication_slots where slot_name = '{}'".format
+        b.wait_for(lambda _: b.query(slot(end, derive_standby_name(a.node))) == "t")
+        b.await_rows("1")
+        b.query("checkpoint")
+        a.crash()
+        b.promote()
+        c.call("start")
+        c.follow(b)
+        assert not c.states & REBUILDS
+        c.await_rows("1")
+
+
+def test_logical_slot_causes_a_warning(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        a.query("alter system set wal_level = logical")
         a.call("demote")
-    a.detach()
+        a.promote()
+        assert not a.reach(ReplicaState.PRIMARY).problem
+        a.query("select pg_create_logical_replication_slot('changes', 'pgoutput')")
+        assert "logical replication slots" in a.reach(ReplicaState.PRIMARY).problem
+
+
+@pytest.mark.parametrize("obstacle", ["standby", "archiver"])
+def test_demotion_reaches_the_target_and_does_not_wait_for_others(template: Path, obstacle: str) -> None:
+    with open_copies(template, 3) as (a, b, c), ExitStack() as stack:
+        a.query("alter system set wal_sender_timeout = 0", "alter system set archive_mode = on")
+        a.query(f"alter system set archive_command = '{'sleep 3600' if obstacle == 'archiver' else 'true'}'")
+        a.call("demote")
+        a.promote()
+        b.follow(a)
+        c.follow(a)
+        a.query("insert into t values (1)", "select pg_switch_wal()")
+        a.given_s = 3600
+        if obstacle == "standby":
+            stack.enter_context(suspend(c.find_pid("walreceiver")))
+        a.call("demote")
+        assert b.detach().position == a.detach().position
+        b.promote()
+        a.follow(b)
+        assert not a.states & REBUILDS
 
 
 def test_two_promotions_to_the_same_timeline_are_not_mixed(pair: list[Copy]) -> None:
@@ -215,12 +365,42 @@ def test_two_promotions_to_the_same_timeline_are_not_mixed(pair: list[Copy]) -> 
     a.call("demote")
     b.detach()
     a.promote()
-    a.query("insert into t values (-1)")
+    a.query("insert into t values (-1)", FILL)
     a.call("demote")
+    (a.work / "state.json").unlink()
     b.promote()
-    b.query("insert into t values (1)", FILL)
+    b.query("insert into t values (1)")
+    b.call("demote")
+    longer, shorter = a.detach(), b.detach()
+    assert [(one.name, one.start) for one in longer.history] == [
+        (one.name, one.start) for one in shorter.history
+    ]
+    assert not contains_log(longer, shorter)
+    b.promote()
     a.follow(b)
     a.await_rows("1")
+
+
+def test_promotion_ignores_a_timeline_of_which_only_the_history_has_arrived(template: Path) -> None:
+    with open_copies(template, 3) as (a, b, c):
+        b.follow(a)
+        c.follow(a)
+        c.detach()
+        a.query("insert into t values (1)")
+        b.await_rows("1")
+        b.detach()
+        a.query("insert into t values (-1)")
+        a.call("demote")
+        a.promote()
+        b.call("stop")
+        run_as_postgres("cp", a.data / "pg_wal/00000003.history", b.data / "pg_wal")
+        a.crash()
+        b.call("start")
+        b.promote()
+        b.query("insert into t values (2)")
+        c.follow(b)
+        assert not c.states & REBUILDS
+        c.await_rows("1 2")
 
 
 def test_restored_copy_has_a_new_data_id_and_another_database_is_untouched(pair: list[Copy]) -> None:
@@ -247,14 +427,14 @@ def test_restored_copy_has_a_new_data_id_and_another_database_is_untouched(pair:
 def test_settings_reach_the_standby_unless_they_are_invalid(pair: list[Copy]) -> None:
     a, b = pair
     assert b.reach(ReplicaState.STREAMING).pending_restart == ()
-    hba = (a.data / "pg_hba.conf").read_text() + "host all app 10.0.0.0/8 scram-sha-256\n"
-    (a.data / "pg_hba.conf").write_text(hba)
+    hba = (a.config / "pg_hba.conf").read_text() + "host all app 10.0.0.0/8 scram-sha-256\n"
+    (a.config / "pg_hba.conf").write_text(hba)
     a.query("alter system set shared_buffers = '9MB'", "select pg_reload_conf()")
     report = b.wait_for(lambda report: a.reach(ReplicaState.PRIMARY) and report.pending_restart)
     assert report.pending_restart == ("shared_buffers",)
-    assert (b.data / "pg_hba.conf").read_text() == hba
+    assert (b.config / "pg_hba.conf").read_text() == hba
 
-    (a.data / "pg_hba.conf").write_text(hba + "nonsense\n")
+    (a.config / "pg_hba.conf").write_text(hba + "nonsense\n")
     a.query("select pg_reload_conf()")
     a.wait_for(lambda report: "pg_hba.conf is invalid" in report.problem)
 
@@ -264,24 +444,3 @@ def test_server_starts_after_max_connections_was_lowered(template: Path) -> None
         a.query("alter system set max_connections = 15")
         assert "keeps max_connections=" in a.call("demote")
         a.promote()
-
-
-def test_copy_with_external_configuration_is_rewound_under_its_own_name(pair: list[Copy]) -> None:
-    a, b = pair
-    for copy in pair:
-        copy.call("stop")
-        config = (copy.data / "postgresql.conf").rename(copy.folder / "postgresql.conf")
-        copy.parameters["config_file"] = str(config)
-        copy.call("start")
-    a.promote()
-    b.follow(a)
-    a.synchronize(b)
-    b.promote()
-    a.query("set synchronous_commit = local", "insert into t values (-1)")
-    a.crash()
-    b.query("insert into t values (1)", "alter system set primary_slot_name = 'other'")
-    a.call("start")
-    a.follow(b)
-    assert a.states & REBUILDS == {ReplicaState.REWINDING}
-    assert a.query("show primary_slot_name") == derive_standby_name(a.node)
-    a.await_rows("1")

@@ -1,4 +1,8 @@
-"""Real PostgreSQL servers on loopback addresses, run by the postgresql-replica agent. The test gives the orders."""
+"""Real PostgreSQL servers on loopback addresses, run by the postgresql-replica agent. The test gives the orders.
+
+POSTGRESQL_BINDIR selects the programs. POSTGRESQL_LAYOUT selects the place of the configuration: `redhat`, inside the
+data directory, or `debian`, outside it.
+"""
 
 import os
 import shutil
@@ -24,6 +28,7 @@ from standfast.wire.replica_agent import (
 )
 
 BINDIR = os.environ.get("POSTGRESQL_BINDIR", "/usr/lib/postgresql/15/bin")
+LAYOUT = os.environ.get("POSTGRESQL_LAYOUT", "redhat")
 PASSWORD = "it's:a\\pass\"word$1"
 WAIT_S_MAX = float(os.environ.get("OCF_WAIT_S", "240"))
 MARKS = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="only root can switch users")]
@@ -49,10 +54,12 @@ def run_initdb(data: Path) -> None:
     )
     with (data / "postgresql.conf").open("a") as file:
         file.write("unix_socket_directories = '..'\nshared_buffers = 8MB\nautovacuum = off\n")
+        file.write("include_dir = 'conf.d'\n")
+    run_as_postgres("mkdir", data / "conf.d")
 
 
 class Copy(Bench):
-    """One node. Its configuration is in the data directory, as on Red Hat."""
+    """One node."""
 
     def __init__(self, directory: Path, server: ForkServer, node: str, nodes: tuple[str, ...]) -> None:
         directory.mkdir()
@@ -68,6 +75,28 @@ class Copy(Bench):
             "port": "15432",
         }
         self.states: set[ReplicaState] = set()  # reported since the last order
+        self.config, self.work = self.data, directory / "data.standfast"
+
+    def move_config_outside(self) -> None:
+        """Change to Debian's layout. The copies share one machine, so their paths are local settings."""
+        self.config = self.folder / "etc"
+        self.parameters["config_file"] = str(self.config / "postgresql.conf")
+        run_as_postgres("mkdir", "-p", self.config / "conf.d")
+        for path in (*self.data.glob("pg_*.conf"), *self.data.glob("postgresql.conf")):
+            path.rename(self.config / path.name)
+        paths = (f"{kind}_file = '{self.config}/pg_{kind}.conf'\n" for kind in ("hba", "ident"))
+        (self.config / "conf.d/paths.local.conf").write_text("".join(paths))
+
+    def wrap_program(self, name: str, script: str) -> None:
+        """Replace a program with a shell script, in which `$real` is the real one."""
+        bindir = self.folder / "programs"
+        bindir.mkdir()
+        for program in Path(BINDIR).iterdir():
+            if program.name != name:
+                (bindir / program.name).symlink_to(program)
+        (bindir / name).write_text(f"#!/bin/sh\nreal={BINDIR}/{name}\n{script}\n")
+        (bindir / name).chmod(0o755)
+        self.parameters["bindir"] = str(bindir)
 
     def environment(self, kind: str, level: int = 0, /, **parameters: str) -> dict[str, str]:
         return super().environment(kind, level, **parameters) | {
@@ -79,7 +108,7 @@ class Copy(Bench):
         assert status == expected, text
         if action == "status":
             assert has_succeeded(AgentOperation.STATUS, status, started=True, kind="postgresql-replica") == (
-                status != 7
+                status in {0, 8}
             )
         assert PASSWORD not in text
         return text
@@ -156,8 +185,9 @@ def create_template() -> Iterator[Path]:
 
 
 @contextmanager
-def open_copies(template: Path, count: int = 2) -> Iterator[list[Copy]]:
+def open_copies(template: Path, count: int = 2, layout: str = LAYOUT) -> Iterator[list[Copy]]:
     """Yield a primary with an empty table `t`, and started copies that have no data yet."""
+    assert layout in {"debian", "redhat"}
     nodes = tuple(
         f"127.{1 + (os.getpid() >> 8) % 250}.{os.getpid() % 256}.{number + 1}" for number in range(count)
     )
@@ -171,7 +201,11 @@ def open_copies(template: Path, count: int = 2) -> Iterator[list[Copy]]:
         first = copies[0]
         run_as_postgres("cp", "-a", template, first.data)
         stack.callback(_print_logs, directory)
+        if layout == "redhat":
+            (first.data / "conf.d/log.conf").write_text("logging_collector = on\n")
         for copy in copies:
+            if layout != "redhat":
+                copy.move_config_outside()
             stack.callback(copy.call, "stop")
             copy.call("start")
         identity = first.detach().identity
@@ -183,6 +217,6 @@ def open_copies(template: Path, count: int = 2) -> Iterator[list[Copy]]:
 
 
 def _print_logs(directory: Path) -> None:
-    for log in sorted(directory.glob("*/run/standfast/output/*")):
+    for log in sorted((*directory.glob("*/run/standfast/output/*"), *directory.glob("*/data/log/*"))):
         lines = [line for line in log.read_text().splitlines() if "waiting for WAL" not in line]
         print(log, *lines[-25:], sep="\n")

@@ -1,9 +1,11 @@
 """The postgresql-replica agent with real servers. tests/machines/test_postgresql_faults.py has the rarer faults."""
 
+import shutil
 from pathlib import Path
 
-from tests.contract.agents.postgresql_copies import MARKS, create_template, open_copies, run_as_postgres  # noqa: F401 - a fixture
+from tests.contract.agents.postgresql_copies import MARKS, create_template, open_copies  # noqa: F401 - a fixture
 
+from standfast.linux.process_table import read_process_stat
 from standfast.wire.replica_agent import ReplicaState
 
 pytestmark = MARKS
@@ -73,20 +75,49 @@ def test_leftover_recovery_settings_and_unreadable_files_do_not_affect_the_role(
         a.wait_for(lambda report: report.state in {ReplicaState.STANDBY, ReplicaState.PRIMARY})
         assert a.query("select pg_is_in_recovery(), count(*) from t") == "t|1"
 
-        (a.data / "conf.d").mkdir()
-        (a.data / "conf.d/root.conf").touch(0o600)
+        (a.config / "pg_ident.conf").chmod(0)
         a.promote()
-        assert "root.conf" in a.reach(ReplicaState.PRIMARY).problem
+        assert "pg_ident.conf" in a.reach(ReplicaState.PRIMARY).problem
+        (a.config / "conf.d/typo.conf").write_text("shared_bufers = 1GB\n")
+        assert "typo.conf, line 1" in a.reach(ReplicaState.PRIMARY).problem
 
 
-def test_repeated_seed_keeps_the_data_that_the_first_attempt_replaced(template: Path) -> None:
-    with open_copies(template) as (a, b):
-        b.follow(a)
-        b.call("stop")
-        work = b.folder / "data.standfast"
-        run_as_postgres("mkdir", "-p", work / "previous/old")
-        (work / "state.json").write_text('{"condition": "damaged"}')  # as after the swap of the directories
-        b.call("start")
-        b.follow(a)
-        assert (work / "previous/old").exists()
-        assert (work / "damaged/PG_VERSION").exists()
+def test_primary_is_recognized_and_stopped_whatever_its_files_say(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        (a.data / "standby.signal").touch()
+        a.call("status", 8)
+        shutil.rmtree(a.work)
+        a.wait_for(lambda report: report.state is ReplicaState.PRIMARY and not report.problem)
+
+        pid = int((a.data / "postmaster.pid").read_text().split()[0])
+        (a.data / "postmaster.pid").unlink()
+        a.call("demote")
+        assert not is_running(pid)
+
+        a.promote()
+        pid = int((a.data / "postmaster.pid").read_text().split()[0])
+        a.parameters["user"] = "no-such-user"  # as during an outage of the directory service
+        assert "no user" in a.call("status", 5)
+        a.call("stop")
+        assert not is_running(pid)
+
+
+def test_links_of_the_database_user_give_no_access_to_files_of_root(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        a.call("stop")
+        secret = a.folder.parent / "secret"
+        secret.write_text("keep")
+        secret.chmod(0o600)
+        for path in (a.work / "state.json", a.work / "pgpass", a.work / "postgresql.conf"):
+            path.unlink()
+            path.symlink_to(secret)
+            assert "Permission denied" in a.call("start", 1)
+            path.unlink()
+            path.touch()
+            shutil.chown(path, "postgres")
+        assert secret.read_text() == "keep"
+
+
+def is_running(pid: int) -> bool:
+    stat = read_process_stat(pid)
+    return stat is not None and stat.is_alive

@@ -22,7 +22,7 @@ from msgspec import Struct, json
 
 from standfast.agents.contract import OperationError, read_integer_parameter
 from standfast.agents.postgresql import sql
-from standfast.agents.postgresql.instance import Condition, Instance
+from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.standby import describe_unknown_data
 from standfast.decoding import UnreadableError
 
@@ -40,6 +40,7 @@ _ACCEPTED = {
     **{path: {_PRIMARY, _SYNC} for path in ("read-only-sync", "read-only-quorum")},
     **{path: {_PRIMARY, _SYNC, _ASYNC} for path in ("read-only", "health", "readiness")},
     "replica": {_SYNC, _ASYNC},
+    **{path: set() for path in ("standby-leader", "standby_leader")},
     "liveness": {_PRIMARY, _SYNC, _ASYNC, _STOPPED},
 }
 _UNITS = {"": 1, "B": 1, "kB": 2**10, "MB": 2**20, "GB": 2**30, "TB": 2**40}
@@ -57,7 +58,12 @@ def choose_status(target: str, role: str, read_link: Callable[[], Link]) -> HTTP
     path, _, query = target.partition("?")
     if (accepted := _ACCEPTED.get(path.strip("/"))) is None:
         return HTTPStatus.NOT_FOUND
-    if lags := parse_qs(query).get("lag"):
+    options = parse_qs(query)
+    if role == "replica" and "replication_state" in options:
+        is_streaming = read_link().lag < math.inf
+        if options["replication_state"][0] != "streaming" or not is_streaming:
+            return HTTPStatus.SERVICE_UNAVAILABLE
+    if lags := options.get("lag"):
         size = re.fullmatch(r"([0-9]{1,19}) *([kMGT]?B|)", lags[0])
         if size is None:
             return HTTPStatus.BAD_REQUEST
@@ -112,7 +118,7 @@ class HealthServer(socketserver.ThreadingTCPServer):
         instance = self._instance
         instance.load_state()
         server = instance.find_postmaster()
-        is_usable = instance.state.condition is Condition.INTACT and not describe_unknown_data(instance)
+        is_usable = not instance.state.is_rewound and not describe_unknown_data(instance)
         if server is None or server.status != "ready" or not is_usable:
             return _STOPPED
         return "replica" if instance.is_standby() else _PRIMARY

@@ -4,6 +4,7 @@ The database's user owns all these files and could replace them with symbolic li
 that user.
 """
 
+import copy
 import os
 import pwd
 import re
@@ -12,7 +13,6 @@ import struct
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from enum import StrEnum
 from pathlib import Path
 from typing import IO
 
@@ -22,6 +22,8 @@ from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError, parame
 from standfast.agents.programs import RUN_S_MAX, summarize_failure
 from standfast.agents.servers.server_process import require_user
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 
 VERSION_MIN = 15
@@ -30,26 +32,16 @@ JSON_BYTES_MAX = 4 * 2**20
 _DEBIAN_DATA = re.compile(r"/var/lib/postgresql/([0-9]+/[^/]+)")
 _BINDIRS = ("/usr/lib/postgresql/{}/bin", "/usr/pgsql-{}/bin")
 _CONTROL = struct.Struct("=Q8xi12xQ")  # system_identifier, state and checkPoint of ControlFileData
-_DB_SHUTDOWNED = 1
-
-
-class Condition(StrEnum):
-    """Whether the data can be trusted."""
-
-    INTACT = "intact"
-    DAMAGED = "damaged"  # a rewind has begun and has not succeeded
-    REWOUND = "rewound"  # and has not streamed since
+_DB_SHUTDOWNED, _DB_IN_PRODUCTION = 1, 6
 
 
 class LocalState(Struct, kw_only=True):
-    """What the agent remembers between calls. It is outside the data directory, which pg_rewind overwrites."""
+    """What the agent remembers between calls. It is outside the data directory, and its loss must be harmless."""
 
-    condition: Condition = Condition.INTACT
+    is_rewound: bool = False  # and has not streamed since
     data_id: str = ""
     fingerprint: str = ""  # of the files that `data_id` was assigned to
     checkpoint: int = 0  # at the last start or stop; an earlier one reveals a restore
-    timeline: int = 0  # the last one that this copy wrote or received
-    timeline_writer: str = ""  # the node that wrote it
     hba_file: str = ""
     source: str = ""
     uses_slot: bool = False
@@ -64,6 +56,7 @@ class ControlFile(Struct, frozen=True):
 
     identity: str = ""
     is_shut_down: bool = False  # as a primary, with its shutdown checkpoint written
+    is_in_production: bool = False  # a primary is running, or has crashed
     checkpoint: int = 0
 
 
@@ -110,27 +103,10 @@ def update_file(path: Path, text: str) -> bool:
     exists = path.exists()
     if exists and read_text(path) == text:
         return False
-    path = path.resolve()
-    new = path.with_name(f".{path.name}.new")
-    new.unlink(missing_ok=True)
-    mode = path.stat().st_mode & 0o777 if exists else 0o600
-    with os.fdopen(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-        os.fchmod(file.fileno(), mode)
-        file.write(os.fsencode(text))
-        file.flush()
-        os.fsync(file)
-    new.replace(path)
-    sync_directory(path.parent)
+    replace_file_durably(
+        path.resolve(), os.fsencode(text), mode=path.stat().st_mode & 0o777 if exists else 0o600
+    )
     return True
-
-
-def sync_directory(directory: Path) -> None:
-    """Make the renames in a directory durable."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 class Instance:
@@ -149,7 +125,16 @@ class Instance:
         self.order = from_json(
             env.get(ORDER_VARIABLE) or '{"node":""}', ReplicaOrder, bytes_max=JSON_BYTES_MAX
         )
+        self.peers = tuple(node for node in self.order.nodes if node != self.order.node)
         self.state = LocalState()
+
+    def relocate(self, data: Path) -> "Instance":
+        """Return this copy with another data directory."""
+        moved = copy.copy(self)
+        moved.data, directory = data, self.config.parent.resolve()
+        if directory.is_relative_to(self.data):
+            moved.config = data / directory.relative_to(self.data) / self.config.name
+        return moved
 
     def load_state(self) -> None:
         """Read the agent's state. If it is lost, the data gets a new `data_id`, so the cluster does not rely on it."""
@@ -166,7 +151,11 @@ class Instance:
 
     def is_standby(self) -> bool:
         """Return whether the server is, or would start, in standby mode. A promotion removes the file."""
-        return (self.data / "standby.signal").exists()
+        if not (self.data / "standby.signal").exists():
+            return False
+        # A running primary ignores the file. The order of these two reads matters while a crashed primary starts.
+        server = self.find_postmaster()
+        return not (server and server.status == "ready" and self.read_control_file().is_in_production)
 
     def read_control_file(self) -> ControlFile:
         """Return the control file, with an empty identity if there is none."""
@@ -174,7 +163,7 @@ class Instance:
             identity, state, checkpoint = _CONTROL.unpack_from((self.data / "global/pg_control").read_bytes())
         except (FileNotFoundError, NotADirectoryError, struct.error):
             return ControlFile()
-        return ControlFile(str(identity), state == _DB_SHUTDOWNED, checkpoint)
+        return ControlFile(str(identity), state == _DB_SHUTDOWNED, state == _DB_IN_PRODUCTION, checkpoint)
 
     def refresh_data_id(self) -> None:
         """Assign a new `data_id` if the files were replaced or set back. The server must not be running."""
@@ -219,13 +208,17 @@ class Instance:
         self, words: Sequence[str], output: int | IO[bytes], errors: int, *, detach: bool = False
     ) -> subprocess.Popen[bytes]:
         """Start a program as the database's user, with a pipe as its input."""
+        # These variables let a stop find the program where there are no control groups.
+        marks = {
+            name: self.env[name] for name in ("OCF_RESOURCE_INSTANCE", PREFIX_VARIABLE) if name in self.env
+        }
         return subprocess.Popen(
             words,
             stdin=subprocess.PIPE,
             stdout=output,
             stderr=errors,
             cwd="/",
-            env={"PATH": PROGRAM_PATH, "LC_ALL": "C", "HOME": self.account.pw_dir},
+            env={"PATH": PROGRAM_PATH, "LC_ALL": "C", "HOME": self.account.pw_dir, **marks},
             user=os.geteuid(),
             group=os.getegid(),
             umask=0o077,

@@ -3,6 +3,9 @@
 Source: the PostgreSQL documentation, "The Cumulative Statistics System" and "Streaming Replication Protocol".
 """
 
+import re
+from pathlib import Path
+
 from msgspec import Struct
 
 from standfast.agents.contract import Exit, OperationError
@@ -11,20 +14,25 @@ from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_
 from standfast.agents.postgresql.timelines import History, parse_history, parse_lsn
 from standfast.decoding import from_json
 
+BUNDLE = "standfast_config.json"  # in the data directory; see shared_config.py
+
 _TIMELINE_HEX = "left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 _TIMELINE = f"('x' || {_TIMELINE_HEX})::bit(32)::int as timeline"
-_PENDING_RESTART = "array(select name from pg_settings where pending_restart) as pending_restart"
+_CONFIG_STATE = """array(select name from pg_settings where pending_restart) as pending_restart,
+    coalesce((select format('the server cannot reload its settings: %s, line %s: %s', sourcefile, sourceline, error)
+        from pg_file_settings where error ~ '^(syntax|unrecognized|could not)' limit 1), '') as config_error"""
 _OWN_SLOTS = (
     f"from pg_replication_slots where starts_with(slot_name, '{sql.NAME_PREFIX}') and slot_type = 'physical'"
 )
 _PRIMARY = f"""
-    select {_TIMELINE}, {_PENDING_RESTART},
+    select {_TIMELINE}, {_CONFIG_STATE},
         pg_current_wal_flush_lsn() - '0/0' as position,
         current_setting('synchronous_standby_names') as standby_names,
         current_setting('synchronous_commit') as synchronous_commit,
         extract(epoch from pg_conf_load_time()) as loaded_at,
         array(select slot_name {_OWN_SLOTS} and wal_status is distinct from 'lost') as slots,
         exists(select from pg_replication_slots where slot_type = 'logical') as has_logical_slots,
+        exists(select from pg_tablespace where oid >= 16384) as has_tablespaces,
         array(select to_jsonb(s) from (
             select pid, application_name as name, coalesce(flush_lsn - '0/0', 0) as flushed,
                 (usename = '{sql.ROLE}') is true as has_role, (slot_name = application_name) is true as has_slot,
@@ -34,9 +42,8 @@ _PRIMARY = f"""
 """
 # The positions are read last, so they are final if the first statement says so.
 _STANDBY = f"""
-    select to_jsonb(r) from (select {_PENDING_RESTART},
+    select to_jsonb(r) from (select {_CONFIG_STATE},
         current_setting('primary_conninfo') as conninfo,
-        exists(select {_OWN_SLOTS}) as has_slots,
         exists(select from pg_stat_activity where backend_type = 'startup'
             and wait_event = 'RecoveryRetrieveRetryInterval') as is_wal_exhausted,
         coalesce((select sender_host from pg_stat_wal_receiver where status = 'streaming'), '') as sender,
@@ -54,6 +61,11 @@ _SOURCE = f"""
         (select min(('x' || substr(f, 9, 8))::bit(32)::bigint * 4294967296
                 + ('x' || substr(f, 17))::bit(32)::bigint * pg_size_bytes(current_setting('wal_segment_size')))
             from pg_ls_dir('pg_wal', true, false) f where f ~ '^[0-9A-F]{{24}}$') as oldest_wal
+"""
+_UPDATES = f"""
+    select encode(coalesce(pg_read_binary_file('{BUNDLE}', 0, {JSON_BYTES_MAX}, true), ''), 'hex') as bundle_hex,
+        (select coalesce(jsonb_object_agg(slot_name, restart_lsn - '0/0'), '{{}}')
+            {_OWN_SLOTS} and restart_lsn is not null) as slots
 """
 
 
@@ -79,19 +91,21 @@ class PrimaryView(Struct, frozen=True):
     loaded_at: float
     slots: frozenset[str]
     has_logical_slots: bool
+    has_tablespaces: bool
     senders: tuple[Sender, ...]
     pending_restart: tuple[str, ...]
+    config_error: str
 
 
 class StandbyView(Struct):
     """The state of the local standby."""
 
     conninfo: str
-    has_slots: bool
     is_wal_exhausted: bool
     sender: str  # the node that it streams from
     received: int | None
     pending_restart: tuple[str, ...]
+    config_error: str
     replayed: int = 0
     timeline: int = 0
     position: int = 0  # the greater of replayed and received, on `timeline`
@@ -110,6 +124,18 @@ class SourceView(Struct, frozen=True):
     timeline: int
     history_file: str
     oldest_wal: int
+
+    @property
+    def history(self) -> History:
+        """The primary's timeline and its ancestors."""
+        return parse_history(self.timeline, self.history_file)
+
+
+class SourceUpdates(Struct, frozen=True):
+    """What a streaming standby copies from the primary besides WAL."""
+
+    bundle_hex: str
+    slots: dict[str, int]  # the oldest position that each one needs
 
 
 def observe_primary(instance: Instance) -> PrimaryView:
@@ -138,6 +164,12 @@ def observe_source(instance: Instance) -> SourceView:
     return view
 
 
+def fetch_updates(instance: Instance) -> SourceUpdates:
+    """Query the published configuration and the slots of the order's source."""
+    conninfo = sql.build_conninfo(instance, instance.order.source)
+    return sql.query_row(instance, _UPDATES, SourceUpdates, conninfo, 3 * JSON_BYTES_MAX)
+
+
 def read_history_if_ahead(instance: Instance, position: int) -> History:
     """Return the history of the order's source if it is a standby with WAL beyond `position`, or else ()."""
     conninfo = f"{sql.build_conninfo(instance, instance.order.source)} replication=database"
@@ -153,4 +185,17 @@ def read_history_if_ahead(instance: Instance, position: int) -> History:
 
 def read_history(instance: Instance, timeline: int) -> History:
     """Return the history of a local timeline."""
-    return parse_history(timeline, read_text(instance.data / f"pg_wal/{timeline:08X}.history"))
+    return parse_history(timeline, read_text(locate_history_file(instance, timeline)))
+
+
+def read_newest_history(instance: Instance) -> History:
+    """Return the history of the highest timeline that the copy knows of."""
+    names = (path.stem for path in instance.data.glob("pg_wal/*.history"))
+    return read_history(
+        instance, max((int(name, 16) for name in names if re.fullmatch("[0-9A-F]{8}", name)), default=1)
+    )
+
+
+def locate_history_file(instance: Instance, timeline: int) -> Path:
+    """Return the history file of a timeline. PostgreSQL does not create one for the first."""
+    return instance.data / f"pg_wal/{timeline:08X}.history"

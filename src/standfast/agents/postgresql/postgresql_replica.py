@@ -4,6 +4,7 @@ The cluster chooses the primary and the synchronous standbys. Source: docs/decis
 """
 
 import os
+import signal
 import subprocess
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -15,7 +16,7 @@ from msgspec import json, structs
 from standfast.agents import contract
 from standfast.agents.contract import Exit, OperationError, log_line, time_left_s
 from standfast.agents.postgresql import primary, processes, settings, sql, standby
-from standfast.agents.postgresql.instance import Condition, Instance, switch_user, update_file
+from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.servers import server_process
 from standfast.agents.servers.server_agent import ANSWER_DEPTH
 from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
@@ -31,10 +32,11 @@ def _build_operation(action: Callable[[Instance, TextIO], None]) -> contract.Ope
     def operate(env: Mapping[str, str], out: TextIO) -> None:
         try:
             instance = Instance(env)
-        except OperationError:  # without its user, the server cannot have started
+        except OperationError:  # the user is unknown, though a server may have started while it was known
             if action is _stop:
+                server_process.stop_server(env, out, number=signal.SIGINT, hurry=signal.SIGQUIT)
                 return
-            if action is _check_status:
+            if action is _check_status and server_process.find_main_pid(env) is None:
                 raise OperationError(Exit.NOT_RUNNING, "the copy is not started") from None
             raise
         try:
@@ -68,18 +70,26 @@ def _start(instance: Instance, out: TextIO) -> None:
             'it must be in a clone with replication, such as <clone primaries="1" replication="degrade">',
         )
     _validate(instance, out)
-    instance.work.mkdir(mode=0o700, exist_ok=True)
+    _prepare_work_directory(instance)
     instance.load_state()
-    settings.write_password_file(instance)
-    with processes.switch_to_root():
-        is_running = server_process.find_main_pid(instance.env) is not None
     if problem := standby.describe_unknown_data(instance):
         contract.warn(out, problem)
-    elif not is_running and not processes.is_worker_running(instance, "rebuild"):
+    elif not _is_server_recorded(instance) and not processes.is_worker_running(instance, "rebuild"):
         _restart_as_standby(instance, out)
     with processes.switch_to_root():
         contract.write_file_atomically(_locate_start_marker(instance), b"")
     _start_health_server(instance, out)
+
+
+def _prepare_work_directory(instance: Instance) -> None:
+    instance.work.mkdir(mode=0o700, exist_ok=True)
+    settings.write_password_file(instance)
+
+
+def _is_server_recorded(instance: Instance) -> bool:
+    """Return whether a server that the agent knows of is running, even if its files are gone."""
+    with processes.switch_to_root():
+        return server_process.find_main_pid(instance.env) is not None
 
 
 def _start_health_server(instance: Instance, out: TextIO) -> bool:
@@ -95,7 +105,7 @@ def _start_health_server(instance: Instance, out: TextIO) -> bool:
 def _restart_as_standby(instance: Instance, out: TextIO) -> None:
     processes.stop_server(instance, out, time_left_s(instance.env) / 2)
     instance.refresh_data_id()
-    if instance.is_empty() or instance.state.condition is not Condition.INTACT:
+    if instance.is_empty() or instance.state.is_rewound:
         return
     processes.start_standby(instance, out)
     contract.wait_until(
@@ -134,7 +144,7 @@ def _check_status(instance: Instance, _out: TextIO) -> None:
         try:
             server_process.check_main_process_running(env, "PostgreSQL")
         except OperationError:
-            if record.exists() and instance.state.condition is Condition.INTACT:
+            if record.exists() and not instance.state.is_rewound:
                 raise
             return  # empty, or being rebuilt
     if contract.get_check_depth(env) >= ANSWER_DEPTH and not instance.is_standby():
@@ -145,14 +155,15 @@ def _check_status(instance: Instance, _out: TextIO) -> None:
         raise OperationError(Exit.RUNNING_PRIMARY, "PostgreSQL is the primary")
 
 
-def _promote(instance: Instance, _out: TextIO) -> None:
+def _promote(instance: Instance, out: TextIO) -> None:
     instance.load_state()
-    primary.promote(instance)
+    primary.promote(instance, out)
 
 
 def _demote(instance: Instance, out: TextIO) -> None:
     instance.load_state()
-    if instance.find_postmaster():  # even a standby, which may be about to complete a promotion
+    # Even a standby is restarted, because it may be about to complete a promotion.
+    if instance.find_postmaster() or _is_server_recorded(instance):
         _restart_as_standby(instance, out)
     elif not instance.is_empty():
         raise OperationError(Exit.NOT_RUNNING, "PostgreSQL is not running")
@@ -165,6 +176,7 @@ def _replicate(instance: Instance, out: TextIO) -> None:
     is_rebuilding = processes.is_worker_running(instance, "rebuild")
     instance.load_state()  # afterwards, since the worker writes it
     try:
+        _prepare_work_directory(instance)
         report = standby.report_rebuild(instance) if is_rebuilding else _converge(instance, out)
     except (OperationError, OSError) as error:
         report = ReplicaReport(problem=str(error))

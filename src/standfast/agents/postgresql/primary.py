@@ -1,20 +1,25 @@
 """Promotes a copy, and maintains a primary's synchronous setting, slots and barrier."""
 
 import fcntl
+import os
 import subprocess
 from contextlib import suppress
+from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s, wait_until
 from standfast.agents.postgresql import settings, sql
-from standfast.agents.postgresql.instance import Condition, Instance, read_text
+from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.observation import (
     PrimaryView,
+    locate_history_file,
     observe_primary,
     observe_standby,
     read_history,
+    read_newest_history,
 )
-from standfast.agents.postgresql.processes import POLL_S
+from standfast.agents.postgresql.processes import POLL_S, is_worker_running, start_standby, stop_server
 from standfast.agents.postgresql.shared_config import publish_config
+from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
 from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState, StandbyLink
 
 RELOAD_S_MAX = 20.0
@@ -22,17 +27,22 @@ RELOAD_S_MAX = 20.0
 _CHECKPOINT_RESULT = "checkpoint"
 
 
-def promote(instance: Instance) -> None:
+def promote(instance: Instance, out: TextIO) -> None:
     """Put the order's synchronous setting and the slots into effect, then make the server writable."""
     order, state = instance.order, instance.state
     identity = instance.read_control_file().identity
     if not order.is_primary:
         raise OperationError(Exit.GENERIC, "the cluster has not recorded this copy as the primary")
-    if state.condition is not Condition.INTACT or identity != order.identity:
+    if (
+        state.is_rewound
+        or not identity
+        or identity != order.identity
+        or is_worker_running(instance, "rebuild")
+    ):
         raise OperationError(Exit.GENERIC, f"{instance.data} is not an intact copy of the cluster's database")
     if instance.is_standby():
-        view = retry_generic_errors(lambda: observe_standby(instance), RELOAD_S_MAX, POLL_S)
-        state.source, state.timeline, state.timeline_writer = "", view.timeline + 1, order.node
+        _prepare_timeline(instance, out)
+        state.source = ""
         _reset_checkpoint(instance)
         _apply_standby_names(instance)
         show = "show synchronous_standby_names"
@@ -46,7 +56,7 @@ def promote(instance: Instance) -> None:
             )
         state.loaded_standby_names = state.standby_names
         instance.save_state()
-        script = f"{sql.build_slot_script(_list_peers(instance))} select pg_promote(false);"
+        script = f"{sql.build_slot_script(instance.peers)} select pg_promote(false);"
         sql.run_sql(instance, script, limit_s=RELOAD_S_MAX)
 
     def has_left_recovery() -> bool:
@@ -60,6 +70,27 @@ def promote(instance: Instance) -> None:
         publish_config(instance, observe_primary(instance).loaded_at)
 
 
+def _prepare_timeline(instance: Instance, out: TextIO) -> None:
+    """Make the next timeline a child of the one that the standby has replayed, with an origin of its own."""
+
+    def read_final_timeline() -> int:
+        if not (view := observe_standby(instance)).is_end_known:
+            raise OperationError(Exit.GENERIC, "the server has not finished its recovery")
+        return view.timeline
+
+    timeline = retry_generic_errors(read_final_timeline, RELOAD_S_MAX, POLL_S)
+    if (newest := int(read_newest_history(instance)[-1].name)) > timeline:
+        # The server would name that timeline as the parent, although it has none of its WAL.
+        stop_server(instance, out, time_left_s(instance.env) / 2)
+        for unreached in range(newest, timeline, -1):
+            locate_history_file(instance, unreached).unlink(missing_ok=True)
+        start_standby(instance, out)
+        retry_generic_errors(read_final_timeline, time_left_s(instance.env), POLL_S)
+    # The server begins the new history file with a copy of this one, including its comments.
+    parent = locate_history_file(instance, timeline)
+    update_file(parent, f"{read_text(parent)}{ORIGIN_COMMENT}{os.urandom(8).hex()}\n")
+
+
 def converge_primary(instance: Instance) -> ReplicaReport:
     """Take a step towards the order, and report. An order for a standby changes nothing."""
     order, state = instance.order, instance.state
@@ -71,7 +102,6 @@ def converge_primary(instance: Instance) -> ReplicaReport:
     else:
         state.loaded_standby_names = view.standby_names
     if order.is_primary and not (drift and order.is_relied_on):
-        state.timeline, state.timeline_writer = view.timeline, order.node
         wanted = settings.format_standby_names(order.wait_for, order.wait_count)
         if view.standby_names == state.standby_names == wanted:
             has_passed = not drift and _pass_barrier(instance, view)
@@ -79,6 +109,8 @@ def converge_primary(instance: Instance) -> ReplicaReport:
             _apply_standby_names(instance)
         problem = _maintain_server(instance, view) or drift
     instance.save_state()
+    if view.has_tablespaces:
+        problem = problem or "tablespaces are not supported, because they prevent a reseed"
     if view.has_logical_slots:
         problem = problem or "logical replication slots do not survive a failover"
     return ReplicaReport(
@@ -92,17 +124,13 @@ def converge_primary(instance: Instance) -> ReplicaReport:
         has_passed_barrier=has_passed,
         has_drifted=bool(drift),
         pending_restart=view.pending_restart,
-        problem=problem,
+        problem=view.config_error or problem,
     )
-
-
-def _list_peers(instance: Instance) -> tuple[str, ...]:
-    return tuple(node for node in instance.order.nodes if node != instance.order.node)
 
 
 def _map_flushed(instance: Instance, view: PrimaryView) -> dict[str, int]:
     """Return the flushed position of each node that streams through its own slot."""
-    nodes = {sql.derive_standby_name(node): node for node in _list_peers(instance)}
+    nodes = {sql.derive_standby_name(node): node for node in instance.peers}
     genuine = (one for one in view.senders if one.has_role and one.has_slot and one.is_streaming)
     return {nodes[one.name]: one.flushed for one in genuine if one.name in nodes}
 
@@ -132,7 +160,7 @@ def _apply_standby_names(instance: Instance) -> None:
 
 def _maintain_server(instance: Instance, view: PrimaryView) -> str:
     """Repair the slots and files, disconnect foreign synchronous receivers, and return any problem."""
-    peers = _list_peers(instance)
+    peers = instance.peers
     try:
         for pid in _list_foreign_senders(view):
             sql.run_sql(instance, f"select pg_terminate_backend({pid})")

@@ -6,6 +6,7 @@ Source: the PostgreSQL documentation, "Shutting Down the Server" and "Standby Se
 import math
 import os
 import pwd
+import re
 import signal
 import sys
 from contextlib import AbstractContextManager, suppress
@@ -13,9 +14,10 @@ from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, build_helper_environment, wait_until, warn
 from standfast.agents.postgresql import settings
-from standfast.agents.postgresql.instance import VERSION_MIN, Instance, switch_user, update_file
+from standfast.agents.postgresql.instance import VERSION_MIN, Instance, Postmaster, switch_user, update_file
 from standfast.agents.servers import postgres_8, server_agent, server_process
 from standfast.agents.servers.resource_processes import resume_processes
+from standfast.linux.process_table import read_proc_file, scan_other_processes
 
 POLL_S = 0.02
 SEND_S_MAX = 2.0  # how long WAL senders and the archiver may continue after the shutdown checkpoint
@@ -27,8 +29,8 @@ def switch_to_root() -> AbstractContextManager[None]:
     return switch_user(pwd.getpwuid(0))
 
 
-def start_standby(instance: Instance, out: TextIO, source: str = "") -> None:
-    """Start the server read-only, without waiting for its recovery."""
+def start_standby(instance: Instance, out: TextIO) -> None:
+    """Start the server read-only and detached, without waiting for its recovery."""
     version = instance.read_version()
     if not version.isdecimal() or int(version) < VERSION_MIN:
         raise OperationError(
@@ -37,7 +39,7 @@ def start_standby(instance: Instance, out: TextIO, source: str = "") -> None:
         )
     state, config, user = instance.state, str(instance.config), instance.account.pw_name
     state.hba_file = settings.read_setting(instance, "hba_file")
-    state.source, state.uses_slot, state.barrier = source, True, None
+    state.source, state.uses_slot, state.barrier = "", True, None
     # If somebody promotes the server manually, its commits block.
     state.standby_names = state.loaded_standby_names = settings.format_standby_names((), 1)
     update_file(instance.data / "standby.signal", "")
@@ -104,6 +106,17 @@ def _signal_server(instance: Instance, number: int) -> None:
     if server := instance.find_postmaster():
         with suppress(ProcessLookupError):
             os.kill(server.pid, number)
+
+
+def read_awaited_segment(server: Postmaster) -> str:
+    """Return the WAL segment that a server's recovery has reached, or "" if it is receiving WAL or does not say."""
+    titles = b""
+    for process in scan_other_processes():
+        if process.parent == server.pid:
+            with suppress(OSError):
+                titles += read_proc_file(process.pid, "cmdline")
+    found = re.search(rb"startup (?:recovering|waiting for) [0-9A-F]{8}([0-9A-F]{16})", titles)
+    return found[1].decode() if found and b"walreceiver streaming" not in titles else ""
 
 
 def start_worker(instance: Instance, module: str, out: TextIO, *arguments: str) -> None:

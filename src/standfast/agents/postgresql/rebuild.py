@@ -1,5 +1,8 @@
 """The background process that rewinds or seeds a copy. It may be killed at any point.
 
+Both work on a directory in the agent's own, and rename it once it is complete and on disk. The data directory is
+therefore either usable or missing, whatever else is lost.
+
 Source: pg_rewind(1), pg_basebackup(1).
 """
 
@@ -11,22 +14,21 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 
 from standfast.agents.contract import Exit, OperationError, log_line, write_file_atomically
 from standfast.agents.postgresql import processes, sql
 from standfast.agents.postgresql.instance import (
-    Condition,
     Instance,
     LocalState,
+    read_text,
     switch_user,
-    sync_directory,
     update_file,
 )
 from standfast.agents.postgresql.observation import observe_source
-from standfast.agents.postgresql.shared_config import install_config
+from standfast.agents.postgresql.shared_config import install_config, list_local_includes
 from standfast.agents.postgresql.standby import describe_unknown_data
+from standfast.linux.file_replacement import sync_directory
 from standfast.wire.replica_agent import ReplicaState
 
 STALL_S_MAX = 900.0  # longest time without progress; checkpoints and the final fsync print nothing
@@ -38,6 +40,7 @@ _TAIL_BYTES = 400
 def rebuild(instance: Instance, kind: str) -> None:
     """Rewind or seed the copy. A failure is left in the agent's state."""
     try:
+        _save_local_includes(instance)
         if kind == ReplicaState.REWINDING:
             _rewind(instance)
         else:
@@ -58,16 +61,18 @@ def _stop_server(instance: Instance) -> None:
 
 def _rewind(instance: Instance) -> None:
     conninfo = sql.build_conninfo(instance, instance.order.source)
+    program = instance.find_program("pg_rewind")
     # pg_rewind reads both control files, and does nothing if they predate the fork.
     for server in (conninfo, ""):
         sql.run_sql(instance, "checkpoint", server, STALL_S_MAX)
     _stop_server(instance)
-    instance.state = LocalState(condition=Condition.DAMAGED)
-    instance.save_state()
-    options = ("--no-ensure-shutdown", f"--target-pgdata={instance.data}", f"--source-server={conninfo}")
-    _run_with_progress(instance, ReplicaState.REWINDING, (instance.find_program("pg_rewind"), *options))
-    update_file(instance.data / "standby.signal", "")
-    _finish(instance, Condition.REWOUND)
+    target = instance.work / "rewind"
+    _retire_unfinished_rewind(instance)
+    _rename_durably(instance.data, target)
+    options = ("--no-ensure-shutdown", f"--target-pgdata={target}", f"--source-server={conninfo}")
+    _run_with_progress(instance, ReplicaState.REWINDING, (program, *options))
+    _configure(instance.relocate(target))
+    _activate(instance, target, is_rewound=True)
 
 
 def _seed(instance: Instance) -> None:
@@ -81,8 +86,7 @@ def _seed(instance: Instance) -> None:
         )
     shutil.rmtree(new, ignore_errors=True)
     previous = instance.work / "previous"
-    if instance.state.condition is Condition.DAMAGED and previous.exists():
-        previous = instance.work / "damaged"  # after an unfinished seed, "previous" holds the only old data
+    _retire_unfinished_rewind(instance)
     if not instance.is_empty():
         shutil.rmtree(previous, ignore_errors=True)
     size = int(
@@ -101,27 +105,58 @@ def _seed(instance: Instance) -> None:
         ReplicaState.SEEDING,
         (program, *options, "--checkpoint=fast", "--no-manifest", "--no-password"),
     )
-    update_file(new / "standby.signal", "")
     instance.refresh_data_id()
     if problem := describe_unknown_data(instance):
         if order.discard != instance.state.data_id:
             raise OperationError(Exit.GENERIC, problem)
         previous = instance.work / f"discarded-{order.discard}"
+    _configure(instance.relocate(new))
     if not instance.is_empty():
-        instance.data.rename(previous)
-    instance.state = LocalState(condition=Condition.DAMAGED)  # until it has its configuration
+        _rename_durably(instance.data, previous)
+    _activate(instance, new, is_rewound=False)
+
+
+def _retire_unfinished_rewind(instance: Instance) -> None:
+    """Keep what a failed rewind has left as the previous data."""
+    if (target := instance.work / "rewind").exists():
+        shutil.rmtree(instance.work / "previous", ignore_errors=True)
+        _rename_durably(target, instance.work / "previous")
+
+
+def _save_local_includes(instance: Instance) -> None:
+    """Copy this node's own settings, which a rebuild replaces if they are in the data directory."""
+    if instance.config.exists() and not describe_unknown_data(instance):
+        names = {f"local-{path.name}": path for path in list_local_includes(instance)}
+        for name, path in names.items():
+            update_file(instance.work / name, read_text(path))
+        for saved in instance.work.glob("local-*"):
+            if saved.name not in names:
+                saved.unlink()
+
+
+def _configure(staged: Instance) -> None:
+    """Make a directory start as a standby, with the primary's shared settings and this node's own."""
+    update_file(staged.data / "standby.signal", "")
+    install_config(staged)
+    if staged.config.is_relative_to(staged.data):
+        for path in list_local_includes(staged):
+            path.unlink()
+        for saved in staged.work.glob("local-*"):
+            update_file(staged.config.parent / "conf.d" / saved.name.removeprefix("local-"), read_text(saved))
+
+
+def _activate(instance: Instance, directory: Path, *, is_rewound: bool) -> None:
+    """Make a complete directory the data directory. The old `data_id` is discarded first."""
+    instance.state = LocalState(is_rewound=is_rewound)
     instance.save_state()
-    new.rename(instance.data)
-    sync_directory(instance.data.parent)
-    _finish(instance, Condition.INTACT)
-
-
-def _finish(instance: Instance, condition: Condition) -> None:
-    install_config(instance)
-    instance.state = LocalState(condition=condition, timeline_writer=instance.order.source)
-    with suppress(OperationError):
-        instance.state.timeline = observe_source(instance).timeline
+    _rename_durably(directory, instance.data)
     instance.refresh_data_id()
+
+
+def _rename_durably(source: Path, target: Path) -> None:
+    source.rename(target)
+    for directory in (target.parent, source.parent):
+        sync_directory(directory)
 
 
 def _run_with_progress(instance: Instance, kind: ReplicaState, words: Sequence[str]) -> None:

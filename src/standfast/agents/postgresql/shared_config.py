@@ -5,7 +5,6 @@ The primary publishes them as one file in its data directory. Seeds and rewinds 
 
 import os
 import re
-import time
 from pathlib import Path
 
 from msgspec import json
@@ -13,11 +12,9 @@ from msgspec import json
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import settings, sql
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
+from standfast.agents.postgresql.observation import BUNDLE
 from standfast.decoding import UnreadableError, from_json
 
-POLL_S = 5.0
-
-_BUNDLE = "standfast_config.json"
 _AUTOMATIC = "postgresql.auto.conf"
 _SHARED_INCLUDE = re.compile(r"conf\.d/[^/\0]+(?<!\.local)\.conf")
 
@@ -31,7 +28,7 @@ def publish_config(instance: Instance, loaded_at: float) -> None:
                 Exit.GENERIC, f"the file name {name!a} is not printable UTF-8; rename the file"
             )
     bundle = json.encode({name: path.read_bytes() for name, path in paths.items()}).decode()
-    if bundle == read_text(instance.data / _BUNDLE):
+    if bundle == read_text(instance.data / BUNDLE):
         return
     if any(path.stat().st_mtime > loaded_at for path in paths.values()):
         return
@@ -42,18 +39,12 @@ def publish_config(instance: Instance, loaded_at: float) -> None:
         instance, "select min(line_number) from pg_hba_file_rules where error is not null"
     ):
         raise OperationError(Exit.GENERIC, f"line {line} of {instance.state.hba_file} is invalid")
-    update_file(instance.data / _BUNDLE, bundle)
+    update_file(instance.data / BUNDLE, bundle)
 
 
-def poll_config(instance: Instance) -> None:
-    """Fetch, install and load the primary's files, at most once in POLL_S."""
-    stamp = instance.work / "config-polled"
-    if stamp.exists() and 0 <= time.time() - stamp.stat().st_mtime < POLL_S:
-        return
-    stamp.touch()
-    select = f"select encode(pg_read_binary_file('{_BUNDLE}', 0, {JSON_BYTES_MAX}, true), 'hex')"
-    bundle = sql.run_sql(instance, select, sql.build_conninfo(instance, instance.order.source))
-    update_file(instance.data / _BUNDLE, os.fsdecode(bytes.fromhex(bundle)))
+def receive_config(instance: Instance, bundle: bytes) -> None:
+    """Store, install and load the files that the primary has published."""
+    update_file(instance.data / BUNDLE, os.fsdecode(bundle))
     if install_config(instance):
         settings.reload_settings(instance)
 
@@ -65,13 +56,13 @@ def parse_bundle(bundle: str) -> dict[str, bytes]:
     except UnreadableError:
         files = {}
     if "postgresql.conf" not in files:
-        raise OperationError(Exit.GENERIC, f"the primary's {_BUNDLE} is damaged; reload the primary")
+        raise OperationError(Exit.GENERIC, f"the primary's {BUNDLE} is damaged; reload the primary")
     return files
 
 
 def install_config(instance: Instance) -> bool:
     """Install the published files, and return whether one changed. The first version of each is kept."""
-    if not (bundle := read_text(instance.data / _BUNDLE)):
+    if not (bundle := read_text(instance.data / BUNDLE)):
         return False
     files = parse_bundle(bundle)
     includes = {name: instance.config.parent / name for name in files if _SHARED_INCLUDE.fullmatch(name)}
@@ -91,6 +82,11 @@ def install_config(instance: Instance) -> bool:
             path.unlink()
         has_changed = True
     return has_changed
+
+
+def list_local_includes(instance: Instance) -> list[Path]:
+    """Return the configuration files that apply only to this node."""
+    return sorted(instance.config.parent.glob("conf.d/*.local.conf"))
 
 
 def _list_files(instance: Instance) -> dict[str, Path]:

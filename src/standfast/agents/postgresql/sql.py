@@ -8,6 +8,7 @@ import hashlib
 import hmac
 import os
 import re
+from collections.abc import Mapping
 from typing import TypeVar
 
 from standfast.agents.contract import Exit, OperationError, parameter
@@ -72,10 +73,12 @@ def run_sql(instance: Instance, script: str, conninfo: str = "", limit_s: float 
     )
 
 
-def query_row(instance: Instance, select: str, kind: type[_Row], conninfo: str = "") -> _Row:
+def query_row(
+    instance: Instance, select: str, kind: type[_Row], conninfo: str = "", bytes_max: int = JSON_BYTES_MAX
+) -> _Row:
     """Return the only row of a query as a record."""
     text = run_sql(instance, f"select to_jsonb(r) from ({select}) r", conninfo)
-    return from_json(text, kind, bytes_max=JSON_BYTES_MAX)
+    return from_json(text, kind, bytes_max=bytes_max)
 
 
 def build_role_script(instance: Instance) -> str:
@@ -94,15 +97,29 @@ def build_role_script(instance: Instance) -> str:
 
 
 def build_slot_script(nodes: tuple[str, ...]) -> str:
-    """Return the statements that leave a valid slot for each of these nodes, and drop the agent's other slots."""
+    """Return the statements that leave a valid slot for each of these nodes, and drop the agent's other slots.
+
+    A former primary's slots may have an xmin, which would keep the new primary from removing dead rows.
+    """
     names = f"'{{{','.join(map(derive_standby_name, nodes))}}}'::name[]"
     return f"""
         select pg_drop_replication_slot(slot_name) from pg_replication_slots
         where starts_with(slot_name, '{NAME_PREFIX}') and slot_type = 'physical' and not active
-            and (wal_status = 'lost' or slot_name <> all({names}));
+            and (wal_status = 'lost' or slot_name <> all({names})
+                or (pg_is_in_recovery() and coalesce(xmin, catalog_xmin) is not null));
         select pg_create_physical_replication_slot(wanted, true) from unnest({names}) wanted
         where wanted not in (select slot_name from pg_replication_slots);
     """
+
+
+def build_advance_script(positions: Mapping[str, int]) -> str:
+    """Return the statements that move a standby's slots forward to these positions, by node, as far as it has replayed."""
+    return "".join(
+        f"""select pg_replication_slot_advance(slot_name, target) from pg_replication_slots,
+            least('0/0'::pg_lsn + {position}, pg_last_wal_replay_lsn()) target
+        where slot_name = '{derive_standby_name(node)}' and not active and restart_lsn < target;"""
+        for node, position in positions.items()
+    )
 
 
 def _hash_password(password: str) -> str:

@@ -1,24 +1,29 @@
 """Makes a copy follow its source, and decides when it must be rewound or seeded."""
 
 import time
+from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import OperationError
 from standfast.agents.postgresql import processes, settings, sql
-from standfast.agents.postgresql.instance import Condition, Instance, read_text
+from standfast.agents.postgresql.instance import Instance, Postmaster, read_text, update_file
 from standfast.agents.postgresql.observation import (
     StandbyView,
+    fetch_updates,
     observe_source,
     observe_standby,
     read_history,
     read_history_if_ahead,
+    read_newest_history,
 )
-from standfast.agents.postgresql.shared_config import poll_config
-from standfast.agents.postgresql.timelines import Rejoin, choose_rejoin, parse_history
+from standfast.agents.postgresql.shared_config import receive_config
+from standfast.agents.postgresql.timelines import History, Rejoin, choose_rejoin
 from standfast.agents.servers import server_process
 from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState
 
 RETRY_S = 15.0  # pause after a failed seed
+UPDATE_S = 5.0  # interval for copying the primary's configuration and slots
+STUCK_S = 60.0  # how long a server that accepts no connections may stay at one WAL segment without streaming
 
 
 def describe_unknown_data(instance: Instance) -> str:
@@ -53,30 +58,46 @@ def converge_standby(instance: Instance, out: TextIO) -> ReplicaReport:
     if server is None:
         return _converge_stopped(instance, out)
     if server.status == "starting":
-        # It may need WAL from the primary before it accepts connections.
-        is_safe = state.condition is Condition.REWOUND or order.source == state.timeline_writer
-        _set_source(instance, order.source if is_safe else "")
-        return _report_recovery(instance)
+        return _converge_starting(instance, server, out)
     return _converge_running(instance, out)
 
 
-def _report_recovery(instance: Instance) -> ReplicaReport:
-    is_intact = instance.state.condition is Condition.INTACT
-    return ReplicaReport(state=ReplicaState.RECOVERING if is_intact else ReplicaState.REWINDING)
+def _report_recovery(instance: Instance, problem: str = "") -> ReplicaReport:
+    state = ReplicaState.REWINDING if instance.state.is_rewound else ReplicaState.RECOVERING
+    return ReplicaReport(state=state, problem=problem)
 
 
 def _converge_stopped(instance: Instance, out: TextIO) -> ReplicaReport:
     order, state = instance.order, instance.state
     with processes.switch_to_root():
         has_crashed = server_process.has_main_process_ended(instance.env)
-    if has_crashed and state.condition is Condition.INTACT:
+    if has_crashed and not state.is_rewound:
         return ReplicaReport(problem="PostgreSQL is not running")
-    if has_crashed or state.condition is Condition.DAMAGED or instance.is_empty():
+    if has_crashed or instance.is_empty():
         if order.may_rebuild:
             return _begin_rebuild(instance, ReplicaState.SEEDING, out)
         return ReplicaReport(state=ReplicaState.EMPTY, problem=state.problem)
     processes.stop_worker(instance, "rebuild", out)
-    processes.start_standby(instance, out, order.source if state.condition is Condition.REWOUND else "")
+    processes.start_standby(instance, out)
+    return _report_recovery(instance)
+
+
+def _converge_starting(instance: Instance, server: Postmaster, out: TextIO) -> ReplicaReport:
+    """Handle a server that cannot be queried yet. It may need WAL from the primary to accept connections."""
+    order, stamp = instance.order, instance.work / "recovery"
+    if not order.may_rebuild:
+        _set_source(instance, "")
+        return _report_recovery(instance)
+    try:
+        # The position is unknown, so the server may only follow a timeline that it is already heading for.
+        is_safe = read_newest_history(instance) == observe_source(instance).history
+        _set_source(instance, order.source if is_safe else "")
+        segment = processes.read_awaited_segment(server)
+        update_file(stamp, f"{server.pid} {order.term} {segment}")
+        if segment and not _is_recent(stamp, STUCK_S):
+            return _begin_rebuild(instance, ReplicaState.SEEDING, out)
+    except OperationError as error:
+        return _report_recovery(instance, str(error))
     return _report_recovery(instance)
 
 
@@ -91,13 +112,10 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
         settings.reload_settings(instance)
     problem = ""
     try:
-        if view.has_slots and not order.is_primary:
-            sql.run_sql(instance, sql.build_slot_script(()))
         if order.may_rebuild and view.sender == state.source == order.source:
-            state.condition, state.problem = Condition.INTACT, ""
-            state.timeline = max(state.timeline, view.timeline)
+            state.is_rewound, state.problem = False, ""
             instance.save_state()
-            poll_config(instance)
+            _copy_updates(instance, view)
         elif order.may_rebuild and view.is_end_known and (rebuild := _rejoin(instance, view)):
             return _begin_rebuild(instance, rebuild, out)
         elif not order.may_rebuild and state.source != order.source and _can_catch_up(instance, view):
@@ -107,41 +125,53 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
     is_settled = is_loaded and view.is_end_known and view.sender in {"", order.source}
     reported = ReplicaState.STREAMING if view.sender else ReplicaState.STANDBY
     return ReplicaReport(
-        state=reported
-        if is_settled and state.condition is Condition.INTACT
-        else _report_recovery(instance).state,
+        state=reported if is_settled and not state.is_rewound else _report_recovery(instance).state,
         history=read_history(instance, view.timeline)[-BRANCHES_MAX:],
         position=view.position,
         replay_lag=max(0, view.position - view.replayed),
         pending_restart=view.pending_restart,
-        problem=problem,
+        problem=view.config_error or problem,
     )
+
+
+def _copy_updates(instance: Instance, view: StandbyView) -> None:
+    """Copy the primary's configuration, and keep the WAL that the other copies would need after a failover."""
+    stamp = instance.work / "updated"
+    if _is_recent(stamp, UPDATE_S):
+        return
+    stamp.touch()
+    updates = fetch_updates(instance)
+    receive_config(instance, bytes.fromhex(updates.bundle_hex))
+    positions = {
+        node: updates.slots.get(sql.derive_standby_name(node), view.replayed) for node in instance.peers
+    }
+    sql.run_sql(instance, sql.build_slot_script(instance.peers) + sql.build_advance_script(positions))
+
+
+def _is_recent(stamp: Path, limit_s: float) -> bool:
+    return stamp.exists() and 0 <= time.time() - stamp.stat().st_mtime < limit_s
+
+
+def _compare(instance: Instance, view: StandbyView, source: History, oldest_wal: int) -> Rejoin:
+    end = view.replayed if view.is_wal_exhausted else view.position  # an incomplete record does not count
+    own, newest = read_history(instance, view.timeline), read_newest_history(instance)
+    return choose_rejoin(own, newest, view.replayed, end, primary=source, oldest_wal=oldest_wal)
 
 
 def _can_catch_up(instance: Instance, view: StandbyView) -> bool:
     """Return whether the source is a standby whose WAL continues this copy's."""
     history = read_history_if_ahead(instance, view.position) if view.is_end_known else ()
-    own = read_history(instance, view.timeline)
-    return bool(history) and choose_rejoin(own, view.replayed, view.position, history, 0) is Rejoin.FOLLOW
+    return bool(history) and _compare(instance, view, history, 0) is Rejoin.FOLLOW
 
 
 def _rejoin(instance: Instance, view: StandbyView) -> ReplicaState | None:
     """Attach the standby to the primary if their histories allow it; otherwise return the rebuild that it needs."""
-    order, state = instance.order, instance.state
     source = observe_source(instance)
-    if view.timeline == source.timeline == state.timeline and state.timeline_writer != order.source:
-        return ReplicaState.SEEDING  # two promotions have chosen the same timeline number
-    end = view.replayed if view.is_wal_exhausted else view.position  # an incomplete record does not count
-    history = parse_history(source.timeline, source.history_file)
-    step = choose_rejoin(
-        read_history(instance, view.timeline), view.replayed, end, history, source.oldest_wal
-    )
-    if step is Rejoin.FOLLOW:
-        state.timeline, state.timeline_writer = source.timeline, order.source
-    _set_source(instance, order.source if step is Rejoin.FOLLOW else "")
+    step = _compare(instance, view, source.history, source.oldest_wal)
+    _set_source(instance, instance.order.source if step is Rejoin.FOLLOW else "")
     if step in {Rejoin.FOLLOW, Rejoin.WAIT}:
         return None
-    can_rewind = step is Rejoin.REWIND and state.condition is Condition.INTACT
+    can_rewind = step is Rejoin.REWIND and not instance.state.is_rewound
     return ReplicaState.REWINDING if can_rewind else ReplicaState.SEEDING
 
 
@@ -153,8 +183,7 @@ def _set_source(instance: Instance, source: str) -> None:
 
 def _begin_rebuild(instance: Instance, kind: ReplicaState, out: TextIO) -> ReplicaReport:
     progress = instance.work / "progress"
-    has_failed = bool(instance.state.problem) and progress.exists()
-    if not (has_failed and 0 <= time.time() - progress.stat().st_mtime < RETRY_S):
+    if not (instance.state.problem and _is_recent(progress, RETRY_S)):
         observe_source(instance)
         processes.stop_worker(instance, "rebuild", out)
         progress.write_text(kind)

@@ -5,7 +5,7 @@ from hypothesis import given, seed
 from hypothesis import strategies as st
 
 from standfast.agents.postgresql.health import Link, choose_status
-from standfast.agents.postgresql.timelines import Rejoin, choose_rejoin, parse_history
+from standfast.agents.postgresql.timelines import ORIGIN_COMMENT, Rejoin, choose_rejoin, parse_history
 
 PRIMARY = parse_history(
     3, "1\t0/100\tno recovery target specified\n\n# comment\n2\t1/0\tno recovery target specified\n"
@@ -22,10 +22,22 @@ PRIMARY = parse_history(
         (2, "1\t0/100", 2**32, 2**32, Rejoin.FOLLOW),
         (4, "1\t0/100", 0x200, 0x200, Rejoin.REWIND),
         (3, "1\t0/100", 0x200, 0x200, Rejoin.SEED),
+        (2, f"{ORIGIN_COMMENT}a\n1\t0/100", 0x200, 0x200, Rejoin.SEED),
     ],
 )
 def test_rejoin_depends_on_the_fork_and_the_retained_wal(timeline, history, replayed, end, expected):
-    assert choose_rejoin(parse_history(timeline, history), replayed, end, PRIMARY, 0x80) is expected
+    own = parse_history(timeline, history)
+    assert choose_rejoin(own, own, replayed, end, primary=PRIMARY, oldest_wal=0x80) is expected
+
+
+def test_history_file_of_another_promotion_prevents_following():
+    own, other = parse_history(1, ""), parse_history(2, f"{ORIGIN_COMMENT}a\n1\t0/100")
+    assert choose_rejoin(own, other, 0x90, 0x90, primary=PRIMARY, oldest_wal=0) is Rejoin.SEED
+
+
+def test_origin_is_the_last_comment_above_a_switch():
+    text = f"{ORIGIN_COMMENT}a\n{ORIGIN_COMMENT}b\n\n1\t0/1\n2\t0/2\n{ORIGIN_COMMENT}c\n"
+    assert [branch.origin for branch in parse_history(3, text)] == ["", "b", ""]
 
 
 @seed(1)
@@ -44,6 +56,9 @@ def test_any_history_file_ends_with_its_own_timeline(text):
         ("/replica?lag=1kB", "replica", Link(lag=1024), 200),
         ("/replica?lag=1023", "replica", Link(lag=1024), 503),
         ("/replica?lag=soon", "replica", Link(), 400),
+        ("/replica?replication_state=streaming", "replica", Link(), 503),
+        ("/replica?replication_state=streaming", "replica", Link(lag=1), 200),
+        ("/standby-leader", "replica", Link(), 503),
         ("/async", "replica", Link(is_synchronous=True), 503),
         ("/health", "stopped", Link(), 503),
         ("/liveness", "stopped", Link(), 200),
