@@ -225,7 +225,7 @@ def test_rewound_copy_returns_read_only_under_its_own_name(template: Path, layou
     with open_copies(template, layout=layout) as (a, b):
         b.follow(a)
         for copy in (a, b):
-            (copy.config / "conf.d/own.local.conf").write_text(f"event_source = '{copy.node}'\n")
+            copy.write_include("own.local.conf", f"event_source = '{copy.node}'\n")
         done, proceed = a.folder / "done", a.folder / "proceed"
         os.mkfifo(proceed)
         a.wrap_program("pg_rewind", f'$real "$@" && touch {done} && cat {proceed}')

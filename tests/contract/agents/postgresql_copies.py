@@ -85,7 +85,11 @@ class Copy(Bench):
         for path in (*self.data.glob("pg_*.conf"), *self.data.glob("postgresql.conf")):
             path.rename(self.config / path.name)
         paths = (f"{kind}_file = '{self.config}/pg_{kind}.conf'\n" for kind in ("hba", "ident"))
-        (self.config / "conf.d/paths.local.conf").write_text("".join(paths))
+        self.write_include("paths.local.conf", "".join(paths))
+
+    def write_include(self, name: str, text: str) -> None:
+        (self.config / "conf.d" / name).write_text(text)
+        shutil.chown(self.config / "conf.d" / name, "postgres")
 
     def wrap_program(self, name: str, script: str) -> None:
         """Replace a program with a shell script, in which `$real` is the real one."""
@@ -202,7 +206,7 @@ def open_copies(template: Path, count: int = 2, layout: str = LAYOUT) -> Iterato
         run_as_postgres("cp", "-a", template, first.data)
         stack.callback(_print_logs, directory)
         if layout == "redhat":
-            (first.data / "conf.d/log.conf").write_text("logging_collector = on\n")
+            first.write_include("log.conf", "logging_collector = on\n")
         for copy in copies:
             if layout != "redhat":
                 copy.move_config_outside()
