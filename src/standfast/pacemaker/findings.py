@@ -24,6 +24,15 @@ class Verdict(StrEnum):
         return list(Verdict).index(self)
 
 
+class Scope(StrEnum):
+    """What a difference can change about the placement of its resources."""
+
+    NONE = "none"
+    PRIMARY = "primary"  # which copies are promoted, but not how many
+    NODES = "nodes"  # on which nodes they run, but not on how many
+    ANY = "any"  # also whether they run
+
+
 class Finding(Struct, frozen=True, kw_only=True):
     """A statement about one construct. Its text never contains the value of an agent's parameter.
 
@@ -35,32 +44,39 @@ class Finding(Struct, frozen=True, kw_only=True):
     source: Source
     text: str
     resources: tuple[str, ...] = ()
-    affects_placement: bool = False
+    scope: Scope = Scope.NONE
+
+    @property
+    def affects_placement(self) -> bool:
+        """Whether the resources may be placed differently, within the `scope`."""
+        return self.scope is not Scope.NONE
 
 
 class FindingLog:
     """Collects findings, and records which settings the translation has used."""
 
     def __init__(self) -> None:
-        self._findings: dict[tuple[Source, Verdict, str, bool], dict[str, None]] = {}
+        self._findings: dict[tuple[Source, Verdict, str, Scope], dict[str, None]] = {}
         self._used: set[tuple[Source, str]] = set()
         self._reported: set[Source] = set()
 
     def add_exact(self, source: Source, text: str, resources: Iterable[str] = ()) -> None:
         """Record a construct that keeps its meaning, or that has no effect in Pacemaker either."""
-        self._add(source, Verdict.EXACT, text, resources, affects_placement=False)
+        self._add(source, Verdict.EXACT, text, resources, Scope.NONE)
 
     def add_difference(self, source: Source, text: str, resources: Iterable[str] = ()) -> None:
         """Record a difference that does not change where resources run."""
-        self._add(source, Verdict.DIFFERENT, text, resources, affects_placement=False)
+        self._add(source, Verdict.DIFFERENT, text, resources, Scope.NONE)
 
-    def add_placement_difference(self, source: Source, text: str, resources: Iterable[str]) -> None:
+    def add_placement_difference(
+        self, source: Source, text: str, resources: Iterable[str], scope: Scope = Scope.ANY
+    ) -> None:
         """Record a difference that can change where resources run."""
-        self._add(source, Verdict.DIFFERENT, text, resources, affects_placement=True)
+        self._add(source, Verdict.DIFFERENT, text, resources, scope)
 
     def add_unsupported(self, source: Source, text: str, resources: Iterable[str] = ()) -> None:
         """Record a construct that cannot be translated."""
-        self._add(source, Verdict.UNSUPPORTED, text, resources, affects_placement=True)
+        self._add(source, Verdict.UNSUPPORTED, text, resources, Scope.ANY)
 
     def mark_used(self, settings: Iterable[Setting]) -> None:
         """Record settings that are translated, or covered by another finding."""
@@ -91,10 +107,8 @@ class FindingLog:
         """Return the findings in file order. A construct with a difference is not also listed as exact."""
         inexact = {source for source, verdict, _, _ in self._findings if verdict is not Verdict.EXACT}
         found = (
-            Finding(
-                verdict=verdict, source=source, text=text, resources=tuple(ids), affects_placement=affects
-            )
-            for (source, verdict, text, affects), ids in self._findings.items()
+            Finding(verdict=verdict, source=source, text=text, resources=tuple(ids), scope=scope)
+            for (source, verdict, text, scope), ids in self._findings.items()
             if verdict is not Verdict.EXACT or source not in inexact
         )
         return tuple(sorted(found, key=lambda one: (one.source.file, one.source.line)))
@@ -105,10 +119,7 @@ class FindingLog:
         verdict: Verdict,
         text: str,
         resources: Iterable[str],
-        *,
-        affects_placement: bool,
+        scope: Scope,
     ) -> None:
         self._reported.add(source)
-        self._findings.setdefault((source, verdict, text, affects_placement), {}).update(
-            dict.fromkeys(resources)
-        )
+        self._findings.setdefault((source, verdict, text, scope), {}).update(dict.fromkeys(resources))

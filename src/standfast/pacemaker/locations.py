@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from standfast.pacemaker.cib import INFINITY, Location, Role, Rule, Source
 from standfast.pacemaker.draft import NODE_NAME_ATTRIBUTE, Attributes, Draft, ServiceDraft
+from standfast.pacemaker.findings import Scope
 from standfast.pacemaker.node_rules import (
     AttributeTests,
     Condition,
@@ -131,7 +132,7 @@ def _read_rule(draft: Draft, source: Source, rule: Rule, service: ServiceDraft, 
         )
         if not is_plain:
             draft.log.add_placement_difference(
-                source, "the ranking applies to all nodes, without its condition", service.ids
+                source, "the ranking applies to all nodes, without its condition", service.ids, Scope.NODES
             )
         return
     if tests and (False in results.values() or any(one != open_parts[0] for one in open_parts)):
@@ -183,7 +184,11 @@ def _restrict(draft: Draft, service: ServiceDraft, wishes: _Wishes) -> list[str]
         -service.stickiness <= one < 0 and one > -INFINITY for one in scores.values()
     ):
         _report_scores(
-            draft, service, wishes, "a negative score excludes its node, even where the resource already runs"
+            draft,
+            service,
+            wishes,
+            "a negative score excludes its node, even where the resource already runs",
+            Scope.ANY,
         )
     default = -1 if wishes.is_opt_in and not enabling else 0
     return [node.name for node in draft.nodes if scores.get(node.name, default) >= 0]
@@ -241,7 +246,7 @@ def _pass_to_leader(
         leader.stickiness = add_scores(leader.stickiness, service.stickiness)
     for rule in own.rules if is_primary or not leader.is_clone else ():
         text = "this preference does not influence the service that the resource is colocated with"
-        draft.log.add_placement_difference(rule.source, text, [*service.ids, *leader.ids])
+        draft.log.add_placement_difference(rule.source, text, [*service.ids, *leader.ids], Scope.NODES)
 
 
 def _rank_nodes(draft: Draft, service: ServiceDraft, wishes: _Wishes, allowed: list[str]) -> None:
@@ -255,11 +260,11 @@ def _rank_nodes(draft: Draft, service: ServiceDraft, wishes: _Wishes, allowed: l
         _add_attribute_rule(draft, service, "prefer", rule)
         competes = len(rules) + len(service.preference_scores) + len(levels[1:2]) + len(rule.tests.tests) > 2
         if rule.for_primary:
-            draft.log.add_placement_difference(rule.source, _PROMOTION, service.ids)
+            draft.log.add_placement_difference(rule.source, _PROMOTION, service.ids, Scope.PRIMARY)
         elif has_choice and (
             competes or service.is_clone or (rule.is_ranking and 0 < service.stickiness < INFINITY)
         ):
-            draft.log.add_placement_difference(rule.source, _NOT_ADDED, service.ids)
+            draft.log.add_placement_difference(rule.source, _NOT_ADDED, service.ids, Scope.NODES)
     # A running resource moves for a preference that is stronger than its stickiness.
     strengths = [
         *(
@@ -276,6 +281,7 @@ def _rank_nodes(draft: Draft, service: ServiceDraft, wishes: _Wishes, allowed: l
             service,
             wishes,
             "the service fails back to any better node, although its stickiness outweighs some of the scores",
+            Scope.NODES,
         )
     if len(levels) > 1 or stays or len(allowed) < len(draft.nodes):
         _add_domain(
@@ -298,16 +304,16 @@ def _rank_primaries(draft: Draft, service: ServiceDraft, wishes: _Wishes, allowe
             for name in sorted(usable, key=lambda name: -usable[name])
             if usable[name] > lowest
         ]
-        _report_scores(draft, service, wishes, _PROMOTION)
+        _report_scores(draft, service, wishes, _PROMOTION, Scope.PRIMARY)
     for element, test, name in tests:
         service.rules.append(
             draft.build_element(element, {"attribute": NODE_NAME_ATTRIBUTE, test: name, "for": "primary"})
         )
 
 
-def _report_scores(draft: Draft, service: ServiceDraft, wishes: _Wishes, text: str) -> None:
+def _report_scores(draft: Draft, service: ServiceDraft, wishes: _Wishes, text: str, scope: Scope) -> None:
     for source in wishes.sources:
-        draft.log.add_placement_difference(source, text, service.ids)
+        draft.log.add_placement_difference(source, text, service.ids, scope)
 
 
 def _add_domain(

@@ -70,7 +70,7 @@ def translate_properties(draft: Draft) -> None:
                 log.add_difference(setting.source, f"{setting.name} is left out: {behavior}")
     if (mode := take("maintenance-mode")) and parse_boolean(mode.value):
         draft.state.is_in_maintenance = True
-        log.add_placement_difference(
+        log.add_difference(
             mode.source,
             "maintenance mode is not part of cluster.conf; start every node with: standfast up --maintenance",
             draft.list_primitive_ids(),

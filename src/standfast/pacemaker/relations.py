@@ -11,6 +11,7 @@ from msgspec import Struct, structs
 
 from standfast.pacemaker.cib import INFINITY, Colocation, Order, Role, Source
 from standfast.pacemaker.draft import Draft, ServiceDraft
+from standfast.pacemaker.findings import Scope
 
 _ROLES = {Role.PROMOTED: "primary", Role.UNPROMOTED: "secondary"}
 _OPPOSITES = {"stop": "start", "demote": "promote"}
@@ -145,10 +146,14 @@ def _translate_colocation(draft: Draft, colocation: Colocation) -> list[_Link]:
     )
     if not link.is_required:
         text = "the score becomes a preference, which is not added to other scores and does not influence the other resource"
-        log.add_placement_difference(source, text, link.ids)
+        # In Pacemaker, a node whose total becomes negative is excluded.
+        log.add_placement_difference(source, text, link.ids, Scope.NODES if link.score > 0 else Scope.ANY)
     elif not colocation.has_influence:
         log.add_placement_difference(
-            source, "influence=false is left out: a leader starts where its followers can run", link.ids
+            source,
+            "influence=false is left out: a leader starts where its followers can run",
+            link.ids,
+            Scope.NODES,
         )
     elif colocation.primary_role in _ROLES and not other.primaries:
         log.add_placement_difference(
