@@ -55,12 +55,18 @@ def build_environment() -> dict[str, str]:
 
 
 def create_cib(path: Path, nodes: list[str], commands: str) -> Path:
-    """Write a CIB with these nodes, and change it with the pcs commands, given one a line without "pcs"."""
-    programs = provide_tools()
+    """Write a CIB with these nodes, and apply the commands as `change_cib` does."""
     listed = "".join(f'<node id="{number}" uname="{name}"/>' for number, name in enumerate(nodes, 1))
-    path.write_text(_run(programs / "cibadmin", "--empty").replace("<nodes/>", f"<nodes>{listed}</nodes>"))
+    path.write_text(
+        _run(provide_tools() / "cibadmin", "--empty").replace("<nodes/>", f"<nodes>{listed}</nodes>")
+    )
+    return change_cib(path, commands)
+
+
+def change_cib(path: Path, commands: str) -> Path:
+    """Change a CIB file with pcs commands, one per line and without the word "pcs"."""
     for line in filter(str.strip, commands.splitlines()):
-        _run(programs / "pcs", "-f", path, *shlex.split(line))
+        _run(provide_tools() / "pcs", "-f", path, *shlex.split(line))
     return path
 
 

@@ -63,6 +63,13 @@ def build_start(cib_xml: bytes, cold_nodes: Collection[str], assumed: NodeAttrib
     return _render(_edit(root, ("status",), lambda status: replace(status, children=states)))
 
 
+def set_quorum(cib_xml: bytes, *, has_quorum: bool) -> bytes:
+    """Return the CIB with or without quorum. The option --quorum of crm_simulate 2.1.5 has no effect."""
+    root = parse("cib", cib_xml).root
+    attributes = dict(root.attributes) | {"have-quorum": str(int(has_quorum))}
+    return _render(replace(root, attributes=tuple(attributes.items())))
+
+
 def confine_resources(cib_xml: bytes, cib: Cib, places: Places) -> bytes:
     """Return the CIB with constraints that ban these subjects from all other nodes."""
     root = parse("cib", cib_xml).root

@@ -1,0 +1,196 @@
+"""standfast import pacemaker --compare: runs crm_simulate on copies of the CIB and prints the comparison."""
+
+import shutil
+import subprocess
+import tempfile
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import TextIO
+
+from msgspec import Struct
+
+from standfast.cli.migration.source import Imported
+from standfast.cli.services.clustat_text import align_columns
+from standfast.pacemaker.cib import PacemakerInputError
+from standfast.pacemaker.comparison import Comparison, Result, Row, Scenario
+from standfast.pacemaker.report import escape_control_characters
+from standfast.this_machine.facts import build_search_path
+
+SIMULATION_S_MAX = 300  # for one run of crm_simulate
+_LABELS = {
+    Result.SAME: "same",
+    Result.EQUALLY_GOOD: "equally good",
+    Result.ANNOUNCED: "different, announced",
+    Result.UNANNOUNCED: "DIFFERENT, NOT ANNOUNCED",
+}
+_TOTALS = {
+    **_LABELS,
+    Result.ANNOUNCED: "different as announced",
+    Result.UNANNOUNCED: "different and not announced",
+}
+
+
+class Compared(Struct, frozen=True):
+    """A finished comparison. See `Comparison` for the fields."""
+
+    is_cold: bool
+    assumed: Mapping[str, str]
+    scenarios: tuple[Scenario, ...]
+
+    @property
+    def counts(self) -> Counter[Result]:
+        """The number of placements with each result, over all scenarios."""
+        return Counter(row.result for scenario in self.scenarios for row in scenario.rows)
+
+    @property
+    def has_differences(self) -> bool:
+        """Whether there is a real difference, announced or not."""
+        return not self.counts.keys() <= {Result.SAME, Result.EQUALLY_GOOD}
+
+
+def run_comparison(imported: Imported, environ: Mapping[str, str], progress: TextIO) -> Compared:
+    """Run all scenarios, and show progress on a terminal. Raises PacemakerInputError."""
+    program = shutil.which("crm_simulate", path=build_search_path(environ))
+    if program is None:
+        raise PacemakerInputError(
+            "--compare needs crm_simulate, which is not installed; run it on a Pacemaker node, or install the package "
+            "pacemaker-cli-utils (RHEL and SLES: pacemaker-cli)",
+            code="pacemaker-compare",
+        )
+    comparison = Comparison(
+        imported.cib_xml, imported.cib, imported.translation, partial(_simulate, program, environ)
+    )
+    scenarios = []
+    for scenario in comparison.iter_scenarios():
+        scenarios.append(scenario)
+        if progress.isatty():
+            print(f"Simulated: {_describe_scenario(scenario)}", file=progress, flush=True)
+    return Compared(comparison.is_cold, comparison.assumed, tuple(scenarios))
+
+
+def render_comparison(compared: Compared, imported: Imported) -> str:
+    """Return the assumptions, a table for each scenario, and the totals."""
+    counts = compared.counts
+    totals = ", ".join(f"{counts[result]} {words}" for result, words in _TOTALS.items())
+    return "\n".join(
+        (
+            "".join(f"{escape_control_characters(line)}\n" for line in _describe_start(compared, imported)),
+            *map(_render_scenario, compared.scenarios),
+            f"Placements: {totals}.\n",
+        )
+    )
+
+
+def build_json_comparison(compared: Compared, imported: Imported) -> dict[str, object]:
+    """Return the comparison as JSON fields."""
+    counts = compared.counts
+    return {
+        "from_status": not compared.is_cold,
+        "assumed_attributes": compared.assumed,
+        "counts": {result.value: counts[result] for result in Result},
+        "scenarios": [
+            {
+                "lost_node": one.lost_node,
+                "quorate": one.has_quorum,
+                "placements": [_build_json_row(row, imported) for row in one.rows],
+            }
+            for one in compared.scenarios
+        ],
+    }
+
+
+def _simulate(
+    program: str, environ: Mapping[str, str], cib_xml: bytes, options: Sequence[str]
+) -> tuple[bytes, bytes]:
+    """Run crm_simulate in a private directory, because the CIB contains passwords."""
+    try:
+        with tempfile.TemporaryDirectory(prefix="standfast-compare-") as directory:
+            before, after = Path(directory, "before.xml"), Path(directory, "after.xml")
+            before.write_bytes(cib_xml)
+            command = [program, "--simulate", "--show-scores", "--output-as=xml", *options]
+            result = subprocess.run(
+                [*command, f"--xml-file={before}", f"--save-output={after}"],
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                env={name: value for name, value in environ.items() if not name.startswith("CIB_")}
+                | {"CIB_shadow_dir": directory},
+                timeout=SIMULATION_S_MAX,
+                check=False,
+            )
+            if result.returncode == 0:
+                return result.stdout, after.read_bytes()
+            problem = f"exit status {result.returncode}"  # its messages can quote passwords
+    except subprocess.TimeoutExpired:
+        problem = f"no result within {SIMULATION_S_MAX} s"
+    except OSError as error:
+        problem = error.strerror or str(error)
+    raise PacemakerInputError(
+        f"crm_simulate failed ({problem}); it must be from Pacemaker 2.1 or later and accept the CIB, so check: "
+        "crm_simulate --version; crm_verify -V -x FILE",
+        code="pacemaker-compare",
+    )
+
+
+def _describe_start(compared: Compared, imported: Imported) -> Iterator[str]:
+    yield ""
+    if compared.is_cold:
+        yield "Comparison with crm_simulate. The CIB has no online node, so all nodes start with nothing running."
+    else:
+        yield "Comparison with crm_simulate, starting from the status in the CIB."
+    if imported.translation.is_in_maintenance:
+        yield "Maintenance mode is assumed to be off."
+    if compared.assumed:
+        yield f"Assumed on every node: {', '.join(f'{name}={value}' for name, value in compared.assumed.items())}"
+
+
+def _describe_scenario(scenario: Scenario) -> str:
+    lost = scenario.lost_node
+    return "Now" if lost is None else f"After the loss of {escape_control_characters(lost)}"
+
+
+def _render_scenario(scenario: Scenario) -> str:
+    """Return a table. After a loss it omits the subjects that both schedulers leave alone."""
+    rows = [
+        row
+        for row in scenario.rows
+        if scenario.lost_node is None or not row.before == row.pacemaker == row.standfast
+    ]
+    cells = [("", "Resource", "Pacemaker", "Standfast", "Result")] if rows else []
+    for row in rows:
+        sources = dict.fromkeys(
+            f"{one.source.id or one.source.kind} (line {one.source.line})" for one in row.findings
+        )
+        cells.append(
+            (
+                "",
+                row.subject.resource + " (primary)" * row.subject.is_primary,
+                " ".join(row.pacemaker) or "-",
+                " ".join(row.standfast) or "-",
+                _LABELS[row.result] + (f": {', '.join(sources)}" if sources else ""),
+            )
+        )
+    unaffected = len(scenario.rows) - len(rows)
+    return "".join(
+        (
+            _describe_scenario(scenario) + (":\n" if scenario.has_quorum else " (no quorum):\n"),
+            align_columns([tuple(map(escape_control_characters, line)) for line in cells]),
+            f"  {unaffected} unaffected\n" if unaffected else "",
+        )
+    )
+
+
+def _build_json_row(row: Row, imported: Imported) -> dict[str, object]:
+    return {
+        "resource": row.subject.resource,
+        "service": imported.translation.services[row.subject.resource],
+        "primary": row.subject.is_primary,
+        "before": row.before,
+        "pacemaker": row.pacemaker,
+        "standfast": row.standfast,
+        "result": row.result,
+        "announced_by": [
+            {"id": one.source.id, "line": one.source.line, "text": one.text} for one in row.findings
+        ],
+    }

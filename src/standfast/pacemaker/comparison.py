@@ -1,0 +1,240 @@
+"""Compares where Pacemaker and Standfast place each resource, now and after the loss of each node.
+
+Two different choices are equally good if Pacemaker's own scores tie, and if Pacemaker arrives at Standfast's whole
+placement once its ties are settled that way. That it would leave a placement alone proves nothing: with enough
+stickiness, it accepts any placement that is allowed.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum
+from itertools import pairwise, product
+
+from msgspec import Struct
+
+from standfast.pacemaker.cib import Cib
+from standfast.pacemaker.findings import Finding, Scope
+from standfast.pacemaker.places import ImportedCluster, Places, Subject, read_places
+from standfast.pacemaker.simulation_input import assume_attributes, build_start, confine_resources, set_quorum
+from standfast.pacemaker.simulation_output import Transition, parse_transition
+from standfast.pacemaker.translate import Translation
+
+TRANSITIONS_MAX = (
+    10  # in one simulation; without stickiness, Pacemaker can keep moving resources between equal nodes
+)
+_NOWHERE: frozenset[str] = frozenset()
+
+Simulator = Callable[[bytes, Sequence[str]], tuple[bytes, bytes]]
+"""Runs crm_simulate on a CIB with additional options, and returns its XML output and the resulting CIB."""
+
+_Graph = Mapping[Subject, Collection[Subject]]
+
+
+class Result(StrEnum):
+    """How the two placements of a subject relate."""
+
+    SAME = "same"
+    EQUALLY_GOOD = "equally-good"
+    ANNOUNCED = "announced"
+    UNANNOUNCED = "unannounced"
+
+
+class Row(Struct, frozen=True, kw_only=True):
+    """The nodes of one subject before a scenario and after it. `findings` announce a difference."""
+
+    subject: Subject
+    before: tuple[str, ...]
+    pacemaker: tuple[str, ...]
+    standfast: tuple[str, ...]
+    result: Result
+    findings: tuple[Finding, ...] = ()
+
+
+class Scenario(Struct, frozen=True, kw_only=True):
+    """The cluster after the loss of `lost_node`, or as it is now if that is None."""
+
+    lost_node: str | None
+    has_quorum: bool
+    rows: tuple[Row, ...]
+
+
+class _Simulation(Struct, frozen=True):
+    """Pacemaker's transitions until no resource moves any more, and the resulting CIB."""
+
+    transitions: tuple[Transition, ...]
+    cib_xml: bytes
+
+    @property
+    def places(self) -> Places:
+        return self.transitions[-1].after
+
+
+class Comparison:
+    """Runs both schedulers. Raises PacemakerInputError, as the simulator may.
+
+    `is_cold` is True if the CIB has no online node, so that all nodes start with nothing running. `assumed` are the
+    attributes that every online node is given.
+    """
+
+    def __init__(self, cib_xml: bytes, cib: Cib, translation: Translation, simulate: Simulator) -> None:
+        self._cib, self._translation, self._simulate = cib, translation, simulate
+        self._cluster = ImportedCluster(cib, translation)
+        self._followers = _index_followers(cib)
+        reported = {node.name: node.attributes for node in cib.status if node.is_online}
+        self.is_cold, self.assumed = not reported, assume_attributes(cib)
+        self._online = [name for name in self._cluster.nodeids if self.is_cold or name in reported]
+        self._attributes = {name: self.assumed | reported.get(name, {}) for name in self._online}
+        self._start = build_start(
+            cib_xml, self._online if self.is_cold else (), dict.fromkeys(self._online, self.assumed)
+        )
+
+    def iter_scenarios(self) -> Iterator[Scenario]:
+        """Yield the present, then the loss of each online node. Every loss starts from Pacemaker's placement."""
+        scenario, now = self._compare(self._start, read_places(self._cib), None)
+        yield scenario
+        for node in self._online if len(self._online) > 1 else ():
+            yield self._compare(now.cib_xml, now.places, node)[0]
+
+    def _compare(self, cib_xml: bytes, start: Places, lost: str | None) -> tuple[Scenario, _Simulation]:
+        online = [name for name in self._online if name != lost]
+        predicted = self._cluster.predict_places(start, online, self._attributes)
+        ours = predicted or {}
+        cib_xml = set_quorum(cib_xml, has_quorum=predicted is not None)
+        options = [f"--node-fail={lost}"] if lost else []
+        theirs = self._run(cib_xml, options)
+        differing = self._find_differences(theirs.places, ours)
+        real = self._settle_ties(cib_xml, options, theirs, ours)
+        announcements = self._find_announcements(real, theirs.places, ours)
+        rows = []
+        for subject in self._cluster.subjects:
+            result = Result.ANNOUNCED if subject in announcements else Result.UNANNOUNCED
+            if subject not in real:
+                result = Result.EQUALLY_GOOD if subject in differing else Result.SAME
+            before, pacemaker, standfast = (
+                tuple(sorted(places.get(subject, ()))) for places in (start, theirs.places, ours)
+            )
+            findings = tuple(announcements.get(subject, ()))
+            rows.append(
+                Row(
+                    subject=subject,
+                    before=before,
+                    pacemaker=pacemaker,
+                    standfast=standfast,
+                    result=result,
+                    findings=findings,
+                )
+            )
+        return Scenario(lost_node=lost, has_quorum=predicted is not None, rows=tuple(rows)), theirs
+
+    def _run(self, cib_xml: bytes, options: Sequence[str]) -> _Simulation:
+        transitions: list[Transition] = []
+        while len(transitions) < TRANSITIONS_MAX:
+            output, cib_xml = self._simulate(cib_xml, () if transitions else options)
+            transitions.append(parse_transition(output))
+            if len(transitions) > 1 and transitions[-1].before == transitions[-1].after:
+                break
+        return _Simulation(tuple(transitions), cib_xml)
+
+    def _find_differences(self, theirs: Places, ours: Places) -> set[Subject]:
+        return {one for one in self._cluster.subjects if theirs.get(one) != ours.get(one)}
+
+    def _settle_ties(
+        self, cib_xml: bytes, options: Sequence[str], first: _Simulation, ours: Places
+    ) -> set[Subject]:
+        """Settle Pacemaker's ties as Standfast did, and return the differences that are not due to them.
+
+        Among related subjects, only the one that Pacemaker places first is confined at a time. The scores of the
+        others depend on it, and confining them could drag it to a worse node.
+        """
+        original = self._find_differences(first.places, ours)
+        simulation, confined = first, {}
+        while True:
+            groups = _group_related(self._find_differences(simulation.places, ours), self._followers)
+            leaders = (_find_first_placed(group, simulation) for group in groups)
+            ties = {
+                one: ours[one] for one in leaders if one not in confined and _is_tie(one, simulation, ours)
+            }
+            if not ties:
+                break
+            confined |= ties
+            simulation = self._run(confine_resources(cib_xml, self._cib, confined), options)
+        remaining = self._find_differences(simulation.places, ours)
+        # A tie was not free if settling it displaces a subject on which the two schedulers agreed.
+        related = _group_related(original | remaining, self._followers)
+        return {one for group in related if group & remaining - original for one in group & original} | (
+            remaining & original
+        )
+
+    def _find_announcements(
+        self, real: set[Subject], theirs: Places, ours: Places
+    ) -> dict[Subject, list[Finding]]:
+        """Return the findings that cover each differing subject, or else one that it follows and that differs too."""
+        found: dict[Subject, list[Finding]] = {}
+        for finding in self._translation.findings:
+            for subject in filter(real.__contains__, _list_subjects(finding.resources)):
+                is_choice = len(theirs.get(subject, ())) == len(ours.get(subject, ()))
+                scopes = {
+                    Scope.ANY: True,
+                    Scope.NODES: is_choice,
+                    Scope.PRIMARY: is_choice and subject.is_primary,
+                }
+                if scopes.get(finding.scope):
+                    found.setdefault(subject, []).append(finding)
+        pending = sorted(found)
+        for subject in pending:
+            for follower in sorted(real.intersection(self._followers.get(subject, ())) - found.keys()):
+                found[follower] = found[subject]
+                pending.append(follower)
+        return found
+
+
+def _is_tie(subject: Subject, simulation: _Simulation, ours: Places) -> bool:
+    """Return True if Pacemaker chose the nodes that only it uses by a tie with those that only Standfast uses."""
+    theirs, own = simulation.places.get(subject, _NOWHERE), ours.get(subject, _NOWHERE)
+    if len(theirs) != len(own):
+        return False
+    for chosen, other in zip(sorted(theirs - own), sorted(own - theirs), strict=True):
+        arrivals = [one for one in simulation.transitions if chosen not in one.before.get(subject, _NOWHERE)]
+        if not arrivals or not arrivals[-1].is_tie(subject, chosen, other):
+            return False  # staying on a node is better than moving to an equal one
+    return True
+
+
+def _find_first_placed(group: Collection[Subject], simulation: _Simulation) -> Subject:
+    """Return the subject that Pacemaker places first, among those that it runs if there are any."""
+    order = {subject: number for number, subject in enumerate(simulation.transitions[-1].scores)}
+    return min(group, key=lambda one: (one not in simulation.places, order.get(one, len(order)), one))
+
+
+def _index_followers(cib: Cib) -> _Graph:
+    """Map each subject to those whose place depends on it: by a group, a role, a colocation or a mandatory order."""
+    primitives = {one.id: [part.id for part in one.list_primitives()] for one in cib.walk_resources()}
+    pairs = [pair for top in cib.resources for pair in pairwise(primitives[top.id])]
+    constraints = [
+        *((one.primary, one.dependent) for one in cib.colocations if one.score),
+        *((one.first, one.then) for one in cib.orders if one.kind == "Mandatory"),
+    ]
+    for first, then in constraints:
+        pairs += product(primitives.get(first, ())[-1:], primitives.get(then, ())[:1])
+    graph: dict[Subject, set[Subject]] = {}
+    for top in cib.resources:
+        graph |= {Subject(name): {Subject(name, is_primary=True)} for name in primitives[top.id]}
+    for first, then in pairs:
+        for subject in _list_subjects([first]):
+            graph.setdefault(subject, set()).update(_list_subjects([then]))
+    return graph
+
+
+def _group_related(subjects: set[Subject], followers: _Graph) -> list[set[Subject]]:
+    """Split the subjects into groups that are connected in either direction."""
+    groups = {subject: {subject} for subject in subjects}
+    for subject in subjects:
+        for follower in subjects.intersection(followers.get(subject, ())):
+            smaller, larger = sorted((groups[subject], groups[follower]), key=len)
+            if smaller is not larger:
+                larger |= smaller
+                groups |= dict.fromkeys(smaller, larger)
+    return sorted({id(group): group for group in groups.values()}.values(), key=min)
+
+
+def _list_subjects(resources: Iterable[str]) -> list[Subject]:
+    return [Subject(name, is_primary) for name in resources for is_primary in (False, True)]
