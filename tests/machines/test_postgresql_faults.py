@@ -136,6 +136,22 @@ def test_standby_catches_up_from_another_and_one_beyond_the_fork_is_rewound(temp
         c.await_rows("1")
 
 
+def test_standby_that_attaches_before_a_promotion_becomes_synchronous(template: Path) -> None:
+    with open_copies(template, 3) as (a, b, c):
+        b.follow(a)
+        c.follow(a)
+        a.call("demote")
+        b.detach()
+        for copy in (a, c):
+            copy.detach()
+            copy.give_order(source=b.node)
+            copy.reach(ReplicaState.STREAMING)
+        b.give_order(is_primary=True, wait_for=(a.node, c.node), wait_count=2)
+        b.call("promote")
+        b.query("insert into t values (1)")
+        assert len(b.wait_for(lambda report: report.has_passed_barrier).links) == 2
+
+
 def test_manual_change_is_reported_before_it_is_repaired(pair: list[Copy]) -> None:
     a, b = pair
     a.synchronize(b)

@@ -44,7 +44,6 @@ class LocalState(Struct, kw_only=True):
     checkpoint: int = 0  # at the last start or stop; an earlier one reveals a restore
     hba_file: str = ""
     source: str = ""
-    uses_slot: bool = False
     standby_names: str = ""  # synchronous_standby_names, as last written
     loaded_standby_names: str = ""  # the last written value that the server has shown
     barrier: tuple[int, int, int] | None = None  # term, revision and position

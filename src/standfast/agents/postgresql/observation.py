@@ -24,13 +24,14 @@ _CONFIG_STATE = """array(select name from pg_settings where pending_restart) as 
 _OWN_SLOTS = (
     f"from pg_replication_slots where starts_with(slot_name, '{sql.NAME_PREFIX}') and slot_type = 'physical'"
 )
+_VALID_SLOTS = f"array(select slot_name {_OWN_SLOTS} and wal_status is distinct from 'lost') as slots"
 _PRIMARY = f"""
     select {_TIMELINE}, {_CONFIG_STATE},
         pg_current_wal_flush_lsn() - '0/0' as position,
         current_setting('synchronous_standby_names') as standby_names,
         current_setting('synchronous_commit') as synchronous_commit,
         extract(epoch from pg_conf_load_time()) as loaded_at,
-        array(select slot_name {_OWN_SLOTS} and wal_status is distinct from 'lost') as slots,
+        {_VALID_SLOTS},
         exists(select from pg_replication_slots where slot_type = 'logical') as has_logical_slots,
         exists(select from pg_tablespace where oid >= 16384) as has_tablespaces,
         array(select to_jsonb(s) from (
@@ -43,7 +44,8 @@ _PRIMARY = f"""
 # The positions are read last, so they are final if the first statement says so.
 _STANDBY = f"""
     select to_jsonb(r) from (select {_CONFIG_STATE},
-        current_setting('primary_conninfo') as conninfo,
+        current_setting('primary_conninfo') as conninfo, {_VALID_SLOTS},
+        (select pid from pg_stat_wal_receiver) as receiver_pid,
         exists(select from pg_stat_activity where backend_type = 'startup'
             and wait_event = 'RecoveryRetrieveRetryInterval') as is_wal_exhausted,
         coalesce((select sender_host from pg_stat_wal_receiver where status = 'streaming'), '') as sender,
@@ -101,6 +103,8 @@ class StandbyView(Struct):
     """The state of the local standby."""
 
     conninfo: str
+    slots: frozenset[str]
+    receiver_pid: int | None
     is_wal_exhausted: bool
     sender: str  # the node that it streams from
     received: int | None
@@ -170,14 +174,11 @@ def fetch_updates(instance: Instance) -> SourceUpdates:
     return sql.query_row(instance, _UPDATES, SourceUpdates, conninfo, 3 * JSON_BYTES_MAX)
 
 
-def read_history_if_ahead(instance: Instance, position: int) -> History:
-    """Return the history of the order's source if it is a standby with WAL beyond `position`, or else ()."""
+def read_source_history(instance: Instance, position: int) -> History:
+    """Return the history of the order's source, which may be a standby, or () if its WAL ends before `position`."""
     conninfo = f"{sql.build_conninfo(instance, instance.order.source)} replication=database"
-    in_recovery, system = sql.run_sql(
-        instance, "select pg_is_in_recovery(); IDENTIFY_SYSTEM;", conninfo
-    ).splitlines()
-    _, timeline, end, _ = system.split("|")
-    if in_recovery != "t" or parse_lsn(end) <= position:
+    identity, timeline, end, _ = sql.run_sql(instance, "IDENTIFY_SYSTEM", conninfo).split("|")
+    if identity != instance.read_control_file().identity or parse_lsn(end) < position:
         return ()
     row = "" if timeline == "1" else sql.run_sql(instance, f"TIMELINE_HISTORY {int(timeline)}", conninfo)
     return parse_history(int(timeline), row.partition("|")[2])

@@ -39,7 +39,7 @@ def start_standby(instance: Instance, out: TextIO) -> None:
         )
     state, config, user = instance.state, str(instance.config), instance.account.pw_name
     state.hba_file = settings.read_setting(instance, "hba_file")
-    state.source, state.uses_slot, state.barrier = "", True, None
+    state.source, state.barrier = "", None
     # If somebody promotes the server manually, its commits block.
     state.standby_names = state.loaded_standby_names = settings.format_standby_names((), 1)
     update_file(instance.data / "standby.signal", "")

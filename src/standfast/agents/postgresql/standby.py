@@ -1,6 +1,9 @@
 """Makes a copy follow its source, and decides when it must be rewound or seeded."""
 
+import os
+import signal
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
@@ -13,8 +16,8 @@ from standfast.agents.postgresql.observation import (
     observe_source,
     observe_standby,
     read_history,
-    read_history_if_ahead,
     read_newest_history,
+    read_source_history,
 )
 from standfast.agents.postgresql.shared_config import receive_config
 from standfast.agents.postgresql.timelines import History, Rejoin, choose_rejoin
@@ -103,22 +106,28 @@ def _converge_starting(instance: Instance, server: Postmaster, out: TextIO) -> R
 
 def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
     order, state = instance.order, instance.state
-    if state.source != order.source or (order.may_rebuild and not state.uses_slot):
+    if state.source != order.source:
         _set_source(instance, "")
     view = observe_standby(instance)
     is_loaded = view.conninfo == settings.build_primary_conninfo(instance)
     if not is_loaded:
         settings.write_settings(instance)
         settings.reload_settings(instance)
+    elif view.receiver_pid and view.sender not in {"", state.source}:
+        # A receiver that is idle between two timelines survives a reload, and keeps its connection.
+        with suppress(ProcessLookupError):
+            os.kill(view.receiver_pid, signal.SIGTERM)
     problem = ""
     try:
+        if view.slots != set(map(sql.derive_standby_name, instance.peers)):
+            sql.run_sql(instance, sql.build_slot_script(instance.peers))
         if order.may_rebuild and view.sender == state.source == order.source:
             state.is_rewound, state.problem = False, ""
             instance.save_state()
             _copy_updates(instance, view)
         elif order.may_rebuild and view.is_end_known and (rebuild := _rejoin(instance, view)):
             return _begin_rebuild(instance, rebuild, out)
-        elif not order.may_rebuild and state.source != order.source and _can_catch_up(instance, view):
+        elif not order.may_rebuild and state.source != order.source and _can_follow(instance, view):
             _set_source(instance, order.source)
     except OperationError as error:
         problem = str(error)
@@ -158,9 +167,9 @@ def _compare(instance: Instance, view: StandbyView, source: History, oldest_wal:
     return choose_rejoin(own, newest, view.replayed, end, primary=source, oldest_wal=oldest_wal)
 
 
-def _can_catch_up(instance: Instance, view: StandbyView) -> bool:
-    """Return whether the source is a standby whose WAL continues this copy's."""
-    history = read_history_if_ahead(instance, view.position) if view.is_end_known else ()
+def _can_follow(instance: Instance, view: StandbyView) -> bool:
+    """Return whether the source, which may be about to be promoted, has all of this copy's WAL."""
+    history = read_source_history(instance, view.position) if view.is_end_known else ()
     return bool(history) and _compare(instance, view, history, 0) is Rejoin.FOLLOW
 
 
@@ -176,7 +185,7 @@ def _rejoin(instance: Instance, view: StandbyView) -> ReplicaState | None:
 
 
 def _set_source(instance: Instance, source: str) -> None:
-    instance.state.source, instance.state.uses_slot = source, instance.order.may_rebuild
+    instance.state.source = source
     if settings.write_settings(instance):
         settings.reload_settings(instance)
 
