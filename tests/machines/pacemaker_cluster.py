@@ -36,6 +36,11 @@ PSQL = "psql -XAtq -U postgres"
 _PROTECT_HOST = """[Service]
 ExecStartPre=/bin/sh -c '[ ! -f /proc/sysrq-trigger ] || mount --bind /dev/null /proc/sysrq-trigger'
 """
+# pcs does not need its daemon here, nor the daemon's Ruby. Configuring the other packages would only enable units.
+_INSTALL = """
+dpkg --force-unsafe-io --no-triggers --unpack $(ls {packages}/*.deb | grep -Ev '/(libruby|ruby|rake|puma)[^/]*$')
+dpkg --force-depends --no-triggers --configure pacemaker-common
+"""
 _NGINX = """user root; pid /run/nginx.pid; events {}
 http { access_log off; server { listen 80; root /srv/www; dav_methods PUT; } }
 """
@@ -174,8 +179,7 @@ def open_pacemaker_cluster(scenario: str, directory: Path) -> Iterator[Pacemaker
         machine.put("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n", 0o755)
         machine.shown, machine.shared = (packages,), (cluster.shared,)
         boot_with_ssh(machine, key)
-        run_script(machine, f"dpkg --force-unsafe-io --no-triggers --install {packages}/*.deb")
-        run_script(machine, "systemctl disable pcsd pcsd-ruby; systemctl daemon-reload")
+        run_script(machine, _INSTALL.format(packages=packages))
 
     # A machine dies with the thread that powered it on, so the pool must outlive the machines.
     with ThreadPoolExecutor(count) as pool, some_machines(count) as machines:

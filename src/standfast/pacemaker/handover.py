@@ -1,0 +1,250 @@
+"""Decides whether a running cluster can change its manager, and derives the state that must be handed over."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from msgspec.structs import replace
+
+from standfast.conf.attribute_syntax import describe_invalid_attribute
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.conf.model import Cluster
+from standfast.ids import ServiceName
+from standfast.pacemaker.cib import Cib, Role, flatten_settings
+from standfast.pacemaker.places import ImportedCluster, read_places
+from standfast.pacemaker.translate import Translation
+from standfast.pacemaker.values import parse_boolean
+from standfast.services.restart_needed import resolve_definitions
+from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
+from standfast.wire.control import Status
+from standfast.wire.maintenance import DifferenceKind, MaintenancePlan
+from standfast.wire.takeover_steps import Handover, Journal, Place, PlannedOperation
+
+_INTERNAL_PREFIXES = ("#", "fail-count-", "last-failure-")
+_INTERNAL_NAMES = frozenset({"maintenance", "probe_complete", "shutdown", "standby", "terminate"})
+_UNIT_SUFFIXES = (".service", ".socket", ".mount", ".timer", ".path")
+
+
+def list_cluster_problems(cib: Cib) -> Iterator[str]:
+    """Yield the offline nodes and the failed or pending actions of a Pacemaker cluster, with remedies."""
+    online = {node.name for node in cib.status if node.is_online}
+    for node in cib.nodes:
+        if node.name not in online:
+            yield f"{node.name} is offline; start Pacemaker there, or remove the node from the cluster"
+    if not cib.has_quorum:
+        yield "the cluster has no quorum"
+    for status in cib.status:
+        for one in status.failed:
+            yield (
+                f"{one.action} of {one.resource} has failed on {status.name}; fix the cause, then run: "
+                f"crm_resource --cleanup --resource {one.resource}"
+            )
+        for one in status.pending:
+            yield f"{one.action} of {one.resource} is in progress on {status.name}; wait for it"
+
+
+def list_takeover_problems(cib: Cib, translation: Translation) -> Iterator[str]:
+    """Yield what prevents Standfast from adopting the resources exactly as they are."""
+    for service in translation.frozen:
+        yield f"{service} is unmanaged or in maintenance; let Pacemaker manage it first"
+    for node in cib.nodes:
+        if parse_boolean(flatten_settings(node.attributes).get("maintenance", "false")):
+            yield f"{node.name} is in maintenance; let Pacemaker manage it first"
+    for service in translation.unpromoted:
+        yield f"{service} has target-role=Unpromoted, but Standfast would promote it; remove the setting"
+    members = _group_primitives(cib, translation.services)
+    for status in cib.status:
+        active = {one.resource for one in status.active}
+        for service, primitives in members.items():
+            if primitives & active and (missing := primitives - active):
+                yield f"{service} runs on {status.name} without {', '.join(sorted(missing))}; start or stop all of it"
+    handover = build_takeover_handover(cib, translation)
+    for one in handover.attributes:
+        if problem := describe_invalid_attribute(one.name, one.value):
+            yield f"{one.node or 'the cluster'}: {problem}"
+    for move in _forecast_changes(cib, translation):
+        yield f"{move}; adjust the constraints or the stickiness in Pacemaker, or move the resource first"
+
+
+def build_takeover_handover(cib: Cib, translation: Translation) -> Handover:
+    """Return Pacemaker's places, roles and attributes."""
+    places = set()
+    for status in cib.status:
+        for active in status.active:
+            if service := translation.services.get(active.resource):
+                places.add(Place(f"service:{service}", status.name))
+                if active.role is Role.PROMOTED:
+                    places.add(Place(f"service:{service}", status.name, is_primary=True))
+    durable = {**translation.node_attributes, CLUSTER: translation.cluster_attributes}
+    attributes = (
+        *(
+            NodeAttribute(node, name, value, AttributeKind.DURABLE)
+            for node, values in durable.items()
+            for name, value in values.items()
+        ),
+        *(
+            NodeAttribute(one.name, name, value)
+            for one in cib.status
+            for name, value in one.attributes.items()
+        ),
+    )
+    until_reboot = (one.name for one in cib.status if parse_boolean(one.attributes.get("standby", "")))
+    return Handover(
+        places=tuple(sorted(places)),
+        attributes=tuple(filter(_is_portable, attributes)),
+        standby=tuple(sorted({*translation.standby, *until_reboot})),
+    )
+
+
+def list_systemd_units(cib: Cib) -> tuple[str, ...]:
+    """Return the units that Pacemaker may have started."""
+    agents = (one.agent for one in cib.walk_resources() if one.standard in ("systemd", "service"))
+    return tuple(name if name.endswith(_UNIT_SUFFIXES) else f"{name}.service" for name in agents)
+
+
+def drop_stale_attributes(handover: Handover, boot_ids: Mapping[str, str]) -> Handover:
+    """Remove the transient attributes of nodes that have rebooted, such as the score of a former primary."""
+    attributes = (
+        one
+        for one in handover.attributes
+        if one.kind is AttributeKind.DURABLE or handover.boot_ids.get(one.node) == boot_ids.get(one.node)
+    )
+    return replace(handover, attributes=tuple(attributes))
+
+
+def compare_probes(expected: Collection[Place], plan: MaintenancePlan) -> list[str]:
+    """Return how Standfast's first probes differ from Pacemaker's state, and what it would do about it."""
+    found = {
+        Place(get_configured_name(ServiceName(one.subject)), one.node, is_primary(one.subject))
+        for one in plan.differences
+        if one.kind is DifferenceKind.STARTED
+    }
+    return [
+        *(f"{_describe_place(one)} was not found" for one in sorted(set(expected) - found)),
+        *(f"{_describe_place(one)} was not expected" for one in sorted(found - set(expected))),
+        *(f"{one.subject} {one.text}" for one in plan.differences if one.kind is not DifferenceKind.STARTED),
+        *(f"Standfast would {action}" for action in plan.actions),
+    ]
+
+
+def list_revert_problems(imported: Cluster, current: Cluster, status: Status) -> Iterator[str]:
+    """Yield what has changed under Standfast in a way that Pacemaker's configuration does not cover."""
+    remedy = 'undo this first ("standfast config history" and "standfast config rollback")'
+    if {node.name for node in imported.nodes} != {node.name for node in current.nodes}:
+        yield "nodes were added or removed after the takeover; undo this first"
+    before, after = (
+        {name: element.children for name, element in resolve_definitions(one.rm).items()}
+        for one in (imported, current)
+    )
+    for name in sorted(before.keys() | after.keys()):
+        if before.get(name) != after.get(name):
+            yield f"the resources of {name} differ from Pacemaker's configuration; {remedy}"
+    for node in status.nodes:
+        if not node.manager and not node.estranged:
+            yield f"{node.name} is not a member; run standfast up there"
+    for name in dict.fromkeys(one.unfreeze_name for one in status.services or () if one.frozen):
+        yield f"{name} is frozen, but Pacemaker would manage it; run: standfast service unfreeze {name}"
+
+
+def build_revert_handover(journal: Journal, imported: Cluster, status: Status) -> Handover:
+    """Return the changes that give Pacemaker's stored CIB and its status the state of a running Standfast."""
+    current = [a for a in status.attributes if a.kind is not AttributeKind.STATIC and _is_portable(a)]
+    kept = {(one.node, one.name) for one in current if one.kind is AttributeKind.DURABLE}
+    deleted = [
+        replace(one, value=None)
+        for one in journal.handover.attributes
+        if one.kind is AttributeKind.DURABLE and (one.node, one.name) not in kept
+    ]
+    standby = [
+        NodeAttribute(node.name, "standby", "on" if node.drained else None, AttributeKind.DURABLE)
+        for node in status.nodes
+        if node.drained or node.name in journal.handover.standby
+    ]
+    return Handover(
+        attributes=(*current, *deleted, *standby),
+        target_roles=dict(_list_target_roles(journal.services, imported, status)),
+    )
+
+
+def is_in_maintenance(cib: Cib) -> bool:
+    """Return whether the cluster property maintenance-mode is set."""
+    return bool(parse_boolean(flatten_settings(cib.properties).get("maintenance-mode", "false")))
+
+
+def describe_pending_startup(cib: Cib, planned: Iterable[PlannedOperation]) -> str:
+    """Return why a Pacemaker that has just started does not know the state of all resources yet, or ""."""
+    online = {node.name for node in cib.status if node.is_online}
+    if absent := [node.name for node in cib.nodes if node.name not in online]:
+        return f"Pacemaker is not online on {', '.join(absent)}"
+    if not cib.has_quorum:
+        return "Pacemaker has no quorum"
+    is_probing = any(one.action == "probe" for one in planned) or any(node.pending for node in cib.status)
+    return "Pacemaker is probing the resources" if is_probing else ""
+
+
+def choose_pins(cib: Cib, planned: Iterable[PlannedOperation]) -> dict[str, str]:
+    """Return the current node of each primitive or group that Pacemaker would move. Clones cannot be pinned."""
+    stops = {one.resource: one.node for one in planned if one.action in ("stop", "migrate_to")}
+    return {
+        top.id: stops[primitive.id]
+        for top in cib.resources
+        if top.source.kind in ("primitive", "group")
+        for primitive in top.list_primitives()
+        if primitive.id in stops and primitive.standard != "stonith"
+    }
+
+
+def list_interruptions(cib: Cib, planned: Iterable[PlannedOperation]) -> list[str]:
+    """Return the planned operations that would interrupt a resource. Fence devices may move."""
+    devices = {one.id for one in cib.walk_resources() if one.standard == "stonith"}
+    return [
+        describe_operation(one)
+        for one in planned
+        if one.action not in ("start", "promote") and one.resource not in devices
+    ]
+
+
+def describe_operation(operation: PlannedOperation) -> str:
+    """Return a phrase such as "stop web on node1"."""
+    target = f"{operation.resource} on {operation.node}" if operation.resource else operation.node
+    return f"{operation.action} {target}"
+
+
+def _list_target_roles(
+    services: Mapping[str, str], imported: Cluster, status: Status
+) -> Iterator[tuple[str, str]]:
+    """Yield the target-role of the resources whose service was enabled or disabled after the takeover."""
+    states = {one.name: one.state for one in (*(status.services or ()), *status.clones)}
+    for service in imported.rm.services:
+        name, is_disabled = service.name.partition(":")[2], states.get(service.name) == "disabled"
+        ids = [resource for resource, owner in services.items() if owner == name]
+        if is_disabled and service.autostart:
+            yield from ((resource, "Stopped") for resource in ([name] if name in ids else ids))
+        elif not is_disabled and not service.autostart:
+            yield from ((resource, "Started") for resource in ids)
+
+
+def _forecast_changes(cib: Cib, translation: Translation) -> Iterator[str]:
+    imported, now = ImportedCluster(cib, translation), read_places(cib)
+    transient = {node.name: node.attributes for node in cib.status}
+    later = imported.predict_places(now, imported.nodeids, transient) or {}
+    for subject in imported.subjects:
+        before, after = (", ".join(sorted(one.get(subject, ()))) or "no node" for one in (now, later))
+        if before != after:
+            verb = "promote" if subject.is_primary else "run"
+            yield f"Standfast would {verb} {subject.resource} on {after} instead of {before}"
+
+
+def _group_primitives(cib: Cib, services: Mapping[str, str]) -> dict[str, set[str]]:
+    members: dict[str, set[str]] = {}
+    for resource in cib.walk_resources():
+        if resource.source.kind == "primitive" and resource.id in services:
+            members.setdefault(services[resource.id], set()).add(resource.id)
+    return members
+
+
+def _is_portable(attribute: NodeAttribute) -> bool:
+    """Return False for a cluster manager's own bookkeeping."""
+    return attribute.name not in _INTERNAL_NAMES and not attribute.name.startswith(_INTERNAL_PREFIXES)
+
+
+def _describe_place(place: Place) -> str:
+    return f"{'the primary of ' if place.is_primary else ''}{place.service} on {place.node}"
