@@ -44,7 +44,8 @@ def lay_out(root: Path, target: Target, share: Path, wheel: Path, folder: Path) 
     packages = home / "lib" / python / "site-packages"
     packages.mkdir(parents=True)
     libraries.install(root, target, packages)
-    shutil.rmtree(packages / "bin", ignore_errors=True)
+    for unused in ("bin", "share"):  # the libraries' own commands and manual pages
+        shutil.rmtree(packages / unused, ignore_errors=True)
     for source in [path for path in packages.rglob("*") if path.suffix in _FOR_COMPILERS]:
         source.unlink()
     commands = dict((*_unpack(wheel, packages, home), *_FORMER_SCRIPTS))

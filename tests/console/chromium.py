@@ -18,6 +18,7 @@ from typing import Any
 
 PROGRAM = shutil.which("chromium") or ""
 ANSWER_S_MAX = 30.0
+PASSWORD = "the first password"
 _OPTIONS = (
     "--headless=new",
     "--no-sandbox",  # it runs as root here, and sees only our own console
@@ -125,6 +126,15 @@ class Chromium:
               field.value = value;
               field.dispatchEvent(new Event("change", {{ bubbles: true }}));
             }})({field}, {json.dumps(value)})""")
+
+    def sign_in(self, login_url: str) -> None:
+        """Use a one-time login URL, and choose PASSWORD if the account has none."""
+        self.open(login_url)
+        self.until("document.querySelector('form.login')")
+        if self.run("Boolean(document.querySelector('[name=new]'))"):
+            self.type_in({"new": PASSWORD, "repeat": PASSWORD})
+        self.press("Sign in")
+        self.until("!document.querySelector('form.login')")
 
     def forget_cookies(self) -> None:
         """Lose the session."""

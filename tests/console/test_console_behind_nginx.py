@@ -98,8 +98,7 @@ def test_forms_dialogs_and_live_updates_work_in_a_browser(site: tuple[str, str],
         running_chromium(tmp_path / "browser") as page,
     ):
         (node,) = nodes.add_cluster("votus", ("vapp1",))
-        page.open(login)
-        page.press("Sign in")
+        page.sign_in(login)
         page.until("document.querySelector('h1')?.textContent === 'No clusters yet'")
         page.open(f"{origin}/ha/clusters/add")
         page.type_in({"address": f"127.0.0.1:{node.port}", "code": "k7qf-29xm"})

@@ -86,7 +86,8 @@ def test_command_is_a_task_with_its_output(admin: Browser, nodes: StandIns) -> N
         "Trying\n",
         "Failure\n",
     ]
-    line = admin.get(f"/api/clusters/{cluster}/audit").json[0]
+    result, line = admin.get(f"/api/clusters/{cluster}/audit").json[:2]
+    assert (result["action"], result["outcome"]) == (f"task ended: {task['title']}", "task-failed")
     assert (line["account"], line["action"]) == ("admin", "clusvcadm -R a b'\"&<;$(x)")
     admin.call(f"/api/clusters/{cluster}/forget")
 

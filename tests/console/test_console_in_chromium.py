@@ -80,8 +80,7 @@ def page(
     login, _ = console
     with running_chromium(tmp_path_factory.mktemp("chromium")) as browser:
         browser.show(1280, 900)
-        browser.open(login)
-        browser.click("form.login button")
+        browser.sign_in(login)
         browser.until("document.querySelector('h1')?.textContent === 'No clusters yet'")
         browser.open(f"{login.partition('/login')[0]}/clusters/add")
         for field, value in {

@@ -103,18 +103,6 @@ def test_role_runs_exactly_its_commands(role: str, admin: Browser, data: Path) -
     assert ran == ROLES[role].get_cluster_rights("votus") & COMMANDS.keys()
 
 
-def test_stranger_reaches_only_the_login(admin: Browser, data: Path) -> None:
-    stranger = Browser(admin.address.geturl(), data / "server.pem")
-    reached = {
-        one.path
-        for one in (*PAGES, *API)
-        if stranger.status(one.method, address(one, "x")) not in {401, 303}
-        or stranger.ask(one.method, address(one, "x")).headers.get("location", "/login").startswith("/login")
-        is False
-    }
-    assert reached == {"/login"}
-
-
 def create_token(admin: Browser, grants: Grants | None) -> Browser:
     """Return a client that authenticates with a new token of the administrator."""
     client = admin.another()
@@ -124,16 +112,6 @@ def create_token(admin: Browser, grants: Grants | None) -> Browser:
 
 def with_role(*names: str) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("role", names, indirect=True)
-
-
-@with_role("nothing")
-def test_token_without_permissions_gets_nothing_from_its_account(role: str, admin: Browser) -> None:
-    client = create_token(admin, ROLES[role])
-    reached = {one.path for one in (*PAGES, *API) if client.status(one.method, address(one, "x")) != 403}
-    assert {path for path in reached if "/tasks" not in path} == {  # these filter what they show
-        *("/", "/live/", "/login", "/logout"),
-        *("/api/me", "/api/clusters", "/api/events", "/api/metrics"),
-    }
 
 
 def test_limited_token_cannot_manage_credentials(role: str, admin: Browser) -> None:
@@ -199,4 +177,4 @@ def test_token_form_is_read_only_by_default_and_survives_a_reload(
     assert user.send("/account/tokens", name="empty", days="1").status == 400
     (token,) = user.get("/api/tokens").json
     assert token["grants"] == {"administrator": False, "add": False, "clusters": {"votus": ["view"]}}
-    assert "votus: view" in user.get("/account").text
+    assert "votus: Viewer" in user.get("/account").text

@@ -40,7 +40,7 @@ def visitor(tmp_path: Path, machine: BootedMachine) -> Iterator[Chromium]:
     login = machine.must("standfast", "console", "--login").strip().replace(machine.name, "localhost")
     with running_chromium(tmp_path / "chromium", machine.within_network) as page:
         page.show(1280, 900)
-        page.open(login)
+        page.sign_in(login)
         try:
             yield page
         except BaseException:
@@ -108,7 +108,6 @@ def test_new_user_makes_a_cluster_whose_service_outlives_its_node(tmp_path: Path
         )
         eventually("the console runs", lambda: first.run("standfast", "console", "--login").returncode == 0)
         with visitor(tmp_path, first) as page:
-            page.press("Sign in")
             make_cluster(page, machines)
             compose(page, machines, power)
             page.press("Services", ".tabs")

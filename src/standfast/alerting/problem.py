@@ -9,7 +9,7 @@ from msgspec import Struct
 
 
 class Severity(IntEnum):
-    """The severity of a problem, worst first."""
+    """The severity of a problem, worst first. Webhooks use names: 0 is "down", 1 "danger" and 2 "hint"."""
 
     DOWN = 0  # a service is unavailable, or data is unprotected
     DANGER = 1  # the next failure will cause an outage

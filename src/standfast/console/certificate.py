@@ -1,17 +1,21 @@
 """The console's certificates: a server certificate for browsers and a client certificate for nodes."""
 
 import datetime
+import ssl
 from ipaddress import ip_address
 from pathlib import Path
 
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from standfast.errors import StandfastError
 from standfast.node.files.files import replace_file
 
 VALID_DAYS = 3650  # pinned certificates are not renewed
+PEM_BYTES_MAX = 1024 * 1024
 _BACKDATED_DAYS = 1  # for machines whose clock is behind
 
 
@@ -50,9 +54,67 @@ def make_certificate(path: Path, name: str, others: tuple[str, ...] = ()) -> Non
     replace_file(path, text, sync=True)
 
 
+def check_key_pair(certificate: Path, key: Path) -> None:
+    """Raise StandfastError unless TLS can use this certificate and key, which may be in the same file."""
+    public_key = _read_chain(certificate)[0].public_key()
+    try:
+        private_key = serialization.load_pem_private_key(_read_pem_file(key), None)
+    except TypeError as failure:
+        raise StandfastError(
+            f"{key}: the private key is encrypted; remove its passphrase with openssl pkey",
+            code="console-tls",
+        ) from failure
+    except (ValueError, UnsupportedAlgorithm) as failure:
+        raise StandfastError(
+            f"{key}: contains no private key in PEM format; add the key, or specify its file with --key",
+            code="console-tls",
+        ) from failure
+    if private_key.public_key() != public_key:
+        raise StandfastError(
+            f"{key}: the private key does not match the first certificate in {certificate}; use the matching "
+            "key, and put the server's certificate before those of its CAs",
+            code="console-tls",
+        )
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key)
+    except ssl.SSLError as failure:
+        raise StandfastError(
+            f"{certificate}: rejected by OpenSSL ({failure.reason or failure}); obtain a new certificate",
+            code="console-tls",
+        ) from failure
+
+
+def export_certificates(source: Path, target: Path) -> None:
+    """Copy the certificates in `source` without the private key; raises OSError."""
+    text = b"".join(one.public_bytes(serialization.Encoding.PEM) for one in _read_chain(source))
+    if not target.exists() or target.read_bytes() != text:  # a restart must work with a full disk
+        replace_file(target, text, mode=0o644)
+
+
+def _read_chain(path: Path) -> list[x509.Certificate]:
+    try:
+        return x509.load_pem_x509_certificates(_read_pem_file(path))
+    except ValueError as failure:
+        raise StandfastError(
+            f"{path}: contains no valid certificate in PEM format; add it, or convert it with openssl x509",
+            code="console-tls",
+        ) from failure
+
+
+def _read_pem_file(path: Path) -> bytes:
+    try:
+        with path.open("rb") as file:
+            return file.read(PEM_BYTES_MAX)
+    except OSError as failure:
+        raise StandfastError(
+            f"{path}: cannot read the file ({failure.strerror}); the console's user needs access to it",
+            code="console-tls",
+        ) from failure
+
+
 def read_fingerprint(path: Path) -> str:
     """Return the fingerprint of the certificate in a file."""
-    return x509.load_pem_x509_certificate(path.read_bytes()).fingerprint(hashes.SHA256()).hex(":").upper()
+    return _read_chain(path)[0].fingerprint(hashes.SHA256()).hex(":").upper()
 
 
 def _build_subject_alt_name(name: str) -> x509.GeneralName:

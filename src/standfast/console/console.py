@@ -8,6 +8,7 @@ from standfast.console.accounts.account import Account
 from standfast.console.accounts.logins import Authenticator
 from standfast.console.accounts.sessions import Sessions
 from standfast.console.accounts.tokens import Tokens
+from standfast.console.accounts.two_factor import TwoFactor
 from standfast.console.accounts.users import Users
 from standfast.console.changes import ChangeNotifier
 from standfast.console.cluster_picture import ClusterPicture
@@ -43,7 +44,8 @@ class Console:
         self.clusters = ClusterRegistry(database, identity, self.changes, clock_ms)
         self.sessions = Sessions(database, clock_ms)
         self.tokens = Tokens(database, clock_ms)
-        self.users = Users(self.accounts, self.sessions, self.tokens, clock_ms)
+        self.two_factor = TwoFactor(database, clock_ms)
+        self.users = Users(self.accounts, self.sessions, self.tokens, self.two_factor, clock_ms)
         self.audit = AuditLog(database)
         self.tasks = TaskManager(database, self.changes, clock_ms)
         self.commands = CommandRunner(self.clusters, self.tasks)
@@ -56,7 +58,7 @@ class Console:
         self.jobs = JobRunner(database, self.clusters, self.tasks, self.users)
         self.drafts = DraftStore(database, clock_ms)
         self.configurations = ConfigurationManager(self.clusters, self.commands)
-        self.logins = Authenticator(self.accounts, self.sessions, clock_ms)
+        self.logins = Authenticator(self.accounts, self.sessions, self.two_factor, clock_ms)
 
     def list_cluster_statuses(self) -> tuple[ClusterPicture, ...]:
         """Return every cluster as it is now, in the order of their names."""

@@ -16,7 +16,25 @@ class DataDirectory:
         self.path = path
         self.database = path / "console.db"
         self.server_certificate = path / "server.pem"
+        self.public_certificate = path / "server.crt"  # without the key, for API clients
         self.client_certificate = path / "client.pem"
+        self.address = path / "address"  # the console's URL, for --login
+        self.lock = path / "lock"
+
+    def read_address(self) -> str:
+        """Return the console's URL; raises StandfastError if the directory is unused or inaccessible."""
+        try:
+            return self.address.read_text(encoding="utf-8")
+        except PermissionError as failure:
+            raise StandfastError(
+                f"{self.path}: permission denied; run this as root or as the console's user",
+                code="console-not-yours",
+            ) from failure
+        except OSError as failure:
+            raise StandfastError(
+                f"{self.path}: no console has used this directory yet; start one with: standfast console",
+                code="console-never-ran",
+            ) from failure
 
     def create_and_lock(self) -> int:
         """Create the directory if needed, and lock out other consoles while the returned descriptor is open.
@@ -27,7 +45,7 @@ class DataDirectory:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             if self.path.stat().st_mode & 0o077:
                 self.path.chmod(0o700)
-            descriptor = os.open(self.path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            descriptor = os.open(self.lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as failure:
             raise StandfastError(
                 f"{self.path}: cannot use the data directory ({failure.strerror or failure}); specify "

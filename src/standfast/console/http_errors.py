@@ -37,6 +37,12 @@ class ConflictError(RequestError):
     status = 409
 
 
+class TooLargeError(RequestError):
+    """The request exceeds a size limit."""
+
+    status = 413
+
+
 class TooManyRequestsError(RequestError):
     """A rate limit was exceeded. Retry later."""
 

@@ -49,6 +49,47 @@ class Grants(Struct, frozen=True, kw_only=True):
 EVERYTHING = Grants(administrator=True)
 
 
+class Role(Struct, frozen=True):
+    """A preset of permissions on one cluster. Accounts and tokens store the permissions, not the role."""
+
+    label: str
+    summary: str
+    rights: frozenset[Right]
+
+
+ROLES = {
+    "none": Role("No access", "", frozenset()),
+    "viewer": Role("Viewer", "read-only access", frozenset({Right.VIEW})),
+    "operator": Role(
+        "Operator",
+        "also starts, stops and moves services, and drains and fences nodes",
+        frozenset({Right.VIEW, Right.SERVICE_CMD, Right.NODE_CMD}),
+    ),
+    "manager": Role(
+        "Cluster manager",
+        "also changes the configuration and membership; equivalent to root on the nodes",
+        frozenset(Right),
+    ),
+}
+
+
+def find_role(rights: Iterable[Right]) -> str:
+    """Return the key of the role that has exactly these permissions, or ""."""
+    given = frozenset(rights)
+    return next((key for key, role in ROLES.items() if role.rights == given), "")
+
+
+def describe_grants(grants: Grants) -> str:
+    """Return the permissions as text for the audit log."""
+    if grants.administrator:
+        return "administrator"
+    words = ["may add clusters"] if grants.add else []
+    words += [
+        f"{cluster}: {', '.join(sorted(rights))}" for cluster, rights in sorted(grants.clusters.items())
+    ]
+    return "; ".join(words) or "none"
+
+
 def compute_effective_rights(rights: Iterable[Right]) -> frozenset[Right]:
     """Return the effective permissions: any permission on a cluster implies `view`."""
     granted = frozenset(rights)

@@ -4,11 +4,12 @@ import importlib.util
 import os
 import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
 
-from standfast.command_line.declaration import Command, Invocation, Option
+from standfast.command_line.declaration import Command, Invocation, Option, UsageError
+from standfast.console.data_directory import DataDirectory, get_default_directory
 
 PROGRAM = "standfast console"
 PORT = 8084
@@ -19,6 +20,7 @@ _PACKAGES = {  # modules, by the names of their packages
     "python-multipart": "python_multipart",
     "cryptography": "cryptography",
     "python-pam": "pam",
+    "segno": "segno",
 }
 _PUBLIC_URL = re.compile(
     r"https://(?P<host>[a-z0-9_.-]+|\[[0-9a-f:]+\])(?::(?P<port>[0-9]{1,5}))?(?P<path>(?:/[\w~-][\w.~-]*)*)/?",
@@ -68,37 +70,75 @@ def _parse_networks(text: str) -> tuple[IPv4Network | IPv6Network, ...]:
         convert=_parse_networks,
         default=(),
     ),
+    Option(
+        "--certificate <file>",
+        "The TLS certificate and its chain in PEM format (default: server.pem in the data directory)",
+        convert=Path,
+    ),
+    Option("--key <file>", "The certificate's private key, if it is in a separate file", convert=Path),
     Option("--listener <descriptor>", convert=int),  # an open socket, for standfast lab
     Option("--data <directory>", "Use this data directory instead of the default one", convert=Path),
     Option(
         "--login [<user>]", "Print a one-time login link for a running console and exit (default user: admin)"
     ),
-    exit_status="0 after a normal shutdown, 1 if the console cannot start, 2 for a usage error.",
+    Option("--reset-totp <user>", "Turn off a user's two-factor authentication and exit"),
+    Option(
+        "--backup <file>", "Write a backup to a new file and exit; the console may be running", convert=Path
+    ),
+    Option("--restore <file>", "Restore a backup and exit; the console must be stopped", convert=Path),
+    exit_status="0 after a normal shutdown, 1 if the console cannot start or a command fails, 2 for a usage error.",
 )
 def main(args: Invocation) -> int:
-    """Run the console, or print a login link. Raises StandfastError."""
+    """Run the console, or a maintenance command on its data directory. Raises StandfastError."""
     missing = [package for package, module in _PACKAGES.items() if importlib.util.find_spec(module) is None]
     if missing:
         remedy = f"{sys.executable} -m pip install 'standfast[console]'"
         args.print_error(f"it needs {', '.join(missing)}; install with: {remedy}")
         return 1
     from standfast.console import serving
-    from standfast.console.data_directory import DataDirectory, get_default_directory
 
     directory = DataDirectory(args.data or get_default_directory(args.environ, os.geteuid()))
-    if args.login is not None:
-        return serving.print_one_time_login_url(
-            directory, "admin" if args.login is True else args.login, args.out
-        )
+    if given := [
+        name for name in ("login", "reset_totp", "backup", "restore") if getattr(args, name) is not None
+    ]:
+        if len(given) > 1:
+            raise UsageError("use only one of --login, --reset-totp, --backup and --restore")
+        args.out.write(_run_maintenance(args, directory, serving.get_time_ms) + "\n")
+        return 0
+    if args.key and not args.certificate:
+        raise UsageError("--key requires --certificate")
     listener = (
         serving.listen(*args.listen)
         if args.listener is None
         else serving.adopt_listening_socket(args.listener)
     )
-    options = serving.ServerOptions(public_url=args.public_url, trusted_proxies=args.trusted_proxies)
+    options = serving.ServerOptions(
+        public_url=args.public_url,
+        trusted_proxies=args.trusted_proxies,
+        certificate=args.certificate,
+        key=args.key,
+    )
     return serving.serve(
         directory, listener, options, args.out, is_journal=_is_output_to_journal(args.environ)
     )
+
+
+def _run_maintenance(args: Invocation, directory: DataDirectory, clock_ms: Callable[[], int]) -> str:
+    """Run the selected maintenance command and return its output. Raises StandfastError."""
+    from standfast.console.accounts import recovery
+    from standfast.console.work import backup
+
+    if args.backup is not None:
+        backup.create_backup(directory, args.backup, clock_ms())
+        return f"Wrote {args.backup}. Keep it secret: it gives full control of your clusters."
+    if args.restore is not None:
+        previous = backup.restore_backup(directory, args.restore, clock_ms())
+        kept = f" The previous data is in {previous}." if previous else ""
+        return f"Restored {args.restore}; you can start the console.{kept}"
+    if args.reset_totp is not None:
+        was_on = recovery.reset_two_factor(directory, args.reset_totp, clock_ms)
+        return f"Two-factor authentication of {args.reset_totp} {'is now' if was_on else 'was already'} off."
+    return recovery.issue_login_url(directory, "admin" if args.login is True else args.login, clock_ms)
 
 
 def _is_output_to_journal(environ: Mapping[str, str]) -> bool:

@@ -10,22 +10,25 @@ from ipaddress import IPv4Network, IPv6Network
 from pathlib import Path
 from time import time_ns
 from typing import Any, TextIO, cast
+from urllib.parse import urlsplit
 
 import uvicorn
 from msgspec import Struct
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from standfast.console.accounts.account import Account
-from standfast.console.accounts.sessions import FIRST_ACCOUNT, Sessions
 from standfast.console.api.endpoints import API
-from standfast.console.api.openapi import add_openapi_endpoint
-from standfast.console.certificate import make_certificate, read_fingerprint
+from standfast.console.api.openapi import add_documentation_endpoints
+from standfast.console.certificate import (
+    check_key_pair,
+    export_certificates,
+    make_certificate,
+    read_fingerprint,
+)
 from standfast.console.console import Console
 from standfast.console.data_directory import DataDirectory
 from standfast.console.nodes.connection import ClientIdentity
 from standfast.console.pages.routes import ENDPOINTS as PAGES
 from standfast.console.store.database import Database
-from standfast.console.store.records import Records
 from standfast.console.web.server import build_application
 from standfast.errors import StandfastError
 
@@ -33,9 +36,8 @@ GOODBYE_S = 3  # grace period for open requests at shutdown
 CONNECTIONS_MAX = 500
 FIRST_REQUEST_S = 20.0
 THREADS_MAX = 64  # mostly blocked in DNS lookups
-_ADDRESS_FILE = "address"  # where the running console is reached, for --login
 
-ROUTES = (*PAGES, *add_openapi_endpoint(API, version("standfast")))
+ROUTES = (*PAGES, *add_documentation_endpoints(API, version("standfast")))
 """Every route of the console."""
 
 
@@ -44,6 +46,8 @@ class ServerOptions(Struct, frozen=True, kw_only=True):
 
     public_url: str = ""
     trusted_proxies: tuple[IPv4Network | IPv6Network, ...] = ()
+    certificate: Path | None = None  # None: the one in the data directory
+    key: Path | None = None  # None: it is in the certificate's file
 
 
 def serve(
@@ -58,15 +62,15 @@ def serve(
     lock = directory.create_and_lock()
     try:
         name = socket.gethostname()
-        make_certificate(directory.server_certificate, name, ("localhost", "127.0.0.1", "::1"))
-        make_certificate(directory.client_certificate, f"standfast console on {name}")
+        certificate, key = _prepare_certificates(directory, options, name)
         identity = ClientIdentity(directory.client_certificate, name)
         host, port, *_ = listener.getsockname()
         address = options.public_url or f"https://{_format_url_host(host, name)}:{port}"
-        console = Console(Database(directory.database), identity, _now_ms, address)
+        console = Console(Database(directory.database), identity, get_time_ms, address)
         config = uvicorn.Config(
             build_application(console, ROUTES, Path(__file__).with_name("pages")),
-            ssl_certfile=directory.server_certificate,
+            ssl_certfile=certificate,
+            ssl_keyfile=key,
             http=cast("type[asyncio.Protocol]", _create_http_protocol),
             log_config=None,
             access_log=False,
@@ -78,7 +82,7 @@ def serve(
             limit_concurrency=CONNECTIONS_MAX,
             timeout_graceful_shutdown=GOODBYE_S,
         )
-        (directory.path / _ADDRESS_FILE).write_text(address, encoding="utf-8")
+        directory.address.write_text(address, encoding="utf-8")
         if is_journal:  # keep the login code out of the journal
             out.write(f"{address}\nTo sign in, as root: standfast console --login\n")
         else:
@@ -86,14 +90,36 @@ def serve(
             out.write(
                 "This one-time login for admin expires in an hour. For a new one: standfast console --login\n"
             )
-        out.write(
-            f"Certificate fingerprint to verify in the browser: {read_fingerprint(directory.server_certificate)}\n"
-        )
+        out.write(f"Certificate fingerprint to verify in the browser: {read_fingerprint(certificate)}\n")
         out.flush()
         asyncio.run(_serve_until_shutdown(console, uvicorn.Server(config), listener))
     finally:
         os.close(lock)
     return 0
+
+
+def _prepare_certificates(directory: DataDirectory, options: ServerOptions, name: str) -> tuple[Path, Path]:
+    """Create missing certificates, check them, and return the server's certificate and key files."""
+    certificate = options.certificate or directory.server_certificate
+    key = options.key or certificate
+    try:
+        if options.certificate is None:
+            public_name = urlsplit(options.public_url).hostname or "localhost"
+            make_certificate(
+                certificate, name, tuple(dict.fromkeys((public_name, "localhost", "127.0.0.1", "::1")))
+            )
+        make_certificate(directory.client_certificate, f"standfast console on {name}")
+        check_key_pair(certificate, key)
+        check_key_pair(directory.client_certificate, directory.client_certificate)
+        if directory.public_certificate.resolve() not in {certificate.resolve(), key.resolve()}:
+            export_certificates(certificate, directory.public_certificate)
+    except OSError as failure:
+        raise StandfastError(
+            f"{directory.path}: cannot use the data directory ({failure.strerror or failure}); specify another "
+            "with --data",
+            code="console-folder",
+        ) from failure
+    return certificate, key
 
 
 def _list_proxy_networks(networks: tuple[IPv4Network | IPv6Network, ...]) -> list[str]:
@@ -132,29 +158,6 @@ class _ShutdownRequestedError(Exception):
     """Raised to cancel all tasks at shutdown."""
 
 
-def print_one_time_login_url(directory: DataDirectory, account: str, out: TextIO) -> int:
-    """Print the address of a one-time login; raises StandfastError where there is no such account."""
-    try:
-        address = (directory.path / _ADDRESS_FILE).read_text(encoding="utf-8")
-    except PermissionError as failure:
-        raise StandfastError(
-            f"{directory.path}: permission denied; run this as root or as the console's user",
-            code="console-not-yours",
-        ) from failure
-    except OSError as failure:
-        raise StandfastError(
-            f"{directory.path}: no console has used this directory yet; start one with: standfast console",
-            code="console-never-ran",
-        ) from failure
-    database = Database(directory.database)
-    if account != FIRST_ACCOUNT and Records(database, Account).get(account) is None:
-        raise StandfastError(
-            f'user "{account}" does not exist; create it in the console', code="console-user"
-        )
-    out.write(f"{address}/login?code={Sessions(database, _now_ms).issue_login_code(account)}\n")
-    return 0
-
-
 def adopt_listening_socket(descriptor: int) -> socket.socket:
     """Return the listening socket that this process was started with."""
     return socket.socket(fileno=descriptor)
@@ -181,5 +184,6 @@ def _format_url_host(host: str, name: str) -> str:
     return name if host in {"", "0.0.0.0", "::"} else f"[{host}]" if ":" in host else host
 
 
-def _now_ms() -> int:
+def get_time_ms() -> int:
+    """Return the Unix time in milliseconds."""
     return time_ns() // 1_000_000

@@ -12,6 +12,7 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 
 from msgspec import Struct
@@ -80,7 +81,10 @@ class CommandRunner:
             if takes_file_argument(call.arguments):
                 directory = self._create_private_directory()
                 (directory / GIVEN_FILE).write_text(call.stdin, encoding="utf-8")
-                arguments = [GIVEN_FILE if word == "-" else word for word in arguments]
+                arguments = [  # after --html, "-" is standard output
+                    GIVEN_FILE if word == "-" and before != "--html" else word
+                    for before, word in pairwise(["", *arguments])
+                ]
             process = await asyncio.create_subprocess_exec(
                 Path(sys.executable).with_name(program),
                 *arguments,

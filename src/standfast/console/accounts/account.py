@@ -30,3 +30,10 @@ class OneTimeLogin(Struct, frozen=True, kw_only=True):
 
     account: str
     until_ms: int
+
+
+class PendingLogin(Struct, frozen=True, kw_only=True):
+    """A login whose password was correct, and which still needs an authentication code."""
+
+    account: str
+    until_ms: int

@@ -1,4 +1,4 @@
-"""Rate-limited authentication by password or one-time login."""
+"""Rate-limited authentication by password, authentication code or one-time login."""
 
 import asyncio
 from collections.abc import Callable
@@ -8,6 +8,7 @@ from msgspec import Struct
 from standfast.console.accounts import passwords
 from standfast.console.accounts.account import Account
 from standfast.console.accounts.sessions import Sessions
+from standfast.console.accounts.two_factor import TwoFactor
 from standfast.console.http_errors import RequestError, SignedOutError, TooManyRequestsError
 from standfast.console.store.records import Records
 from standfast.ricci.rate_limit import get_rate_limit_key
@@ -60,10 +61,17 @@ class LoginRateLimiter:
 class Authenticator:
     """Verifies login credentials."""
 
-    def __init__(self, accounts: Records[Account], sessions: Sessions, clock_ms: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        accounts: Records[Account],
+        sessions: Sessions,
+        two_factor: TwoFactor,
+        clock_ms: Callable[[], int],
+    ) -> None:
         """Authenticate against these accounts and one-time logins."""
         self._accounts = accounts
         self._sessions = sessions
+        self._two_factor = two_factor
         self._clock_ms = clock_ms
         self._attempts = LoginRateLimiter()
         self._checks = asyncio.Semaphore(_AT_ONCE)
@@ -99,6 +107,15 @@ class Authenticator:
             raise SignedOutError("incorrect user name or password", code="wrong-password")
         self._attempts.reset_failures(host)
         return account.name
+
+    def authenticate_by_totp(self, pending: str, code: str) -> str:
+        """Complete a pending login and return its account's name; raises SignedOutError, TooManyRequestsError."""
+        account = self._sessions.find_pending_login(pending)
+        if account is None:
+            raise SignedOutError("this login has expired; enter your password again", code="signed-out")
+        self._two_factor.verify(account, code)
+        self._sessions.end_pending_login(pending)
+        return account
 
     async def hash_new_password(self, password: str) -> str:
         """Hash a new password; raises RequestError if it is too short."""

@@ -7,13 +7,14 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from standfast.console.accounts.account import Account, OneTimeLogin, Session
+from standfast.console.accounts.account import Account, OneTimeLogin, PendingLogin, Session
 from standfast.console.permissions import EVERYTHING
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
 
 FIRST_ACCOUNT = "admin"
 ONE_TIME_MS = 60 * 60 * 1000
+PENDING_MS = 5 * 60 * 1000  # time to enter an authentication code
 IDLE_MS_MAX = 60 * 60 * 1000  # idle timeout of a session
 SESSION_MS_MAX = 12 * 60 * 60 * 1000
 _NOTED_MS = 60 * 1000  # resolution of the stored last-use time
@@ -27,6 +28,7 @@ class Sessions:
         self._accounts = Records(database, Account)
         self._sessions = Records(database, Session)
         self._one_time = Records(database, OneTimeLogin)
+        self._pending = Records(database, PendingLogin)
         self._clock_ms = clock_ms
 
     def issue_login_code(self, account: str = FIRST_ACCOUNT) -> str:
@@ -38,12 +40,33 @@ class Sessions:
         self._one_time.put(hash_secret(code), OneTimeLogin(account=account, until_ms=until_ms))
         return code
 
+    def find_login_code(self, code: str) -> str | None:
+        """Return the account of a one-time login, or None if the code is unknown or expired."""
+        login = self._one_time.get(hash_secret(code))
+        return login.account if login and self._clock_ms() < login.until_ms else None
+
     def redeem_login_code(self, code: str) -> str | None:
         """Consume a one-time login and return its account, or None if the code is unknown or expired."""
-        login = self._one_time.get(hash_secret(code))
-        if login is None or not self._one_time.remove(hash_secret(code)):
-            return None
-        return login.account if self._clock_ms() < login.until_ms else None
+        account = self.find_login_code(code)
+        return account if self._one_time.remove(hash_secret(code)) else None
+
+    def begin_pending_login(self, account: str) -> str:
+        """Record that an account's password was correct; return the key that the second step must present."""
+        self._delete_expired()
+        key = secrets.token_urlsafe(32)
+        self._pending.put(
+            hash_secret(key), PendingLogin(account=account, until_ms=self._clock_ms() + PENDING_MS)
+        )
+        return key
+
+    def find_pending_login(self, key: str) -> str | None:
+        """Return the account of a pending login, or None if the key is unknown or expired."""
+        login = self._pending.get(hash_secret(key))
+        return login.account if login and self._clock_ms() < login.until_ms else None
+
+    def end_pending_login(self, key: str) -> None:
+        """Invalidate a pending login."""
+        self._pending.remove(hash_secret(key))
 
     def create_session(self, account: str, host: str) -> tuple[str, Session]:
         """Begin a session; return its code, which goes to the browser only, and the session."""
@@ -75,8 +98,8 @@ class Sessions:
         self._sessions.remove(hash_secret(code))
 
     def delete_account_sessions(self, account: str, but: str = "") -> None:
-        """End all sessions and one-time logins of an account; the session with the code `but` goes on."""
-        for records in (self._sessions, self._one_time):
+        """End an account's sessions and unfinished logins, except the session with the code `but`."""
+        for records in (self._sessions, self._one_time, self._pending):
             for key, record in records.all().items():
                 if record.account == account and key != hash_secret(but):
                     records.remove(key)
@@ -86,6 +109,9 @@ class Sessions:
         for key, session in self._sessions.all().items():
             if _is_expired(session, now_ms):
                 self._sessions.remove(key)
+        for key, login in self._pending.all().items():
+            if now_ms >= login.until_ms:
+                self._pending.remove(key)
 
 
 def _is_expired(session: Session, now_ms: int) -> bool:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from standfast.console.accounts.account import Account
 from standfast.console.accounts.sessions import Sessions
 from standfast.console.accounts.tokens import Tokens
+from standfast.console.accounts.two_factor import TwoFactor
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
 from standfast.console.permissions import Grants, add_implied_rights, remove_cluster_grants
 from standfast.console.store.records import Records
@@ -21,6 +22,7 @@ class Users(Struct, eq=False):
     _accounts: Records[Account]
     _sessions: Sessions
     _tokens: Tokens
+    _two_factor: TwoFactor
     _clock_ms: Callable[[], int]
 
     def all(self) -> tuple[Account, ...]:
@@ -38,6 +40,8 @@ class Users(Struct, eq=False):
         """Create a user with the password hash `sealed` ("" for a system user); raises RequestError, ConflictError."""
         if not name or len(name) > NAME_CHARS_MAX or not name.isprintable() or name != name.strip():
             raise RequestError(f'invalid user name "{name}"; use 1 to 64 characters', code="user-name")
+        if name in {".", ".."}:  # browsers remove these from a URL
+            raise RequestError(f'invalid user name "{name}"; choose another name', code="user-name")
         if self._accounts.get(name) is not None:
             raise ConflictError(f'user "{name}" already exists; choose another name', code="user-exists")
         account = Account(
@@ -85,12 +89,18 @@ class Users(Struct, eq=False):
         self._accounts.put(name, replace(account, password=sealed))
         self._sessions.delete_account_sessions(name, but=session)
 
+    def reset_two_factor(self, name: str) -> None:
+        """Turn off a user's two-factor authentication and end their sessions; raises NotFoundError."""
+        if self._two_factor.disable(self.get(name).name):
+            self._sessions.delete_account_sessions(name)
+
     def remove(self, name: str) -> None:
         """Remove a user with all sessions and tokens; raises NotFoundError, ConflictError."""
         self._protect_last_administrator(self.get(name))
         self._accounts.remove(name)
         self._sessions.delete_account_sessions(name)
         self._tokens.remove_all(name)
+        self._two_factor.disable(name)
 
     def _protect_last_administrator(self, account: Account) -> None:
         others = (other for other in self.all() if other.name != account.name)

@@ -8,7 +8,7 @@ from starlette.responses import Response
 
 from standfast.console.permissions import AccessRequirement
 from standfast.console.store.records import pin_released_name
-from standfast.console.web.endpoint import Endpoint, EndpointDocumentation
+from standfast.console.web.endpoint import Endpoint, EndpointDocumentation, QueryParameter
 from standfast.console.web.request_context import RequestContext
 from standfast.wire.ricci import Right
 
@@ -24,7 +24,11 @@ class EndpointRegistry(list[Endpoint]):
     """The endpoints of one module, in the order of their registration."""
 
     def route(
-        self, method: Literal["GET", "POST"], path: str, need: AccessRequirement | Right
+        self,
+        method: Literal["GET", "POST"],
+        path: str,
+        need: AccessRequirement | Right,
+        *query: QueryParameter,
     ) -> Callable[[Handler], Handler]:
         """Return a decorator that registers a handler, whose docstring becomes the OpenAPI summary.
 
@@ -46,7 +50,13 @@ class EndpointRegistry(list[Endpoint]):
 
             summary = " ".join((handler.__doc__ or "").split())
             self.append(
-                Endpoint(method, f"/api{path}", need, answer, EndpointDocumentation(summary, takes, gives))
+                Endpoint(
+                    method,
+                    f"/api{path}",
+                    need,
+                    answer,
+                    EndpointDocumentation(summary, takes, gives, query=query),
+                )
             )
             return handler
 

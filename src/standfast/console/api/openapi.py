@@ -5,18 +5,33 @@ Source: OpenAPI Specification 3.1.
 
 import re
 from collections.abc import Iterable
+from functools import cache
 from typing import Any
 
 from msgspec import Struct, json
+from starlette.responses import Response
 
 from standfast.console.api.calls import EndpointRegistry
+from standfast.console.api.reference_page import render_reference_page
 from standfast.console.permissions import AccessRequirement
 from standfast.console.store.records import pin_released_name
 from standfast.console.web.endpoint import Endpoint, EndpointDocumentation
 from standfast.console.web.request_context import RequestContext
 
 _REFERENCE = "#/components/schemas/{name}"
-_NEEDS = {"nothing": "No authentication required", "account": "Requires authentication"}
+_NEEDS = {
+    "account": "Requires authentication",
+    "credentials": "Requires a session or an unlimited token",
+    "add": "Requires the permission to add clusters",
+    "administrator": "Requires an administrator",
+}
+_TAGS = {  # by the first path segment, where that is not the tag itself
+    **dict.fromkeys(("create", "newcomers"), "Clusters"),
+    **dict.fromkeys(("me", "password", "tokens"), "Your account"),
+    **dict.fromkeys(("hooks", "mail"), "Notifications"),
+    **dict.fromkeys(("audit", "events", "metrics"), "Monitoring"),
+    "openapi.json": "Documentation",
+}
 _PLACE = re.compile(r"{(\w+)}")
 
 
@@ -57,11 +72,19 @@ def _describe_operation(
     endpoint: Endpoint, about: EndpointDocumentation, schemas: dict[str, Any]
 ) -> dict[str, Any]:
     found: dict[str, Any] = {
+        "operationId": _make_operation_id(endpoint),
+        "tags": [_choose_tag(endpoint)],
         "summary": about.text,
         "description": _NEEDS.get(str(endpoint.need), f"Required permission: {endpoint.need}"),
         "parameters": [
-            {"name": name, "in": "path", "required": True, "schema": {"type": "string"}}
-            for name in _PLACE.findall(endpoint.path)
+            *(
+                {"name": name, "in": "path", "required": True, "schema": {"type": "string"}}
+                for name in _PLACE.findall(endpoint.path)
+            ),
+            *(
+                {"name": one.name, "in": "query", "description": one.text, "schema": {"type": one.kind}}
+                for one in about.query
+            ),
         ],
         "responses": {
             "200": {
@@ -80,14 +103,28 @@ def _describe_operation(
     return found
 
 
-def add_openapi_endpoint(endpoints: tuple[Endpoint, ...], release: str) -> tuple[Endpoint, ...]:
-    """Return the endpoints and one more, which describes all of them."""
-    described = build_openapi_document(endpoints, release)
+def _make_operation_id(endpoint: Endpoint) -> str:
+    """Return an ID such as getTasksByTaskOutput. It depends only on the route, so it stays stable."""
+    words = re.findall(r"[a-z0-9]+", endpoint.path.removeprefix("/api").replace("{", "by-"))
+    return endpoint.method.lower() + "".join(word.capitalize() for word in words)
+
+
+def _choose_tag(endpoint: Endpoint) -> str:
+    segment = endpoint.path.split("/")[2]
+    return _TAGS.get(segment, segment.replace("-", " ").capitalize())
+
+
+def add_documentation_endpoints(endpoints: tuple[Endpoint, ...], release: str) -> tuple[Endpoint, ...]:
+    """Return the endpoints, followed by their OpenAPI document and their reference page."""
     extended = EndpointRegistry(endpoints)
+    describe = cache(lambda: build_openapi_document(extended, release))
 
     @extended.route("GET", "/openapi.json", AccessRequirement.ACCOUNT)
     async def get_document(visit: RequestContext) -> dict[str, Any]:
-        """Get this document."""
-        return {**described, "servers": [{"url": visit.console.url.path or "/"}]}
+        """Get the OpenAPI document."""
+        return {**describe(), "servers": [{"url": visit.console.url.path or "/"}]}
 
-    return tuple(extended)
+    async def show_reference(visit: RequestContext) -> Response:
+        return render_reference_page(visit, describe())
+
+    return (*extended, Endpoint("GET", "/rest-api", AccessRequirement.ACCOUNT, show_reference))

@@ -2,7 +2,7 @@
 
 from standfast.console.api.calls import EndpointRegistry
 from standfast.console.permissions import AccessRequirement
-from standfast.console.web.endpoint import Endpoint, EndpointDocumentation
+from standfast.console.web.endpoint import Endpoint, EndpointDocumentation, QueryParameter
 from standfast.console.web.events import stream_task_events
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.task import OutputChunk, Task
@@ -35,10 +35,10 @@ ENDPOINTS.append(
         AccessRequirement.ACCOUNT,
         stream_task_events,
         EndpointDocumentation(
-            'Stream the events "printed" and "task" until the task finishes. `?since=N` skips N output '
-            "chunks.",
+            'Stream the events "printed" and "task" until the task finishes.',
             gives=str,
             media_type="text/event-stream",
+            query=(QueryParameter("since", "Skip this many output chunks."),),
         ),
     )
 )

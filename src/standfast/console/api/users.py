@@ -5,15 +5,16 @@ from msgspec import Struct
 from standfast.console.accounts.account import Account
 from standfast.console.accounts.tokens import Token
 from standfast.console.api.calls import EndpointRegistry
-from standfast.console.http_errors import ForbiddenError
 from standfast.console.permissions import AccessRequirement, Grants
 from standfast.console.store.audit import AuditLine
 from standfast.console.store.records import pin_released_name
 from standfast.console.web import operations
+from standfast.console.web.endpoint import QueryParameter
 from standfast.console.web.request_context import RequestContext, get_cookie_name
 from standfast.wire.ricci import Right
 
 ENDPOINTS = EndpointRegistry()
+_BEFORE = QueryParameter("before", "Return only entries with a lower number, to get the next page.")
 
 
 @pin_released_name("Me")
@@ -34,6 +35,7 @@ class UserSummary(Struct, frozen=True, kw_only=True):
     has_password: bool
     grants: Grants
     made_ms: int
+    has_totp: bool = False
 
 
 class NewGrants(Grants, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -81,16 +83,17 @@ async def _get_current_user(visit: RequestContext) -> CurrentUser:
 @ENDPOINTS.route("GET", "/users", AccessRequirement.ADMINISTRATOR)
 async def _list_users(visit: RequestContext) -> tuple[UserSummary, ...]:
     """List users."""
-    return tuple(_summarize_user(account) for account in visit.console.users.all())
+    return tuple(_summarize_user(visit, account) for account in visit.console.users.all())
 
 
-def _summarize_user(account: Account) -> UserSummary:
+def _summarize_user(visit: RequestContext, account: Account) -> UserSummary:
     return UserSummary(
         name=account.name,
         is_system_user=account.is_system_user,
         has_password=bool(account.password),
         grants=account.grants,
         made_ms=account.made_ms,
+        has_totp=visit.console.two_factor.is_enabled(account.name),
     )
 
 
@@ -100,7 +103,7 @@ async def _add_user(visit: RequestContext, user: NewUser) -> UserSummary:
     await operations.add_user(
         visit, user.name, user.password, user.grants, is_system_user=user.is_system_user
     )
-    return _summarize_user(visit.console.users.get(user.name))
+    return _summarize_user(visit, visit.console.users.get(user.name))
 
 
 @ENDPOINTS.route("POST", "/password", AccessRequirement.CREDENTIALS)
@@ -128,10 +131,8 @@ async def _reset_password(visit: RequestContext, password: NewPassword) -> None:
 @ENDPOINTS.route("POST", "/users/{user}/grants", AccessRequirement.ADMINISTRATOR)
 async def _set_permissions(visit: RequestContext, grants: NewGrants) -> UserSummary:
     """Replace a user's permissions."""
-    name = visit.path_params["user"]
-    visit.audit_action = f"change the permissions of {name}: {_describe_grants(grants)}"
-    visit.console.users.set_permissions(name, grants)
-    return _summarize_user(visit.console.users.get(name))
+    operations.set_permissions(visit, grants)
+    return _summarize_user(visit, visit.console.users.get(visit.path_params["user"]))
 
 
 @ENDPOINTS.route("GET", "/tokens", AccessRequirement.CREDENTIALS)
@@ -143,34 +144,24 @@ async def _list_tokens(visit: RequestContext) -> tuple[Token, ...]:
 @ENDPOINTS.route("POST", "/tokens", AccessRequirement.CREDENTIALS)
 async def _add_token(visit: RequestContext, new: NewToken) -> CreatedToken:
     """Create an API token."""
-    visit.audit_action = f"create the token {new.name}"
-    if visit.visitor.token:
-        raise ForbiddenError("a token cannot create tokens; sign in instead", code="token-by-token")
-    secret, token = visit.console.tokens.create(visit.account, new.name, new.days, new.grants)
+    secret, token = operations.create_token(visit, new.name, new.days, new.grants)
     return CreatedToken(secret=secret, token=token)
 
 
-@ENDPOINTS.route("GET", "/audit", AccessRequirement.ADMINISTRATOR)
+@ENDPOINTS.route("GET", "/audit", AccessRequirement.ADMINISTRATOR, _BEFORE)
 async def _get_audit_log(visit: RequestContext) -> tuple[AuditLine, ...]:
-    """Get the audit log, newest first. `?before=NUMBER` returns older entries."""
+    """Get the audit log, newest first."""
     return visit.console.audit.list_entries(None, operations.parse_audit_cursor(visit))
 
 
-@ENDPOINTS.route("GET", "/clusters/{cluster}/audit", Right.VIEW)
+@ENDPOINTS.route("GET", "/clusters/{cluster}/audit", Right.VIEW, _BEFORE)
 async def _get_cluster_audit_log(visit: RequestContext) -> tuple[AuditLine, ...]:
     """Get a cluster's audit log."""
     return visit.console.audit.list_entries(visit.cluster, operations.parse_audit_cursor(visit))
 
 
-def _describe_grants(grants: Grants) -> str:
-    if grants.administrator:
-        return "administrator"
-    words = ["may add clusters"] if grants.add else []
-    words += [
-        f"{cluster}: {', '.join(sorted(rights))}" for cluster, rights in sorted(grants.clusters.items())
-    ]
-    return "; ".join(words) or "none"
-
-
+ENDPOINTS.route("POST", "/users/{user}/totp/reset", AccessRequirement.ADMINISTRATOR)(
+    operations.reset_two_factor
+)
 ENDPOINTS.route("POST", "/users/{user}/remove", AccessRequirement.ADMINISTRATOR)(operations.remove_user)
 ENDPOINTS.route("POST", "/tokens/{token}/remove", AccessRequirement.CREDENTIALS)(operations.remove_token)

@@ -85,8 +85,10 @@ class ConfigurationManager:
     async def apply(self, cluster: str, edited: EditedConfiguration, plan: str, asker: Requester) -> Task:
         """Activate an edited file by the plan that was seen; raises RequestError, ConcurrentUpdateError."""
         text = await self._prepare_for_activation(cluster, edited, asker)
+        changes = _list_differences(await self._fetch_active_document(cluster, asker), text)
+        title = f"Change cluster.conf version {edited.version}: {'; '.join(changes) or 'comments, layout or passwords'}"
         return self._commands.start_task(
-            cluster, ("standfast", "apply", "--plan", plan, "-"), asker, stdin=text
+            cluster, ("standfast", "apply", "--plan", plan, "-"), asker, stdin=text, title=title
         )
 
     async def _fetch_active_document(self, cluster: str, asker: Requester) -> Document:

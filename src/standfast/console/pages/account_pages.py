@@ -1,16 +1,16 @@
-"""Pages for login and logout, users and permissions, the current user's password and tokens, and the audit log."""
+"""Pages for users and permissions, the current user's password and tokens, and the audit log."""
 
 from collections.abc import Mapping
 
 from starlette.responses import Response
 
-from standfast.console.http_errors import ConflictError, ForbiddenError, RequestError
+from standfast.console.http_errors import ConflictError, RequestError
 from standfast.console.pages.page_rendering import list_visible_clusters, render_page
 from standfast.console.pages.template_functions import quote_path_segment
-from standfast.console.permissions import Grants
+from standfast.console.permissions import ROLES, Grants, find_role
 from standfast.console.store.audit import PAGE
 from standfast.console.web import operations
-from standfast.console.web.request_context import RequestContext, get_cookie_name, set_session_cookie
+from standfast.console.web.request_context import RequestContext, get_cookie_name
 from standfast.wire.ricci import Right
 
 RIGHTS = {  # labels
@@ -24,38 +24,33 @@ RIGHTS = {  # labels
 
 
 async def show_users(visit: RequestContext) -> Response:
-    """All users, and a form for another one."""
-    return render_page(
-        visit,
-        "users.html",
-        here="users",
-        users=visit.console.users.all(),
-        words=RIGHTS,
-        names=_map_cluster_names(visit),
-    )
+    """List the users, with a form to add one."""
+    return _render_with_roles(visit, "users.html", "users", users=visit.console.users.all())
 
 
 async def add_user(visit: RequestContext) -> Response:
-    """Create a user without permissions and redirect to the page that grants them."""
+    """Add a user with one role on all current clusters, and show their permissions."""
     fields = await visit.read_form()
-    name, password, is_system_user = fields.get("name", ""), fields.get("password", ""), "system" in fields
-    await operations.add_user(visit, name, password, Grants(), is_system_user=is_system_user)
+    name, password, role = fields.get("name", ""), fields.get("password", ""), fields.get("role", "")
+    rights = ROLES.get(role, ROLES["none"]).rights
+    grants = Grants(
+        administrator=role == "administrator",
+        clusters=dict.fromkeys(_map_cluster_names(visit), rights) if rights else {},
+    )
+    await operations.add_user(visit, name, password, grants, is_system_user="system" in fields)
     return visit.redirect(f"/users/{quote_path_segment(name)}")
 
 
 async def show_user(visit: RequestContext) -> Response:
     """Show a user and their permissions."""
-    account = visit.console.users.get(visit.path_params["user"])
-    return render_page(
-        visit, "user.html", here="users", user=account, words=RIGHTS, names=_map_cluster_names(visit)
+    return _render_with_roles(
+        visit, "user.html", "users", user=visit.console.users.get(visit.path_params["user"])
     )
 
 
 async def set_permissions(visit: RequestContext) -> Response:
     """Replace a user's permissions with those selected in the form."""
-    name, fields = visit.path_params["user"], await visit.read_form()
-    visit.audit_action = f"change the permissions of {name}"
-    visit.console.users.set_permissions(name, read_form_grants(fields, _map_cluster_names(visit)))
+    operations.set_permissions(visit, read_form_grants(await visit.read_form(), _map_cluster_names(visit)))
     return visit.redirect("/users")
 
 
@@ -88,12 +83,10 @@ async def set_password(visit: RequestContext) -> Response:
 
 
 async def add_token(visit: RequestContext) -> Response:
-    """Make a token, and show it this once."""
+    """Create an API token, and show its secret once."""
     fields = await visit.read_form()
     name, days = fields.get("name", ""), fields.get("days", "")
     visit.audit_action = f"create the token {name}"
-    if visit.visitor.token:
-        raise ForbiddenError("a token cannot create tokens; sign in instead", code="token-by-token")
     if not days.isascii() or not days.isdecimal() or len(days) > 6:
         raise RequestError(f'"{days}" is not a valid number of days', code="token-days")
     if any(
@@ -102,9 +95,7 @@ async def add_token(visit: RequestContext) -> Response:
         raise ConflictError(
             f'a token named "{name}" already exists; remove it, or choose another name', code="token-name"
         )
-    secret, token = visit.console.tokens.create(
-        visit.account, name, int(days), _read_token_grants(visit, fields)
-    )
+    secret, token = operations.create_token(visit, name, int(days), _read_token_grants(visit, fields))
     return _render_account_page(visit, secret, token.name)
 
 
@@ -134,61 +125,45 @@ async def show_audit_log(visit: RequestContext) -> Response:
 
 
 def read_form_grants(fields: Mapping[str, str], clusters: Mapping[str, str]) -> Grants:
-    """Return the permissions selected in a form with the fields "administrator", "add" and "RIGHT CLUSTER"."""
+    """Return the permissions selected in a form with the fields "administrator", "add" and "role CLUSTER".
+
+    If that is not a preset role, the fields "RIGHT CLUSTER" select single permissions.
+    """
+
+    def read_rights(cluster: str) -> frozenset[Right]:
+        role = ROLES.get(fields.get(f"role {cluster}", ""))
+        return role.rights if role else frozenset(right for right in Right if f"{right} {cluster}" in fields)
+
     return Grants(
         administrator="administrator" in fields,
         add="add" in fields,
-        clusters={
-            cluster: rights
-            for cluster in clusters
-            if (rights := frozenset(right for right in Right if f"{right} {cluster}" in fields))
-        },
+        clusters={cluster: rights for cluster in clusters if (rights := read_rights(cluster))},
+    )
+
+
+def _render_with_roles(visit: RequestContext, template: str, here: str, **values: object) -> Response:
+    return render_page(
+        visit,
+        template,
+        here=here,
+        words=RIGHTS,
+        roles=ROLES,
+        find_role=find_role,
+        names=_map_cluster_names(visit),
+        has_totp=visit.console.two_factor.is_enabled,
+        **values,
     )
 
 
 def _render_account_page(visit: RequestContext, secret: str = "", made: str = "") -> Response:
-    return render_page(
-        visit,
-        "account.html",
-        here="account",
-        user=visit.console.users.get(visit.account),
-        tokens=visit.console.tokens.list_for_account(visit.account),
-        secret=secret,
-        made=made,
-        words=RIGHTS,
-        names=_map_cluster_names(visit),
+    user, tokens = (
+        visit.console.users.get(visit.account),
+        visit.console.tokens.list_for_account(visit.account),
+    )
+    return _render_with_roles(
+        visit, "account.html", "account", user=user, tokens=tokens, secret=secret, made=made
     )
 
 
 def _map_cluster_names(visit: RequestContext) -> dict[str, str]:
     return {cluster.id: cluster.name for cluster in list_visible_clusters(visit)}
-
-
-async def login(visit: RequestContext) -> Response:
-    """Sign in with the fields `user` and `password`, or `code` of a one-time login; then go to the page `next`."""
-    fields = await visit.read_form()
-    if code := fields.get("code"):
-        account = visit.console.logins.authenticate_by_code(code, visit.host)
-    else:
-        visit.audit_action = f"sign in as {fields.get('user', '')}"
-        account = await visit.console.logins.authenticate_by_password(
-            fields.get("user", ""), fields.get("password", ""), visit.host
-        )
-    visit.audit_action = f"sign in as {account}"
-    code, _ = visit.console.sessions.create_session(account, visit.host)
-    answer = visit.redirect(_sanitize_redirect_path(fields.get("next", "/")))
-    set_session_cookie(answer, visit.console, code)
-    return answer
-
-
-async def logout(visit: RequestContext) -> Response:
-    """End the session."""
-    visit.console.sessions.delete_session(visit.request.cookies.get(get_cookie_name(visit.console), ""))
-    answer = visit.redirect("/login")
-    set_session_cookie(answer, visit.console, "")
-    return answer
-
-
-def _sanitize_redirect_path(path: str) -> str:
-    """Return `path` if it is local to the console, or else the home page, to prevent open redirects."""
-    return path if path.startswith("/") and not path.startswith(("//", "/\\")) and path.isprintable() else "/"

@@ -1,6 +1,7 @@
 """The routes of the console's pages."""
 
 from collections.abc import Awaitable, Callable
+from functools import wraps
 
 from starlette.responses import Response
 
@@ -13,14 +14,14 @@ from standfast.console.pages import (
     composer_forms,
     composer_pages,
     edit_pages,
+    login_pages,
     membership_pages,
     node_query_pages,
+    two_factor_pages,
 )
-from standfast.console.pages.account_pages import login, logout
 from standfast.console.pages.page_rendering import (
     make_full_page_handler,
     make_live_update_handler,
-    render_page,
 )
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web import operations
@@ -33,15 +34,10 @@ _ADMIN = AccessRequirement.ADMINISTRATOR
 _ADD = AccessRequirement.ADD
 
 
-async def login_page(visit: RequestContext) -> Response:
-    """Show the login form. A one-time login still needs one click, because GET requests change nothing."""
-    query = visit.request.query_params
-    return render_page(visit, "login.html", here="", code=query.get("code", ""), next=query.get("next", "/"))
-
-
 def _make_redirecting_handler(
     operation: Callable[[RequestContext], Awaitable[None]], path: str
 ) -> RequestHandler:
+    @wraps(operation)  # the docstring is the default text in the audit log
     async def answer(visit: RequestContext) -> Response:
         await operation(visit)
         return visit.redirect(path)
@@ -148,9 +144,9 @@ _ALERTS = (
 )
 
 _PEOPLE = (
-    Endpoint("GET", "/login", AccessRequirement.NOTHING, login_page),
-    Endpoint("POST", "/login", AccessRequirement.NOTHING, login),
-    Endpoint("POST", "/logout", AccessRequirement.ACCOUNT, logout),
+    Endpoint("GET", "/login", AccessRequirement.NOTHING, login_pages.show_login_form),
+    Endpoint("POST", "/login", AccessRequirement.NOTHING, login_pages.sign_in),
+    Endpoint("POST", "/logout", AccessRequirement.ACCOUNT, login_pages.sign_out),
     Endpoint("GET", "/tasks", AccessRequirement.ACCOUNT, action_pages.show_tasks),
     Endpoint("GET", "/tasks/{task}", AccessRequirement.ACCOUNT, action_pages.show_task),
     Endpoint("GET", "/account", AccessRequirement.CREDENTIALS, account_pages.show_account),
@@ -161,6 +157,17 @@ _PEOPLE = (
         "/account/tokens/{token}/remove",
         AccessRequirement.CREDENTIALS,
         _make_redirecting_handler(operations.remove_token, "/account"),
+    ),
+    Endpoint("GET", "/account/totp", AccessRequirement.CREDENTIALS, two_factor_pages.show_enrolment),
+    Endpoint("POST", "/account/totp", AccessRequirement.CREDENTIALS, two_factor_pages.enable_two_factor),
+    Endpoint(
+        "POST", "/account/totp/disable", AccessRequirement.CREDENTIALS, two_factor_pages.disable_two_factor
+    ),
+    Endpoint(
+        "POST",
+        "/users/{user}/totp/reset",
+        _ADMIN,
+        _make_redirecting_handler(operations.reset_two_factor, "/users"),
     ),
     Endpoint("GET", "/users", _ADMIN, account_pages.show_users),
     Endpoint("POST", "/users", _ADMIN, account_pages.add_user),

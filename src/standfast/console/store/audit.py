@@ -45,6 +45,10 @@ class AuditLog:
         if isinstance(last, int) and last % _TRIM_EVERY == 0:
             self._database.execute("DELETE FROM audit WHERE number <= ?", (last - LINES_MAX,))
 
+    def note_host_command(self, action: str, at_ms: int) -> None:
+        """Record a command that was run on the console's host."""
+        self.note(AuditLine(at_ms=at_ms, account="(command line)", host="", action=action))
+
     def list_entries(self, cluster: str | None = None, before: int = 0) -> tuple[AuditLine, ...]:
         """Return lines, newest first: those of one cluster, or all; `before` is the number of the last one seen."""
         rows = self._database.rows(

@@ -52,6 +52,10 @@ class Records(Generic[R]):
         """Remove a record; return whether there was one."""
         return self._database.execute("DELETE FROM records WHERE kind=? AND key=?", (self._kind, key)) > 0
 
+    def clear(self) -> None:
+        """Remove all records."""
+        self._database.execute("DELETE FROM records WHERE kind=?", (self._kind,))
+
     def _decode(self, record: object) -> R:
         assert isinstance(record, bytes)
         return from_json(record, self._decoder, bytes_max=RECORD_BYTES_MAX)

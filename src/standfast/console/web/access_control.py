@@ -2,6 +2,7 @@
 
 import hmac
 import logging
+import re
 from urllib.parse import quote, urlsplit
 
 from msgspec import Struct, json
@@ -23,13 +24,14 @@ from standfast.console.permissions import AccessRequirement
 from standfast.console.store.audit import AuditLine
 from standfast.console.store.database import StoreError
 from standfast.console.web.endpoint import Endpoint
-from standfast.console.web.request_context import RequestContext, Templates
+from standfast.console.web.request_context import RequestContext, Templates, check_body_size
 from standfast.console.web.url_prefix import remove_prefix
 from standfast.errors import StandfastError
 
 API = "/api/"  # prefix of the REST API
 FORGERY_FIELD = "forgery_token"
 FORGERY_HEADER = "x-forgery-token"
+_NOT_AUDITED = frozenset({"signed-out", "other-site", "too-many-passwords"})  # anyone could fill the log
 
 logger = logging.getLogger(__name__)
 
@@ -45,32 +47,36 @@ class AccessControl(Struct, eq=False):
 
         async def answer(request: Request) -> Response:
             visit = RequestContext(request, self._console, self._templates)
-            outcome = ""
+            outcome = "console-internal"  # unless the handler returns, or raises a known error
             try:
+                check_body_size(int(request.headers.get("content-length", "0")))
                 if endpoint.need is not AccessRequirement.NOTHING and not visit.account:
                     raise SignedOutError("authentication required; sign in first", code="signed-out")
                 if endpoint.method == "POST":
                     await _check_csrf(visit)
                 visit.require_permission(endpoint.need)
-                return await endpoint.answer(visit)
+                response = await endpoint.answer(visit)
+            except HTTPException:
+                outcome = "request-unfit"
+                raise
             except ClientDisconnect:
                 outcome = "disconnected"
                 return Response(status_code=408)
             except StandfastError as failure:
                 outcome = failure.code
                 return _build_error_response(visit, failure)
+            else:
+                outcome = visit.audit_outcome or ("request-unfit" if response.status_code >= 400 else "")
+                return response
             finally:
-                if endpoint.method == "POST" and outcome not in {
-                    "signed-out",
-                    "other-site",
-                    "too-many-passwords",
-                }:
-                    self._write_audit_entry(visit, outcome)
+                is_anonymous_noise = outcome in _NOT_AUDITED or (outcome == "too-large" and not visit.account)
+                if endpoint.method == "POST" and not is_anonymous_noise:
+                    self._write_audit_entry(visit, endpoint, outcome)
 
         return Route(endpoint.path, answer, methods=[endpoint.method])
 
     async def handle_http_error(self, request: Request, failure: Exception) -> Response:
-        """Respond to a request that reaches no endpoint: unknown path, wrong method or oversized body."""
+        """Respond to a request that reaches no endpoint: unknown path, wrong method or malformed form."""
         assert isinstance(failure, HTTPException)
         visit = RequestContext(request, self._console, self._templates)
         path = visit.path
@@ -82,20 +88,33 @@ class AccessControl(Struct, eq=False):
         answer.status_code = failure.status_code
         return answer
 
-    def _write_audit_entry(self, visit: RequestContext, outcome: str) -> None:
+    async def handle_internal_error(self, request: Request, _: Exception) -> Response:
+        """Respond to an unexpected exception, which the server then logs."""
+        failure = StandfastError("internal error; see the console's log", code="console-internal")
+        return _build_error_response(RequestContext(request, self._console, self._templates), failure)
+
+    def _write_audit_entry(self, visit: RequestContext, endpoint: Endpoint, outcome: str) -> None:
         line = AuditLine(
             at_ms=self._console.clock_ms(),
             account=visit.account,
             host=visit.host,
             token=visit.visitor.token,
             cluster=visit.cluster,
-            action=visit.audit_action or visit.path,
+            action=visit.audit_action or _describe_request(visit, endpoint),
             outcome=outcome,
         )
         try:
             self._console.audit.note(line)
         except StoreError as failure:
             logger.error("audit.lost", extra={"line": line, "reason": str(failure)})
+
+
+def _describe_request(visit: RequestContext, endpoint: Endpoint) -> str:
+    """Return the first clause of the handler's docstring and the names in the path, as text for the audit log."""
+    summary = endpoint.description.text if endpoint.description else endpoint.answer.__doc__ or visit.path
+    clause = re.split(r"[.,;:](?:\s|$)", summary)[0]
+    names = ", ".join(value for name, value in visit.path_params.items() if name != "cluster")
+    return f"{clause[:1].lower()}{clause[1:]}{f' ({names})' if names else ''}"
 
 
 async def _check_csrf(visit: RequestContext) -> None:

@@ -13,6 +13,14 @@ from standfast.wire.ricci import Right
 RequestHandler = Callable[[RequestContext], Awaitable[Response]]
 
 
+class QueryParameter(Struct, frozen=True):
+    """An optional query parameter; `kind` is its JSON Schema type."""
+
+    name: str
+    text: str
+    kind: str = "integer"
+
+
 class EndpointDocumentation(Struct, frozen=True):
     """An endpoint's API documentation. `takes` and `gives` are the request and response body types, or None."""
 
@@ -20,6 +28,7 @@ class EndpointDocumentation(Struct, frozen=True):
     takes: Any = None
     gives: Any = None
     media_type: str = "application/json"  # of the answer
+    query: tuple[QueryParameter, ...] = ()
 
 
 class Endpoint(Struct, frozen=True):

@@ -12,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from standfast.console.console import Console
-from standfast.console.http_errors import ForbiddenError, NotFoundError, RequestError
+from standfast.console.http_errors import ForbiddenError, NotFoundError, RequestError, TooLargeError
 from standfast.console.nodes.connection import AgentAddress
 from standfast.console.permissions import AccessRequirement, Grants, intersect_grants
 from standfast.console.web.url_prefix import add_prefix_to_page
@@ -120,7 +120,8 @@ class RequestContext:
         self.path_params = {name: unquote(value) for name, value in request.path_params.items()}
         self.console = console
         self.visitor = authenticate_request(console, request)
-        self.audit_action = ""  # the audit log text; defaults to the request path
+        self.audit_action = ""  # the audit log text; defaults to the start of the handler's docstring
+        self.audit_outcome = ""  # the error code, for a handler that renders its own error page
         self._templates = templates
 
     @property
@@ -230,6 +231,12 @@ class RequestContext:
     def redirect(self, path: str) -> Response:
         """Redirect the browser to another console page."""
         return RedirectResponse(path, 303)
+
+
+def check_body_size(size: int) -> None:
+    """Raise TooLargeError if a request body of `size` bytes exceeds the limit."""
+    if size > BODY_BYTES_MAX:
+        raise TooLargeError(f"the request body exceeds {BODY_BYTES_MAX // 2**20} MiB", code="too-large")
 
 
 def decode_request_body(body: bytes, kind: type[T]) -> T:

@@ -13,7 +13,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from standfast.console.console import Console
 from standfast.console.web.access_control import AccessControl
 from standfast.console.web.endpoint import Endpoint
-from standfast.console.web.request_context import BODY_BYTES_MAX, Templates
+from standfast.console.web.request_context import Templates, check_body_size
 from standfast.console.web.url_prefix import serve_under_prefix
 
 REQUEST_S = 60.0  # until a request has arrived as a whole
@@ -34,25 +34,26 @@ def build_application(console: Console, endpoints: Iterable[Endpoint], pages: Pa
     routes = [gate.build_route(endpoint) for endpoint in endpoints]
     application = Starlette(
         routes=[*routes, Mount("/static", StaticFiles(directory=pages / "static"))],
-        max_body_size=BODY_BYTES_MAX,
-        exception_handlers={HTTPException: gate.handle_http_error},
+        exception_handlers={HTTPException: gate.handle_http_error, Exception: gate.handle_internal_error},
     )
-    return _add_timeout_and_headers(serve_under_prefix(application, console.url.path))
+    return _add_limits_and_headers(serve_under_prefix(application, console.url.path))
 
 
-def _add_timeout_and_headers(app: ASGIApp) -> ASGIApp:
-    """Wrap the application with a timeout for receiving requests and with security headers."""
+def _add_limits_and_headers(app: ASGIApp) -> ASGIApp:
+    """Wrap the application with time and size limits for receiving requests and with security headers."""
 
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
-        deadline, is_whole = asyncio.get_running_loop().time() + REQUEST_S, False
+        deadline, is_whole, size = asyncio.get_running_loop().time() + REQUEST_S, False, 0
 
         async def take() -> Message:
-            nonlocal is_whole
+            nonlocal is_whole, size
             try:
                 async with asyncio.timeout_at(None if is_whole else deadline):
                     message = await receive()
             except TimeoutError:
                 return {"type": "http.disconnect"}
+            size += len(message.get("body", b""))
+            check_body_size(size)  # a chunked body has no Content-Length
             is_whole = not message.get("more_body", False)
             return message
 

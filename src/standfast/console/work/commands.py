@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.console.http_errors import ForbiddenError, NodeError
+from standfast.console.http_errors import ForbiddenError, NodeError, TooLargeError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.nodes.connection import NodeConnection
 from standfast.console.work.task import Task, TaskState
@@ -15,6 +15,7 @@ from standfast.wire.command_rights import get_required_permission
 from standfast.wire.ricci import CommandExited, Output, Right, RunCommand
 
 SILENCE_S_MAX = 3600.0  # some commands wait long, such as for a machine that boots
+COMMAND_CHARS_MAX = 64 * 1024  # all arguments together
 LINE_CHARS_MAX = 64 * 1024  # that is held back until it is whole
 OUTPUT_CHARS_MAX = 4 * 1024 * 1024  # of a command whose output is read here
 
@@ -37,9 +38,16 @@ class CommandRunner:
         self._tasks = tasks
 
     def start_task(
-        self, cluster: str, arguments: Sequence[str], asker: Requester, *, node: str = "", stdin: str = ""
+        self,
+        cluster: str,
+        arguments: Sequence[str],
+        asker: Requester,
+        *,
+        node: str = "",
+        stdin: str = "",
+        title: str = "",
     ) -> Task:
-        """Begin a command as a task; raises ForbiddenError, NotFoundError."""
+        """Begin a command as a task, whose `title` defaults to the command; raises RequestError."""
         call = build_command_call(arguments, asker, stdin)
         self._clusters.get(cluster)
 
@@ -49,7 +57,7 @@ class CommandRunner:
         return self._tasks.start(
             work,
             cluster=cluster,
-            title=shlex.join(arguments),
+            title=title or shlex.join(arguments),
             account=asker.account,
             host=asker.host,
             token_id=asker.token_id,
@@ -145,7 +153,12 @@ async def collect_command_output(
 
 
 def build_command_call(arguments: Sequence[str], asker: Requester, stdin: str = "") -> RunCommand:
-    """Build the request that runs a command on a node; raises ForbiddenError if the user lacks permission."""
+    """Build the request that runs a command on a node; raises ForbiddenError, TooLargeError."""
+    if sum(len(word) + 1 for word in arguments) > COMMAND_CHARS_MAX:
+        raise TooLargeError(
+            f"the command exceeds {COMMAND_CHARS_MAX} characters; pass a file as stdin instead",
+            code="too-large",
+        )
     right = get_required_permission(arguments)
     if right is None:
         raise ForbiddenError(

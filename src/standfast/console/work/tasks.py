@@ -10,12 +10,14 @@ from msgspec.structs import replace
 
 from standfast.console.changes import ChangeNotifier
 from standfast.console.http_errors import NodeError, NotFoundError, TooManyRequestsError
+from standfast.console.store.audit import AuditLine, AuditLog
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
 from standfast.console.work.task import OutputChunk, Task, TaskState
-from standfast.decoding import from_json
+from standfast.decoding import collapse_to_line, from_json
 
 RUNNING_MAX = 64
+TITLE_CHARS_MAX = 300
 KEPT_MAX = 1000  # tasks that are over; then the oldest go
 PRINTED_CHARS_MAX = 1024 * 1024  # of one task; the rest is left out
 _FLUSH_S = 1.0  # how long a piece may be in memory only
@@ -92,6 +94,7 @@ class TaskManager:
         """Load the tasks from `database`. Tasks that a shutdown interrupted are lost unless they are resumed."""
         self._database = database
         self._records = Records(database, Task)
+        self._audit = AuditLog(database)
         self._changes = changes
         self._clock_ms = clock_ms
         self._running: dict[str, RunningTask] = {}
@@ -135,7 +138,7 @@ class TaskManager:
         task = Task(
             id=secrets.token_hex(8),
             cluster=cluster,
-            title=title,
+            title=collapse_to_line(title, TITLE_CHARS_MAX),
             account=account,
             host=host,
             token_id=token_id,
@@ -224,6 +227,21 @@ class TaskManager:
     def _save_task(self, task: Task) -> None:
         self._records.put(task.id, task)
         self._changes.notify(f"task {task.id}")
+        if task.state is not TaskState.RUNNING:
+            self._audit_result(task)
+
+    def _audit_result(self, task: Task) -> None:
+        """Record how a task ended; the entry for its request says only that it was accepted."""
+        self._audit.note(
+            AuditLine(
+                at_ms=task.ended_ms,
+                account=task.account,
+                host=task.host,
+                cluster=task.cluster,
+                action=f"task ended: {task.title}",
+                outcome="" if task.state is TaskState.DONE else f"task-{task.state}",
+            )
+        )
 
     def _save_output(self, key: str, pieces: list[OutputChunk]) -> None:
         with self._database.transaction():

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import unquote, urlencode
 
+from msgspec import json
 from msgspec.structs import replace
 
 from standfast.conf.edit.diff import diff_configurations
@@ -24,6 +25,7 @@ from standfast.console.nodes.connection import ClientIdentity
 from standfast.console.permissions import EVERYTHING, Grants
 from standfast.console.serving import ROUTES
 from standfast.console.store.database import Database
+from standfast.console.web.endpoint import Endpoint
 from standfast.console.web.request_context import get_cookie_name
 from standfast.console.web.server import build_application
 from standfast.console.work.commands import CommandRunner, Requester
@@ -109,7 +111,7 @@ class RecordedConfigurations(ConfigurationManager):
 
 
 class Visitor:
-    """Signed in, with these rights."""
+    """A client that is signed in as jo. `headers` has its credentials, and `now_ms` is the console's time."""
 
     def __init__(
         self,
@@ -118,35 +120,48 @@ class Visitor:
         now_ms: int,
         grants: Grants = EVERYTHING,
         url: str = "",
+        *,
+        routes: Sequence[Endpoint] = ROUTES,
     ) -> None:
         make_certificate(folder / "client.pem", "console")
         identity = ClientIdentity(folder / "client.pem", "console")
-        database = Database(folder / "console.db")
-        self.console = Console(database, identity, lambda: now_ms, url)
-        shown = ShownClusters(database, identity, self.console.changes, lambda: now_ms)
+        self.now_ms = now_ms
+        self.database = Database(folder / "console.db")
+        self.database.execute("PRAGMA synchronous=OFF")
+        self.console = Console(self.database, identity, lambda: self.now_ms, url)
+        shown = ShownClusters(self.database, identity, self.console.changes, lambda: self.now_ms)
         shown.shown = clusters
         self.console.clusters = shown
         self.commands = RecordedCommands(shown, self.console.tasks)
         self.console.commands = self.commands
         self.console.configurations = RecordedConfigurations(shown, self.commands)
         self.console.accounts.put("jo", Account(name="jo", grants=grants))
-        code, session = self.console.sessions.create_session("jo", "10.1.4.9")
-        self._cookie = f"{get_cookie_name(self.console)}={code}".encode()
-        self._token = session.forgery_token
+        self.sign_in("jo")
         self.came_from = ""  # the page on which the link or the form was
-        self._app = build_application(self.console, ROUTES, Path(pages.__file__).parent)
+        self._app = build_application(self.console, routes, Path(pages.__file__).parent)
+
+    def sign_in(self, account: str) -> None:
+        """Start a new session."""
+        code, session = self.console.sessions.create_session(account, "10.1.4.9")
+        self.headers = {
+            "cookie": f"{get_cookie_name(self.console)}={code}",
+            "x-forgery-token": session.forgery_token,
+        }
 
     def get(self, path: str) -> tuple[int, str]:
         """Return status and text of a page."""
-        return asyncio.run(self._ask("GET", path, b""))
+        return asyncio.run(self.request("GET", path))
 
     def send(self, path: str, **fields: str) -> tuple[int, str]:
         """Send a form; return the status, and the page or where it leads."""
-        return asyncio.run(
-            self._ask("POST", path, urlencode({"forgery_token": self._token, **fields}).encode())
-        )
+        return asyncio.run(self.request("POST", path, urlencode(fields).encode()))
 
-    async def _ask(self, method: str, path: str, body: bytes) -> tuple[int, str]:
+    def call(self, path: str, **fields: object) -> tuple[int, str]:
+        """POST a JSON object; return the status and the response body."""
+        return asyncio.run(self.request("POST", path, json.encode(fields)))
+
+    async def request(self, method: str, path: str, body: bytes = b"") -> tuple[int, str]:
+        """Return the status, and the response body or the target of a redirect."""
         status, text, leads_to = 0, b"", ""
         address, _, query = path.partition("?")
 
@@ -159,12 +174,14 @@ class Visitor:
             text += message.get("body", b"")
             headers = dict(message.get("headers", ()))
             leads_to = headers.get(b"location", leads_to.encode()).decode()
+            if cookie := headers.get(b"set-cookie"):
+                self.headers["cookie"] = cookie.decode().partition(";")[0]
 
         headers = {
-            b"cookie": self._cookie,
-            b"host": b"console",
-            b"referer": self.came_from.encode(),
-            b"content-type": b"application/x-www-form-urlencoded",
+            "host": "console",
+            "referer": self.came_from,
+            "content-type": "application/x-www-form-urlencoded",
+            **self.headers,
         }
         scope = {
             "type": "http",
@@ -173,7 +190,7 @@ class Visitor:
             "path": unquote(address),
             "raw_path": address.encode(),
             "query_string": query.encode(),
-            "headers": list(headers.items()),
+            "headers": [(name.encode(), value.encode()) for name, value in headers.items()],
             "client": ("10.1.4.9", 4711),
             "server": ("console", 443),
             "scheme": "https",
