@@ -51,6 +51,7 @@ class News(Struct, frozen=True):
 
     alert: Alert
     is_over: bool
+    count: int = 0  # in a summary, the number of notifications that it replaces
 
 
 def update_alerts(

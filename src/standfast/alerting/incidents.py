@@ -13,7 +13,7 @@ from standfast.alerting.problem import Severity
 
 GATHER_MS = 20_000  # notifications this soon after the first are sent in the same email
 QUIET_MS = 10 * 60_000  # minimum interval between emails, unless the severity rises or everything is resolved
-NEWS_MAX = 200  # notifications per email; the oldest are dropped
+NEWS_MAX = 5000  # notifications kept for one email; the oldest are dropped
 
 
 class Incident(Struct, frozen=True, kw_only=True):
@@ -36,7 +36,12 @@ def add_notifications(incident: Incident, news: Sequence[News], now_ms: int) -> 
     lasting = set(incident.lasting)
     for one in news:
         (lasting.discard if one.is_over else lasting.add)(one.alert.key)
-    found = replace(incident, news=(*incident.news, *news)[-NEWS_MAX:], lasting=frozenset(lasting))
+    # Only the latest of each kind is kept, so that a flapping problem displaces no other.
+    latest: dict[tuple[Key, bool], News] = {}
+    for one in (*incident.news, *news):
+        latest.pop((one.alert.key, one.is_over), None)
+        latest[one.alert.key, one.is_over] = one
+    found = replace(incident, news=tuple(latest.values())[-NEWS_MAX:], lasting=frozenset(lasting))
     begins = not incident.news or (
         _has_escalated_or_resolved(found) and not _has_escalated_or_resolved(incident)
     )

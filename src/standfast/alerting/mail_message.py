@@ -15,22 +15,32 @@ from standfast.decoding import collapse_to_line
 
 _WORDS = {Severity.DOWN: "Down", Severity.DANGER: "At risk", Severity.HINT: "Notice"}
 _SUBJECT_CHARS_MAX = 150
+_LISTED_MAX = 200  # new problems in one email, and as many resolved ones
 
 
-def format_subject(news: Sequence[News]) -> str:
-    """Return a subject that names the worst problem. Resolved problems count only if none is ongoing."""
+def format_subject(news: Sequence[News], unresolved: int = 0) -> str:
+    """Return a subject that names the worst new problem, or else a resolved one and the number of `unresolved` ones."""
     begun, over = _split_ongoing_and_resolved(news)
-    return _summarize_alerts(begun, "") if begun else _summarize_alerts(over, "resolved: ")
+    if begun:
+        return _summarize_alerts(begun, "")
+    return _summarize_alerts(over, f"{unresolved} still open; resolved: " if unresolved else "resolved: ")
 
 
 def format_body(news: Sequence[News], link: str) -> str:
     """Return the body: new problems, worst first, then resolved ones. `link` points to the details."""
     begun, over = _split_ongoing_and_resolved(news)
-    lines = [f"{_WORDS[one.severity]}, since {_format_time(one.since_ms)}:\n  {one.text}\n" for one in begun]
+    lines = [
+        f"{_WORDS[one.severity]}, since {_format_time(one.since_ms)}:\n  {one.text}\n"
+        for one in begun[:_LISTED_MAX]
+    ]
+    if len(begun) > _LISTED_MAX:
+        lines.append(f"New problems that are not listed: {len(begun) - _LISTED_MAX}\n")
     lines += [
         f"Resolved, lasted from {_format_time(one.since_ms)} to {_format_time(one.seen_ms)}:\n  {one.text}\n"
-        for one in over
+        for one in over[:_LISTED_MAX]
     ]
+    if len(over) > _LISTED_MAX:
+        lines.append(f"Resolved problems that are not listed: {len(over) - _LISTED_MAX}\n")
     return "\n".join([*lines, link]) + "\n"
 
 

@@ -17,7 +17,6 @@ from standfast.wire.status_rows import list_notable_rows
 from standfast.wire.storage import DATA_KINDS, find_warning_item
 from standfast.wire.storage_overview import describe_locks
 
-PROBLEMS_MAX = 200  # per cluster; only the worst are kept
 TEXT_CHARS_MAX = 1000
 
 _SHARED_SUBJECTS: dict[str, str] = {Check.CONFIG_STORAGE: RAM_ONLY, Check.QUORUM_DEVICE: "quorum device"}
@@ -37,8 +36,8 @@ def find_status_problems(status: Status, fencing: FenceReport | None) -> list[Pr
 
 
 def select_worst_problems(found: Iterable[Problem]) -> tuple[Problem, ...]:
-    """Return the problems sorted worst first, limited to a readable number."""
-    shown = sorted(found, key=lambda problem: problem.severity)[:PROBLEMS_MAX]
+    """Return all problems, worst first, with long texts shortened. Alerting treats an omitted one as resolved."""
+    shown = sorted(found, key=lambda problem: problem.severity)
     return tuple(
         problem
         if len(problem.text) <= TEXT_CHARS_MAX

@@ -114,7 +114,7 @@ def _build_teams_message(text: str) -> dict[str, Any]:
 def _build_alertmanager_alert(news: News, node: str, now_ms: int) -> dict[str, Any]:
     alert = news.alert
     # An event is reported only when it is over. Alertmanager would notify nobody of an alert that never fired.
-    is_event = news.is_over and not alert.is_told
+    is_event = bool(news.count) or (news.is_over and not alert.is_told)
     labels = {
         "alertname": "StandfastTest"
         if alert.key == _TEST_KEY

@@ -23,6 +23,7 @@ from standfast.console.work.alert_watch import AlertNotifier
 from standfast.console.work.batches import BatchRunner
 from standfast.console.work.boot_servers import BootServerRegistry
 from standfast.console.work.commands import CommandRunner
+from standfast.console.work.event_watch import EventPoller
 from standfast.console.work.fence_device_watch import FenceReportPoller
 from standfast.console.work.hooks import WebhookManager
 from standfast.console.work.jobs import JobRunner
@@ -54,7 +55,10 @@ class Console:
         self.boot_servers = BootServerRegistry(database, self.clusters, self.changes, clock_ms)
         self.hooks = WebhookManager(database)
         self.mail = EmailNotifier(database, clock_ms, address)
-        self._alerts = AlertNotifier(database, self.list_cluster_statuses, clock_ms, (self.hooks, self.mail))
+        events = EventPoller(database, self.commands, clock_ms)
+        self._alerts = AlertNotifier(
+            database, self.list_cluster_statuses, clock_ms, (self.hooks, self.mail), events
+        )
         self.jobs = JobRunner(database, self.clusters, self.tasks, self.users)
         self.drafts = DraftStore(database, clock_ms)
         self.configurations = ConfigurationManager(self.clusters, self.commands)

@@ -151,11 +151,20 @@ def describe_failing_devices(
                 if path.victim == node.nodeid and path.proof is Proof.FAILED and report.by in names:
                     bad.setdefault((path.method, path.device, path.text), []).append(names[report.by])
         for (method, device, text), by in bad.items():
-            who = f"{node.name} could not be fenced by {', '.join(by)}"
             found[node.name, method, device, text] = (
-                f'{who} with device "{device}" (method "{method}"): {text}'
+                f'fence device "{device}" failed its check on {", ".join(by)} ({text}); '
+                f"{_describe_remaining_methods(node, reports)}"
             )
     return found
+
+
+def _describe_remaining_methods(node: ClusterNode, reports: tuple[CheckReport, ...]) -> str:
+    """Say whether a node has a fence method whose checks have all passed."""
+    paths = [path for report in reports for path in report.paths if path.victim == node.nodeid]
+    working = {path.method for path in paths} - {path.method for path in paths if path.proof is Proof.FAILED}
+    if working:
+        return f'{node.name} can still be fenced by method "{min(working)}"'
+    return f"fencing {node.name} may fail"
 
 
 def has_only_bmc_fencing(node: ClusterNode) -> bool:

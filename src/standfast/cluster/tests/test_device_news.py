@@ -33,7 +33,7 @@ def test_device_that_would_fail_is_told_when_the_first_node_finds_it_and_when_no
     assert told == [
         (
             "fence.would-fail",
-            'node3 could not be fenced by node1 with device "pdu" (method "power"): no answer',
+            'fence device "pdu" failed its check on node1 (no answer); fencing node3 may fail',
         ),
         ("fence.ready", "all fence devices are responding again"),
     ]

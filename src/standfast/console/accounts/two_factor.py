@@ -24,9 +24,6 @@ FREE_ATTEMPTS = 5  # failures allowed without a delay
 FIRST_WAIT_MS = 30_000
 WAIT_MS_MAX = 60 * 60_000
 _SECRET = re.compile(r"[A-Z2-7]{32}")  # 160 bits in Base32
-_WRONG_CODE = (
-    "incorrect or already used authentication code; enter the next one, and check the device's clock"
-)
 
 
 class TotpEnrolment(Struct, frozen=True, kw_only=True):
@@ -58,7 +55,10 @@ class TwoFactor:
             )
         step = self._find_step(secret, code, after=-1) if _SECRET.fullmatch(secret) else None
         if step is None:
-            raise RequestError(_WRONG_CODE, code="totp-code")
+            raise RequestError(
+                "incorrect authentication code; enter the current one, and check the device's clock",
+                code="totp-code",
+            )
         self._records.put(account, TotpEnrolment(secret=secret, used_step=step))
 
     def disable(self, account: str) -> bool:
@@ -83,7 +83,9 @@ class TwoFactor:
         step = self._find_step(enrolment.secret, code, after=enrolment.used_step)
         if step is None:
             self._records.put(account, replace(enrolment, failures=enrolment.failures + 1, failed_ms=now_ms))
-            raise SignedOutError(_WRONG_CODE, code="totp-code")
+            raise SignedOutError(
+                "incorrect or already used authentication code; wait for the next one", code="totp-code"
+            )
         self._records.put(account, TotpEnrolment(secret=enrolment.secret, used_step=step))
 
     def _find_step(self, secret: str, code: str, *, after: int) -> int | None:

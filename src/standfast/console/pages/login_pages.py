@@ -98,7 +98,7 @@ def _render_form(
         "login.html",
         here="",
         error=str(failure or ""),
-        code="" if failure and not sessions.find_login_code(code) else code,
+        login_code="" if failure and not sessions.find_login_code(code) else code,
         new_account=_find_account_without_password(visit, code),
         pending=pending if sessions.find_pending_login(pending) else "",
         user=fields.get("user", ""),

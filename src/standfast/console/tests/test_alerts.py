@@ -11,12 +11,20 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import Alert, News, update_alerts
+from standfast.alerting.incidents import Incident, add_notifications
+from standfast.alerting.mail_message import format_body, format_subject
 from standfast.alerting.problem import Place, Problem, Severity
-from standfast.alerting.status_problems import find_status_problems
+from standfast.alerting.status_problems import find_status_problems, select_worst_problems
+from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import RequestError
+from standfast.console.pages.tests.example_clusters import NOW_MS, WELL, service
+from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.store.database import Database
+from standfast.console.store.records import Records
+from standfast.console.work.alert_watch import AlertNotifier
+from standfast.console.work.event_watch import EventPoller, ReportedEvents
 from standfast.console.work.hooks import WebhookManager
 
 
@@ -118,3 +126,74 @@ def test_only_addresses_of_programs_are_taken(tmp_path: Path) -> None:
     hooks = WebhookManager(Database(tmp_path / "db"))
     with pytest.raises(RequestError, match="invalid webhook URL"):
         hooks.add("file:///etc/passwd")
+
+
+def stop_services(count: int) -> ClusterPicture:
+    rows = tuple(service(f"service:app{number}", "stopped", None) for number in range(count))
+    status = replace(WELL.status, services=rows)
+    return replace(WELL, status=status, problems=select_worst_problems(find_status_problems(status, None)))
+
+
+def test_many_problems_displace_none_and_are_all_counted() -> None:
+    known, _ = update_alerts({}, [stop_services(301)], 0)
+    _, news = update_alerts(known, [stop_services(301)], 10_000)
+    assert [one.is_over for one in news] == [False] * 301
+    summary, *single = enqueue_notifications(enqueue_notifications([], news[:150]), news[150:])
+    assert (len(single), summary.is_over, summary.alert.text.split()[0]) == (100, False, "201")
+    emailed = add_notifications(Incident(), news, 10_000).news
+    assert format_subject(emailed).endswith("and 300 more")
+    assert "New problems that are not listed: 101\n" in format_body(emailed, "")
+    assert "300 still open; resolved: " in format_subject([replace(news[0], is_over=True)], 300)
+
+
+@pytest.mark.parametrize(
+    ("later", "is_resolved"),
+    [
+        ([stop_services(0)], True),
+        ([replace(WELL, status=None, problems=())], False),
+        ([replace(WELL, status=replace(WELL.status, services=None), problems=())], False),
+        ([], False),
+    ],
+    ids=["healthy", "unreachable", "services unknown", "removed"],
+)
+def test_problem_is_resolved_only_when_the_cluster_says_so(
+    tmp_path: Path,
+    received: tuple[str, list[dict[str, object]]],
+    later: list[ClusterPicture],
+    is_resolved: bool,
+) -> None:
+    visitor, clusters = Visitor(tmp_path, (), 0), [stop_services(1)]
+    console, clock_ms = visitor.console, visitor.console.clock_ms
+    console.hooks.add(f"{received[0]}/hook?key=1")
+    events = EventPoller(visitor.database, console.commands, clock_ms)
+    notifier = AlertNotifier(
+        visitor.database, lambda: clusters, clock_ms, (console.hooks, console.mail), events
+    )
+    for step in range(4):
+        clusters = later if step >= 2 else clusters
+        asyncio.run(notifier.notify())
+        visitor.now_ms += 10_000
+    assert [one["is_over"] for one in received[1]] == ([False, True] if is_resolved else [False])
+
+
+def test_fencing_and_failovers_are_reported_once_and_planned_moves_never(tmp_path: Path) -> None:
+    visitor = Visitor(tmp_path, (WELL,), NOW_MS)
+    Records(visitor.database, ReportedEvents).put(
+        WELL.id, ReportedEvents(polled_ms=NOW_MS - 60_000, ended_ms={})
+    )
+
+    def poll_after_restart() -> list[str]:
+        poller = EventPoller(visitor.database, visitor.commands, visitor.console.clock_ms)
+        return [one.alert.text for one in asyncio.run(poller.poll([WELL]))]
+
+    visitor.commands.silent = True
+    assert poll_after_restart() == []
+    visitor.commands.silent = False
+    first, second, *failovers = poll_after_restart()
+    assert (first[:16], second[:16]) == ("vapp2 was fenced", "vapp1 was fenced")
+    assert [text.partition(" and is now ")[2] for text in failovers] == [
+        "running on vapp2: vapp1 was lost: its machine does not answer"
+    ] * 2
+    assert poll_after_restart() == []
+    Records(visitor.database, ReportedEvents).clear()
+    assert poll_after_restart() == []  # the history of a newly added cluster

@@ -1,15 +1,18 @@
-"""Monitors the clusters in the background and sends notifications about persistent problems."""
+"""Monitors the clusters in the background and sends notifications about persistent problems and events."""
 
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from standfast.alerting.alerts import Alert, update_alerts
+from standfast.alerting.alerts import Alert, News, update_alerts
+from standfast.alerting.problem import Severity
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records, pin_released_name
+from standfast.console.work.event_watch import EventPoller
 from standfast.console.work.hooks import WebhookManager
 from standfast.console.work.mail import EmailNotifier
 
@@ -32,27 +35,53 @@ class AlertNotifier:
         look: Callable[[], Sequence[ClusterPicture]],
         clock_ms: Callable[[], int],
         told: tuple[WebhookManager, EmailNotifier],
+        events: EventPoller,
     ) -> None:
         """`look` returns the current status of all clusters."""
         self._told = Records(database, SentAlert)
         self._look = look
         self._clock_ms = clock_ms
         self._hooks, self._mail = told
+        self._events = events
+        self._new_events: list[News] = []
+        self._known = {key: sent.alert for key, sent in self._told.all().items()}
 
     async def run(self) -> None:
-        """Check for problems and send notifications until cancelled."""
-        known = {key: told.alert for key, told in self._told.all().items()}
+        """Check for problems and events, and send notifications until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._collect_events())
+            while True:
+                await asyncio.sleep(LOOK_S)
+                await self.notify()
+
+    async def notify(self) -> None:
+        """Send the notifications that are due."""
+        before, now_ms = self._known, self._clock_ms()
+        clusters = {cluster.id: cluster for cluster in self._look()}
+        # A problem is not resolved just because its cluster was removed or has stopped reporting it.
+        kept = {
+            key: alert if _is_observable(key, clusters[cluster]) else replace(alert, seen_ms=now_ms)
+            for key, alert in before.items()
+            if (cluster := key.partition("\n")[0]) in clusters
+        }
+        self._known, changes = update_alerts(kept, clusters.values(), now_ms)
+        news, self._new_events = [*changes, *self._new_events], []
+        with suppress(StoreError):  # at worst, a restart repeats the notification
+            self._save_sent_alerts(before, self._known)
+            for removed in {before[key].cluster_id for key in before.keys() - kept.keys()}:
+                self._mail.forget_cluster(removed)
+        firing = [alert for alert in self._known.values() if alert.is_told]
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._hooks.send_notifications(news, firing))
+            tasks.create_task(self._mail.send_notifications(news))
+
+    async def _collect_events(self) -> None:
+        """Poll for events separately, so that a slow node delays no other notification."""
         while True:
+            has_receivers = bool(self._hooks.all() or self._mail.settings)
+            found = await self._events.poll([*self._look()] if has_receivers else [])
+            self._new_events += found
             await asyncio.sleep(LOOK_S)
-            before = known
-            known, news = update_alerts(known, self._look(), self._clock_ms())
-            with suppress(StoreError):  # at worst, a restart repeats the notification
-                self._save_sent_alerts(before, known)
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(
-                    self._hooks.send_notifications(news, [alert for alert in known.values() if alert.is_told])
-                )
-                tasks.create_task(self._mail.send_notifications(news))
 
     def _save_sent_alerts(self, before: dict[str, Alert], known: dict[str, Alert]) -> None:
         for key in before.keys() - known.keys():
@@ -60,3 +89,13 @@ class AlertNotifier:
         for key, alert in known.items():
             if alert.is_told and (key not in before or not before[key].is_told):
                 self._told.put(key, SentAlert(alert))
+
+
+def _is_observable(key: str, cluster: ClusterPicture) -> bool:
+    """Whether the cluster's status would show the problem with this alert key if it still existed."""
+    _, severity, page, *_ = key.split("\n")
+    if cluster.status is None:
+        return False
+    if page == "fencing" and severity != Severity.DOWN.name and cluster.fencing is None:
+        return False
+    return page != "services" or cluster.status.services is not None

@@ -88,13 +88,21 @@ class EmailNotifier:
         for cluster, incident in known.items():
             if is_email_due(incident, now_ms):
                 link = f"{self._address}/clusters/{cluster}"
-                mail = build_email(settings, format_subject(incident.news), format_body(incident.news, link))
+                mail = build_email(
+                    settings,
+                    format_subject(incident.news, len(incident.lasting)),
+                    format_body(incident.news, link),
+                )
                 if not (await self._send(settings, mail)).is_taken:
                     self._again_ms = now_ms + AGAIN_MS
                     return
                 self._save_incident(cluster, mark_emailed(incident, now_ms))
             elif is_incident_expired(incident, now_ms):
                 self._incidents.remove(cluster)
+
+    def forget_cluster(self, cluster: str) -> None:
+        """Discard the incident of a cluster that was removed from the console; raises StoreError."""
+        self._incidents.remove(cluster)
 
     def _save_incident(self, cluster: str, incident: Incident) -> None:
         with suppress(StoreError):  # the disk is full, which is a problem of its own

@@ -25,7 +25,7 @@ from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, buil
 from standfast.node.fencing.device_checks import FenceDeviceChecker
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.node.services.gate import AgentCallGate
-from standfast.wire.fencing import Proof
+from standfast.wire.fencing import FencePath, Proof
 
 ME, OTHER = NodeId(1), NodeId(2)
 WAIT_S_MAX = 60.0
@@ -161,3 +161,14 @@ def test_check_that_somebody_wanted_before_this_daemon_came_is_not_made_again_at
 
     state = replace(state, fence=replace(state.fence, reports=(before,)))
     assert check(tmp_path, state, later).round == 2
+
+
+def test_warning_names_the_method_that_still_works(tmp_path: Path) -> None:
+    paths = tuple(
+        FencePath(victim=OTHER, method=name, device=name, agent="fence_lab", proof=proof, text="no answer")
+        for name, proof in (("power", Proof.PROVEN), ("bmc", Proof.FAILED))
+    )
+    state = state_with(tmp_path, MemberStatus.ONLINE, "fence_manual")
+    assert list_device_warnings(state.config.nodes, (replace(check(tmp_path, state), paths=paths),)) == (
+        'fence device "bmc" failed its check on vapp1 (no answer); vapp2 can still be fenced by method "power"',
+    )

@@ -1,0 +1,34 @@
+"""Limits the notifications that wait for a webhook, without losing count of them.
+
+Pure.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from standfast.alerting.alerts import News
+
+WAITING_MAX = 100  # individual notifications per webhook
+
+
+def enqueue_notifications(waiting: Sequence[News], news: Sequence[News]) -> list[News]:
+    """Return the queue with `news` added. The most severe and newest stay; summaries of the rest come first."""
+    single = [one for one in (*waiting, *news) if not one.count]
+    ranked = sorted(range(len(single)), key=lambda index: (single[index].alert.severity, -index))
+    summaries = [one for one in waiting if one.count]
+    groups: dict[tuple[str, bool], list[News]] = {}
+    for one in (*summaries, *(single[index] for index in ranked[WAITING_MAX:])):
+        groups.setdefault((one.alert.cluster, one.is_over), []).append(one)
+    return [*map(_summarize, groups.values()), *(single[index] for index in sorted(ranked[:WAITING_MAX]))]
+
+
+def _summarize(group: Sequence[News]) -> News:
+    first, count = group[0], sum(one.count or 1 for one in group)
+    alert = replace(
+        first.alert,
+        key=f"{first.alert.cluster_id}\nsummary\n{'resolved' if first.is_over else 'new'}",
+        severity=min(one.alert.severity for one in group),
+        text=f"{count} more problem{'' if count == 1 else 's'}, not sent individually; see: standfast status",
+    )
+    return News(alert, is_over=first.is_over, count=count)
