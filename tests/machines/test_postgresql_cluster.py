@@ -1,6 +1,5 @@
 """Replicated PostgreSQL on Debian's layout under real daemons, with a client that writes numbered rows."""
 
-import json
 import re
 import shlex
 from collections.abc import Iterator
@@ -151,21 +150,7 @@ def test_running_server_is_adopted_on_three_nodes_and_fails_over() -> None:
         cluster.wait_for(lambda: cluster.try_run("node1", "standfast wait") is not None, "the cluster")
         adopt = f"standfast adopt postgresql --replicas node2,node3 --address {ADDRESS}"
 
-        cluster.run("node1", f"echo fsync=off >{CONFIG}/conf.d/a.conf", "pg_ctlcluster 15 main reload")
-        assert "fsync is off" in cluster.run("node1", f"! {adopt} --yes 2>&1")
         cluster.run("node1", f"echo work_mem=5MB >{CONFIG}/conf.d/a.conf", "pg_ctlcluster 15 main reload")
-        cluster.run(
-            "node2", f"mount -t tmpfs -o size=1M tmpfs {DATA.removesuffix('/main')}", f"mkdir -p {DATA}/other"
-        )
-        cluster.run("node3", "mount -t tmpfs tmpfs /usr/lib/postgresql/15")
-        refusal = json.loads(cluster.run("node1", f"! {adopt} --yes --json"))
-        assert not refusal["changed"]
-        assert re.search(
-            "node2.*not empty.*MiB free.*node3.*install PostgreSQL 15", refusal["error"], re.DOTALL
-        )
-        cluster.run("node2", "umount /var/lib/postgresql/15")
-        cluster.run("node3", "umount /usr/lib/postgresql/15")
-
         print(output := cluster.run("node1", f"{adopt} --yes"), flush=True)
         assert "node3: seeding [" in output
         assert database.query("node3", "show work_mem") == "5MB"

@@ -43,7 +43,7 @@ class _PostgresqlDemo:
 
     def start_cluster(self) -> None:
         postgresql.create_servers(self._lab)
-        self._narrator.progress(f"started an ordinary PostgreSQL server on {_FIRST}")
+        self._narrator.progress("each node runs a new, independent PostgreSQL server")
         for name in _NODES:
             path = self._lab.place.cluster_conf(name)  # a fenced node must stay off until the next step
             path.write_text(path.read_text().replace(' port="', ' action="off" port="'))

@@ -42,7 +42,7 @@ def mount_machine_files(
     kept = {
         path: os.open(path, os.O_PATH)
         for path in (directory, Path(sys.prefix))
-        if path.is_relative_to("/run")
+        if path.is_relative_to("/run") or path.is_relative_to("/dev/shm")
     }
     kernel_calls.mount("tmpfs", Path("/run"), _TMPFS)
     HOST.mkdir()

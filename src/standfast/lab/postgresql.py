@@ -49,9 +49,9 @@ def require_host_support(*, isolated: bool) -> None:
 
 
 def create_servers(lab: Lab) -> None:
-    """Start a server that trusts the lab's clients on the first node, and pair that node with the others.
+    """Start a new server on each node, as Debian's package does, and pair the first node with the others.
 
-    Raises StandfastError.
+    The first node's server trusts the lab's clients. Raises StandfastError.
     """
     layout, version = lab.layout(), find_version()
     if not layout.isolated:  # the scripts would change the host's own server
@@ -60,7 +60,7 @@ def create_servers(lab: Lab) -> None:
     directories = [f"/{name}" for name in POSTGRESQL_DIRECTORIES]
 
     def prepare_node(node: Node) -> None:
-        script = _CREATE_SERVER + _ALLOW_CLIENTS if node is first else 'chown postgres: "$@"'
+        script = _CREATE_SERVER + (_ALLOW_CLIENTS if node is first else "")
         _run(node, "sh", "-ec", script.format(version=version), "sh", *directories)
 
     with ThreadPoolExecutor() as pool:

@@ -1,5 +1,7 @@
 """The node steps with which a running PostgreSQL server becomes a replicated clone."""
 
+from enum import StrEnum
+
 from msgspec import Struct
 
 
@@ -11,6 +13,7 @@ class PostgresqlServer(Struct, frozen=True, kw_only=True):
     unit: str  # "" unless systemd has started it
     directory: str
     config_file: str
+    identity: str  # the system identifier
     version: int
     port: int
     size: int  # in bytes
@@ -25,13 +28,22 @@ class InspectPostgresql(Struct, frozen=True, tag="inspect-postgresql", forbid_un
 
 
 class CheckPostgresqlTarget(Struct, frozen=True, tag="check-postgresql", forbid_unknown_fields=True):
-    """Check that this node can hold a copy of the server."""
+    """Check that this node can hold a copy of the server. `changed` means that it has an unused database to move aside."""
 
     server: PostgresqlServer
+
+
+class ReleaseAction(StrEnum):
+    """A stage of taking a server away from systemd."""
+
+    PRIMARY = "primary"  # stop and block its units
+    STANDBY = "standby"  # the same, and move an unused database aside
+    UNDO = "undo"
+    COMMIT = "commit"  # the cluster runs the server, so forget how to undo
 
 
 class ReleasePostgresql(Struct, frozen=True, tag="release-postgresql", forbid_unknown_fields=True):
-    """Create the server's parent directories, and stop and disable its unit. `undo` enables and starts the unit."""
+    """Prepare this node for the cluster to run the server, or end that preparation."""
 
     server: PostgresqlServer
-    undo: bool = False
+    action: ReleaseAction

@@ -37,6 +37,9 @@ _LINE_CHARS_MAX = 1000
     Option("--json", "Print JSON, which --check reads"),
     Option("--check <file>", "List what this node lacks to run the service; - is standard input"),
     Option("--replicas <nodes>", "Replicate PostgreSQL to these nodes, separated by commas"),
+    Option("--read-address <address>", "With --replicas: a virtual IP for read-only clients"),
+    Option("--replication <degrade|strict|async>", "With --replicas: the policy (default: degrade)"),
+    Option("--health-port <port>", "With --replicas: the port of the HTTP health checks"),
     Option("-n, --dry-run", "With --replicas: show the plan and change nothing"),
     Option("--yes", "With --replicas: do not ask for confirmation"),
     Option("--ssh-user <user>", "With --replicas: log in to other nodes as this user"),
@@ -52,8 +55,9 @@ def main(args: Invocation) -> int:
         return dispatch_command(
             "standfast replica adopt", args.argv, args.out, args.err, args.environ, stdin=args.stdin
         )
-    if args.dry_run or args.yes or args.ssh_user or args.pair:
-        raise UsageError("--dry-run, --yes, --ssh-user and --pair need --replicas")
+    for key in ("read_address", "replication", "health_port", "dry_run", "yes", "ssh_user", "pair"):
+        if args.values[key]:
+            raise UsageError(f"--{key.replace('_', '-')} needs --replicas")
     if (args.server is None) == (args.check is None):
         raise UsageError(
             "specify either a server, or --check with the --json output from the node that runs it"

@@ -31,7 +31,7 @@ def _request_status(args: Invocation) -> Status:
 
 
 def wait_for_standbys(operation: Operation, service: str, dependents: Sequence[str]) -> None:
-    """Show each copy's progress until all stream, a failover is safe and the dependent services run."""
+    """Show each copy's progress until all stream, a failover is possible and the dependent services run."""
     operation.report(
         "The cluster continues even if you interrupt this command; see: standfast replica status"
     )
@@ -51,7 +51,7 @@ def wait_for_standbys(operation: Operation, service: str, dependents: Sequence[s
             states = {copy.report and copy.report.state for copy in clone.copies}
             if (
                 has_dependents
-                and clone.failover is FailoverRisk.SAFE
+                and clone.failover is not FailoverRisk.UNAVAILABLE
                 and states == {ReplicaState.PRIMARY, ReplicaState.STREAMING}
             ):
                 return

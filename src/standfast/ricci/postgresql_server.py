@@ -1,0 +1,154 @@
+"""Finds the PostgreSQL servers of this machine, and checks whether one can be replicated.
+
+Source: the PostgreSQL documentation, "Database File Layout" and "Log-Shipping Standby Servers".
+"""
+
+import pwd
+import re
+import stat
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec import Struct
+
+from standfast.decoding import from_json
+from standfast.errors import RefusedError
+from standfast.linux.process_table import read_proc_file, scan_other_processes
+from standfast.ricci.postgresql_account import ServerAccount, build_refusal
+from standfast.ricci.postgresql_units import find_server_unit
+from standfast.wire.node_steps import MESSAGE_BYTES_MAX
+from standfast.wire.postgresql_steps import PostgresqlServer
+
+_PROBLEMS = """select problem from (values
+    (current_setting('server_version_num')::int < 150000, 'it is older than PostgreSQL 15; upgrade it'),
+    (pg_is_in_recovery(), 'it is a standby; run this command on the primary'),
+    (current_setting('fsync') = 'off', 'fsync is off; set it to on'),
+    (current_setting('full_page_writes') = 'off', 'full_page_writes is off; set it to on'),
+    (current_setting('synchronous_commit') not in ('on', 'remote_apply'), 'synchronous_commit is too weak; set it to on'),
+    (current_setting('wal_level') = 'minimal', 'wal_level is minimal; set it to replica'),
+    (least(current_setting('max_wal_senders')::int, current_setting('max_replication_slots')::int) < 5,
+        'max_wal_senders or max_replication_slots is below 5; set both to 10'),
+    (current_setting('synchronous_standby_names') <> '', 'it already has synchronous standbys; remove them'),
+    (exists(select from pg_tablespace where oid >= 16384), 'it has tablespaces, which are not supported'),
+    (exists(select from pg_settings where source = 'command line' and name <> 'port'),
+        'it has settings on its command line; move them to postgresql.conf'),
+    (exists(select from pg_file_settings where error is not null)
+        or exists(select from pg_hba_file_rules where error is not null),
+        'its configuration has errors or needs a restart; see pg_file_settings and pg_hba_file_rules')
+) checks (applies, problem) where applies"""
+_FACTS = """select to_jsonb(r) from (select current_setting('config_file') as config_file,
+    (select system_identifier::text from pg_control_system()) as identity,
+    current_setting('server_version_num')::int / 10000 as version, current_setting('port')::int as port,
+    (select sum(pg_database_size(oid)) from pg_database) as size,
+    array(select file from (
+        select setting from pg_settings where name ~ '^ssl_.*_file$' and current_setting('ssl') = 'on'
+        union select sourcefile from pg_file_settings where sourcefile !~ '/conf[.]d/'
+        union select current_setting('hba_file')
+        except select current_setting('config_file')
+        except select regexp_replace(current_setting('config_file'), '[^/]*$', 'pg_hba.conf')
+    ) f (file) where file like '/%' and not starts_with(file, current_setting('data_directory') || '/')) as needed_files,
+    array(select 'logical replication slots do not survive a failover' from pg_replication_slots where slot_type = 'logical'
+        union select 'pg_hba.conf allows no remote clients; add a line for their network' where not exists(
+            select from pg_hba_file_rules where auth_method <> 'reject' and address not in ('127.0.0.1', '::1', 'localhost'))
+    ) as warnings) r"""
+
+
+class Postmaster(Struct, frozen=True, kw_only=True):
+    """The main process of a server. The kernel vouches for all fields except `port` and `socket_directory`."""
+
+    pid: int
+    account: ServerAccount
+    program: Path
+    data: Path
+    port: str
+    socket_directory: Path
+
+    def run_sql(self, script: str) -> str:
+        """Run a script as the server's user, and return the rows. Raises RefusedError."""
+        options = ("-XAtqw", "-vON_ERROR_STOP=1", f"-h{self.socket_directory}", f"-p{self.port}")
+        return self.account.run(self.program.with_name("psql"), *options, "postgres", text=script)
+
+
+class _Facts(Struct, frozen=True):
+    config_file: str
+    identity: str
+    version: int
+    port: int
+    size: int
+    needed_files: tuple[str, ...]
+    warnings: tuple[str, ...]
+
+
+def list_postmasters() -> Iterator[Postmaster]:
+    """Yield the servers whose program and data directory are in this machine's file system, not a container's."""
+    for process in scan_other_processes():
+        if process.name in {"postgres", "postmaster"}:
+            with suppress(OSError, KeyError, ValueError, RefusedError):
+                if postmaster := _verify_postmaster(process.pid):
+                    yield postmaster
+
+
+def find_postmaster(directory: str) -> Postmaster | None:
+    """Return the server that runs in a data directory."""
+    return next((one for one in list_postmasters() if one.data == Path(directory).resolve()), None)
+
+
+def is_installed_by_root(program: Path) -> bool:
+    """Return whether only root can have put a program at this path."""
+    entries = (path.lstat() for path in (program, *program.parents))
+    return all(entry.st_uid == 0 and not entry.st_mode & stat.S_IWOTH for entry in entries)
+
+
+def inspect_server(postmaster: Postmaster) -> PostgresqlServer:
+    """Describe a running server. Raises RefusedError if it cannot be replicated."""
+    data, account = postmaster.data, postmaster.account
+    problems = [*postmaster.run_sql(_PROBLEMS).splitlines(), *check_data_location(data, account)]
+    if (data / "pg_wal").is_symlink():
+        problems.append("pg_wal is a symbolic link, which is not supported")
+    if b"\0OCF_RESOURCE_INSTANCE=" in b"\0" + read_proc_file(postmaster.pid, "environ"):
+        problems = ["a cluster service already runs it"]
+    if problems:
+        raise build_refusal(f"the server in {data} cannot be replicated:", *problems)
+    facts = from_json(postmaster.run_sql(_FACTS), _Facts, bytes_max=MESSAGE_BYTES_MAX)
+    return PostgresqlServer(
+        user=account.name,
+        bindir=str(postmaster.program.parent),
+        unit=find_server_unit(postmaster.pid),
+        directory=str(data),
+        config_file=str(Path("/", facts.config_file)),
+        identity=facts.identity,
+        version=facts.version,
+        port=facts.port,
+        size=facts.size,
+        needed_files=facts.needed_files,
+        warnings=facts.warnings,
+    )
+
+
+def check_data_location(data: Path, account: ServerAccount) -> Iterator[str]:
+    """Yield the reasons why a seed could not replace this data directory."""
+    parent = data.resolve().parent
+    if data.is_mount():
+        yield f"{data} is a mount point; mount the file system at {parent} instead"
+    if parent.exists() and not account.can_access(parent, "-w"):
+        yield f'"{account.name}" must be able to write to {parent}, because a seed replaces the data directory'
+
+
+def _verify_postmaster(pid: int) -> Postmaster | None:
+    """Return None unless the process runs a program named postgres, and owns and has locked its working directory."""
+    process = Path("/proc", str(pid))
+    data, target = (process / "cwd").readlink(), str((process / "exe").readlink())
+    program = Path(target.removesuffix(" (deleted)"))  # a minor upgrade replaces the file
+    uid = int(re.findall(rb"^Uid:\s+([0-9]+)", read_proc_file(pid, "status"), re.MULTILINE)[0])
+    if not (program.name == "postgres" and program.is_file() and program.stat().st_uid in {0, uid}):
+        return None
+    if not (data.samefile(process / "cwd") and data.stat().st_uid == uid):
+        return None
+    account = ServerAccount(pwd.getpwuid(uid).pw_name)
+    owner, _, _, port, sockets = (account.read_file(data / "postmaster.pid") or "").split("\n")[:5]
+    if int(owner) != pid:
+        return None
+    return Postmaster(
+        pid=pid, account=account, program=program, data=data, port=port, socket_directory=data / sockets
+    )
