@@ -3,6 +3,7 @@
 from msgspec import Struct, json
 
 from standfast.cli.config.conf_file import FileError, create_file, replace_file
+from standfast.cli.migration.compare import build_json_comparison, render_comparison, run_comparison
 from standfast.cli.migration.source import Imported, load_import
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.findings import Finding as ConfFinding
@@ -43,31 +44,41 @@ Command("standfast import")
     ),
     Option("-o, --output <file>", "Write cluster.conf to this file, which other users cannot read"),
     Option("--force", "Replace an existing output file, and keep it as FILE.old"),
+    Option("--compare", "Compare the placement with crm_simulate's, now and after the loss of each node"),
     JSON,
     description="The report lists each construct as translated exactly, translated with a difference, or unsupported. "
-    "Pacemaker and the agents need not be installed.\n\n"
-    "Without --output, cluster.conf is printed with its passwords masked, and the report goes to standard error.",
+    "Except for --compare, Pacemaker and the agents need not be installed.\n\n"
+    "Without --output or --compare, cluster.conf is printed with its passwords masked, and the report "
+    "goes to standard error.",
     exit_status="0 if the translation is exact, 1 if it has differences, 2 if something is unsupported or unreadable.",
 )
 def import_pacemaker(args: Invocation) -> int:
     """Translate the cluster, write or print cluster.conf, and print the report."""
     try:
-        imported = load_import(args.cib, args.corosync, args.environ)
-        if args.output is not None:
-            (replace_file if args.force else create_file)(args.output, imported.translation.text.encode())
+        return _import_and_report(args)
     except (PacemakerInputError, FileError) as error:
         advice = "; choose another name, or replace it with --force" if error.code == "file-exists" else ""
         args.print_error(escape_control_characters(f"{error}{advice}"))
         return UNREADABLE
+
+
+def _import_and_report(args: Invocation) -> int:
+    imported = load_import(args.cib, args.corosync, args.environ)
+    compared = run_comparison(imported, args.environ, args.err) if args.compare else None
+    if args.output is not None:
+        (replace_file if args.force else create_file)(args.output, imported.translation.text.encode())
     if args.json:
-        args.out.write(json.encode(build_json_report(imported)).decode() + "\n")
+        comparison = {} if compared is None else {"comparison": build_json_comparison(compared, imported)}
+        args.out.write(json.encode(build_json_report(imported) | comparison).decode() + "\n")
     elif args.output is None:
-        args.out.write(_mask_passwords(imported.translation.text))
-        args.err.write(render_report(imported.translation, imported.file_names))
+        args.out.write("" if compared else _mask_passwords(imported.translation.text))
+        (args.out if compared else args.err).write(render_report(imported.translation, imported.file_names))
     else:
         args.out.write(render_report(imported.translation, imported.file_names))
         args.print_line(_describe_output(args.output, imported.translation.verdict))
-    return imported.translation.verdict.exit_status
+    if compared and not args.json:
+        args.out.write(render_comparison(compared, imported))
+    return max(imported.translation.verdict.exit_status, int(bool(compared and compared.has_differences)))
 
 
 def build_json_report(imported: Imported) -> dict[str, object]:
