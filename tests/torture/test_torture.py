@@ -27,3 +27,16 @@ def test_round_passes_and_a_second_copy_of_a_server_is_detected(seed: int) -> No
             trial.start_command(node, node, f"{trial.workload.directory}/server {server}")
         with pytest.raises(Violation, match=f"ran twice: {server}"):
             trial.watch(WAIT_S_MAX)
+
+
+def test_postgresql_fails_over_and_a_second_writable_server_is_detected() -> None:
+    need_corosync()
+    seed, counts = 40, Counter[str]()  # its first round kills the primary's postgres
+    with open_trial(seed, counts, Event(), lambda _line: None, "postgresql") as trial:
+        run_rounds(trial, seed, 1, counts)
+        assert counts["failover"] == 1
+
+        (standby,) = set(trial.names) - {trial.judge.primary}
+        trial.run_shell(standby, "psql -U postgres -c 'select pg_promote(false)'")
+        with pytest.raises(Violation, match="two writable servers"):
+            trial.watch(WAIT_S_MAX)

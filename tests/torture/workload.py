@@ -69,6 +69,8 @@ class Variant(NamedTuple):
 class Workload:
     """A directory that all nodes share, with the test programs and their journal."""
 
+    POST_JOIN_DELAY_S = 6
+
     def __init__(self, directory: Path, variant: Variant) -> None:
         self.directory = directory
         self.variant = variant
@@ -148,7 +150,7 @@ class Workload:
         path = self.directory / f"{version}.conf"
         path.write_text(f"""<cluster name="torture" config_version="{version}">
 <clusternodes>{nodes}</clusternodes>
-{cman}<totem token="3000"/><fence_daemon post_join_delay="6"/>
+{cman}<totem token="3000"/><fence_daemon post_join_delay="{self.POST_JOIN_DELAY_S}"/>
 <fencedevices><fencedevice name="fence" {self._render_fence_attributes(power)}/></fencedevices>
 <rm{polling}><service name="version"><process name="version" command="{self.directory}/server {MARKER}{version}"/></service>
 {self.render_services(services)}</rm></cluster>

@@ -15,9 +15,9 @@ import time
 from contextlib import closing, suppress
 
 PROBE_S = 0.05
-WRITE_S = 0.05
+WRITE_S = 0.1
 READ_S = 1.0
-RECONNECT_S = 0.1
+RECONNECT_S = 0.2
 CONNINFO = (
     "user=postgres sslmode=disable gssencmode=disable connect_timeout=5"
     " keepalives_idle=1 keepalives_interval=1 tcp_user_timeout=3000"

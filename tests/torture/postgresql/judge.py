@@ -31,7 +31,7 @@ class DatabaseJudge(Judge):
         self.roles: dict[str, str] = {}  # by node, at its last read
         self.verified: dict[str, int] = {}  # by node: how many acknowledged rows its last read has confirmed
         self._on_new_primary = on_new_primary
-        self._spans: dict[tuple[str, str], Span] = {}  # by node and start time of the server
+        self.spans: dict[tuple[str, str], Span] = {}  # by node and start time of the server
         self._due: dict[str, int] = {}  # by node: how many rows were acknowledged before its current read
 
     def check_event(self, event: Event) -> None:
@@ -57,11 +57,11 @@ class DatabaseJudge(Judge):
 
     def _check_writable(self, node: str, started: str, request: int, answer: int) -> None:
         """A server stays writable until it exits, so it was writable throughout its span."""
-        if (node, started) not in self._spans:
+        if (node, started) not in self.spans:
             self.writable = node
-        first_answer = self._spans.get((node, started), Span(answer, 0)).first_answer
-        self._spans[node, started] = Span(first_answer, request)
-        for (other, _), span in self._spans.items():
+        first_answer = self.spans.get((node, started), Span(answer, 0)).first_answer
+        self.spans[node, started] = Span(first_answer, request)
+        for (other, _), span in self.spans.items():
             if other != node and span.first_answer < request and first_answer < span.last_request:
                 raise Violation(f"two writable servers: {other} and {node}")
 

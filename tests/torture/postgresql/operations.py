@@ -18,6 +18,7 @@ from standfast.errors import StandfastError
 
 STORE = Path("/var/lib/standfast/store.json")
 REBUILD_WAIT_S = 40
+DROP_WAIT_S = 60
 
 
 def run_round(trial: DatabaseTrial, seed: int, number: int) -> None:
@@ -37,6 +38,11 @@ def _apply(weights: Mapping[Callable[..., None], int], trial: DatabaseTrial, rng
 
 def _choose_standby(trial: DatabaseTrial, rng: Random) -> str:
     return rng.choice([node for node in trial.names if node != trial.judge.writable])
+
+
+def _is_synchronous(trial: DatabaseTrial, primary: str, standby: str) -> bool:
+    replicas = trial.read_replicas(primary)
+    return bool(replicas) and any(one.node == standby and one.is_synchronous for one in replicas.copies)
 
 
 def _watch_takeover(trial: DatabaseTrial, old: str) -> None:
@@ -114,8 +120,7 @@ def _add_fault(trial: DatabaseTrial, rng: Random) -> None:
 def lose_primary(trial: DatabaseTrial, rng: Random) -> None:
     """Another node must take over without any help."""
     old = trial.judge.writable
-    (fault,) = rng.choices((cut_power, hang_node, lose_record), (4, 2, 1))
-    _apply({fault: 1}, trial, rng, old)
+    _apply({cut_power: 4, hang_node: 2, lose_record: 1}, trial, rng, old)
     if trial.workload.variant.fence_action == "off":
         trial.await_condition(lambda: trial.judge.writable != old, f"no failover from {old}")
     _watch_takeover(trial, old)
@@ -146,7 +151,9 @@ def lose_primary_with_lagging_standby(trial: DatabaseTrial, rng: Random) -> None
     """One standby falls behind, for long enough to be dropped or not, before the primary fails."""
     old, lagging = trial.judge.writable, _choose_standby(trial, rng)
     _apply({block_replication: 3, cut_power: 1}, trial, rng, lagging)
-    trial.watch(rng.choice((1, 1, 3, 30)))
+    if (lag_s := rng.choice((1, 1, 3, None))) is None:
+        trial.watch(DROP_WAIT_S, until=lambda: not _is_synchronous(trial, old, lagging))
+    trial.watch(lag_s or 4)
     _apply({cut_power: 2, kill_postgres: 1}, trial, rng, old)
     others = [node for node in trial.names if node not in (old, lagging)]
     if others and rng.random() < 0.4:
@@ -246,7 +253,7 @@ def run_planned_operation(trial: DatabaseTrial, rng: Random) -> None:
 
 SCENARIOS = {
     lose_primary: 5,
-    crash_primary: 3,
+    crash_primary: 8,
     partition_primary: 3,
     lose_primary_with_lagging_standby: 3,
     disturb_failover: 5,

@@ -56,14 +56,14 @@ class DatabaseTrial(Trial):
     def block_replication(self, node: str) -> None:
         """Drop the traffic from other servers to a standby, while cluster messages still pass."""
         self._blocked.add(node)
-        chain = "add chain ip torture in { type filter hook input priority 0; }"
+        chain = "add chain inet torture in { type filter hook input priority 0; }"
         self.run_shell(
-            node, f"nft 'add table ip torture; {chain}; add rule ip torture in tcp sport 5432 drop'"
+            node, f"nft 'add table inet torture; {chain}; add rule inet torture in tcp sport 5432 drop'"
         )
 
     def restore_replication(self) -> None:
         while self._blocked:
-            self.run_shell(self._blocked.pop(), "nft 'add table ip torture; delete table ip torture'")
+            self.run_shell(self._blocked.pop(), "nft 'add table inet torture; delete table inet torture'")
 
     def locate_file(self, node: str, path: Path) -> Path:
         """Return the host's path to a private file of a node."""

@@ -36,6 +36,8 @@ class Settings(NamedTuple):
 class DatabaseWorkload(Workload):
     """The first version has no database service, so that the data can be created on a running node."""
 
+    POST_JOIN_DELAY_S = 20
+
     def create_services(self, rng: Random) -> None:
         return None
 
