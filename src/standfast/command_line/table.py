@@ -126,6 +126,8 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
     ),
     "Configuration": (
         ("check", "Validate a cluster.conf", "standfast.cli.config.check"),
+        ("import", "Translate the configuration of another cluster manager", "standfast.cli.migration.command"),
+        ("import pacemaker", "Translate a Pacemaker cluster into a cluster.conf"),
         ("plan", "Preview the effect of a new cluster.conf on the running cluster", "standfast.cli.admin.apply"),
         ("apply", "Activate a new cluster.conf on all members", "standfast.cli.admin.apply"),
         ("reconfigure", "Apply a change that requires a full cluster stop", "standfast.cli.config.offline_reconfigure"),
