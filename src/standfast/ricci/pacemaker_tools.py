@@ -82,7 +82,7 @@ def write_attributes(attributes: Iterable[NodeAttribute], cib_file: Path | None 
     for one in attributes:
         change = ("--delete",) if one.value is None else ("--update", one.value)
         if one.node == CLUSTER:
-            command = ("crm_attribute", "--type=crm_config")
+            command: tuple[str, ...] = ("crm_attribute", "--type=crm_config")
         elif one.kind is AttributeKind.DURABLE:
             command = ("crm_attribute", "--type=nodes", f"--node={one.node}")
         else:
