@@ -9,7 +9,7 @@ from tests.fuzz.reader import Reader, made
 from tests.fuzz.reading import plain
 
 from standfast.agents.contract import OperationError
-from standfast.agents.postgresql import health, settings, shared_config, standby, timelines
+from standfast.agents.postgresql import file_settings, health, settings, shared_config, standby, timelines
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, LocalState
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.agents.storage.drbd_state import parse_status
@@ -59,19 +59,21 @@ def make_instance(directory: Path, order: bytes = b"") -> Instance:
 
 
 def read_copy_files(data: bytes, directory: Path) -> object:
-    """Read the same bytes as the agent's state, its progress file, the PID file and the control file."""
+    """Read the same bytes as the agent's state, its progress file, and the server's PID, control and configuration files."""
     instance = make_instance(directory)
     for path in (
         instance.work / "state.json",
         instance.work / "progress",
         instance.data / "postmaster.pid",
         instance.data / "global/pg_control",
+        instance.config,
     ):
         path.write_bytes(data)
     instance.load_state()
     assert 0 <= standby.report_rebuild(instance).progress <= 100
     assert instance.find_postmaster() is None
     instance.read_control_file()
+    file_settings.compute_digest(instance)
     return instance.state
 
 
@@ -107,7 +109,13 @@ REPLICATION_READERS = (
         writer="its agent",
         bytes_max=JSON_BYTES_MAX,
         sound=made(LocalState)
-        | st.sampled_from([b"seeding 42", b"1\n/data\n0\n5432\n/run\n*\n1 1\nready\n"]),
+        | st.sampled_from(
+            [
+                b"seeding 42",
+                b"include_dir = 'global'\ninclude 'a'\n",
+                b"1\n/data\n0\n5432\n/run\n*\n1 1\nready\n",
+            ]
+        ),
         read=read_copy_files,
     ),
     Reader(

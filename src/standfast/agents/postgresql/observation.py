@@ -64,6 +64,14 @@ _SOURCE = f"""
                 + ('x' || substr(f, 17))::bit(32)::bigint * pg_size_bytes(current_setting('wal_segment_size')))
             from pg_ls_dir('pg_wal', true, false) f where f ~ '^[0-9A-F]{{24}}$') as oldest_wal
 """
+_SOURCE_HISTORY = r"""
+    IDENTIFY_SYSTEM \gset
+    \echo :systemid :timeline :xlogpos
+    select :timeline > 1 as has_history \gset
+    \if :has_history
+        TIMELINE_HISTORY :timeline;
+    \endif
+"""
 _UPDATES = f"""
     select encode(coalesce(pg_read_binary_file('{BUNDLE}', 0, {JSON_BYTES_MAX}, true), ''), 'hex') as bundle_hex,
         (select coalesce(jsonb_object_agg(slot_name, restart_lsn - '0/0'), '{{}}')
@@ -177,11 +185,11 @@ def fetch_updates(instance: Instance) -> SourceUpdates:
 def read_source_history(instance: Instance, position: int) -> History:
     """Return the history of the order's source, which may be a standby, or () if its WAL ends before `position`."""
     conninfo = f"{sql.build_conninfo(instance, instance.order.source)} replication=database"
-    identity, timeline, end, _ = sql.run_sql(instance, "IDENTIFY_SYSTEM", conninfo).split("|")
+    system, _, history_file = sql.run_sql(instance, _SOURCE_HISTORY, conninfo).partition("\n")
+    identity, timeline, end = system.split()
     if identity != instance.read_control_file().identity or parse_lsn(end) < position:
         return ()
-    row = "" if timeline == "1" else sql.run_sql(instance, f"TIMELINE_HISTORY {int(timeline)}", conninfo)
-    return parse_history(int(timeline), row.partition("|")[2])
+    return parse_history(int(timeline), history_file.partition("|")[2])
 
 
 def read_history(instance: Instance, timeline: int) -> History:

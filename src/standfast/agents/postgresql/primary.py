@@ -10,6 +10,7 @@ from standfast.agents.contract import Exit, OperationError, retry_generic_errors
 from standfast.agents.postgresql import settings, sql
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.observation import (
+    BUNDLE,
     PrimaryView,
     locate_history_file,
     observe_primary,
@@ -45,9 +46,15 @@ def promote(instance: Instance, out: TextIO) -> None:
         state.source = ""
         _reset_checkpoint(instance)
         _apply_standby_names(instance)
-        show = "show synchronous_standby_names"
+        script = rf"""
+            select current_setting('synchronous_standby_names') = '{state.standby_names}' as is_loaded \gset
+            \if :is_loaded
+                {sql.build_slot_script(instance.peers)}
+                select 'promoting' where pg_promote(false);
+            \endif
+        """
         if not wait_until(
-            lambda: sql.run_sql(instance, show, limit_s=RELOAD_S_MAX) == state.standby_names,
+            lambda: sql.run_sql(instance, script, limit_s=RELOAD_S_MAX).endswith("promoting"),
             RELOAD_S_MAX,
             POLL_S,
         ):
@@ -56,8 +63,6 @@ def promote(instance: Instance, out: TextIO) -> None:
             )
         state.loaded_standby_names = state.standby_names
         instance.save_state()
-        script = f"{sql.build_slot_script(instance.peers)} select pg_promote(false);"
-        sql.run_sql(instance, script, limit_s=RELOAD_S_MAX)
 
     def has_left_recovery() -> bool:
         server = instance.find_postmaster()
@@ -66,8 +71,9 @@ def promote(instance: Instance, out: TextIO) -> None:
     wait_until(has_left_recovery, time_left_s(instance.env), POLL_S)
     script = sql.build_role_script(instance)
     retry_generic_errors(lambda: sql.run_sql(instance, script, limit_s=RELOAD_S_MAX), RELOAD_S_MAX, POLL_S)
-    with suppress(OperationError, OSError):  # `replicate` tries again and reports the problem
-        publish_config(instance, observe_primary(instance).loaded_at)
+    if not (instance.data / BUNDLE).exists():  # the first seed needs it
+        with suppress(OperationError, OSError):  # `replicate` tries again and reports the problem
+            publish_config(instance, observe_primary(instance).loaded_at)
 
 
 def _prepare_timeline(instance: Instance, out: TextIO) -> None:

@@ -14,12 +14,20 @@ from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, build_helper_environment, wait_until, warn
 from standfast.agents.postgresql import settings
-from standfast.agents.postgresql.instance import VERSION_MIN, Instance, Postmaster, switch_user, update_file
+from standfast.agents.postgresql.file_settings import read_settings
+from standfast.agents.postgresql.instance import (
+    VERSION_MIN,
+    Instance,
+    Postmaster,
+    read_text,
+    switch_user,
+    update_file,
+)
 from standfast.agents.servers import postgres_8, server_agent, server_process
 from standfast.agents.servers.resource_processes import resume_processes
 from standfast.linux.process_table import read_proc_file, scan_other_processes
 
-POLL_S = 0.02
+POLL_S = 0.01
 SEND_S_MAX = 2.0  # how long WAL senders and the archiver may continue after the shutdown checkpoint
 QUIT_S_MAX = 7.0  # an immediate shutdown kills unresponsive children after 5 s
 
@@ -38,17 +46,25 @@ def start_standby(instance: Instance, out: TextIO) -> None:
             f'{instance.data} has version "{version}"; replication needs PostgreSQL {VERSION_MIN} or later',
         )
     state, config, user = instance.state, str(instance.config), instance.account.pw_name
-    state.hba_file = settings.read_setting(instance, "hba_file")
+    configured = read_settings(instance, settings.START_SETTINGS)
+    state.hba_file = configured["hba_file"]
     state.source, state.barrier = "", None
     # If somebody promotes the server manually, its commits block.
     state.standby_names = state.loaded_standby_names = settings.format_standby_names((), 1)
     update_file(instance.data / "standby.signal", "")
     settings.write_settings(instance)
-    words: tuple[str, ...] = (instance.find_program("postgres"), *settings.build_server_arguments(instance))
-    for setting in settings.list_lowered_capacities(instance):
+    words: tuple[str, ...] = (
+        instance.find_program("postgres"),
+        *settings.build_server_arguments(instance, configured),
+    )
+    for setting in settings.list_lowered_capacities(instance, configured):
         warn(out, f"PostgreSQL keeps {setting}, because a standby cannot start with a lower value")
         words += (f"--{setting}",)
     postgres_8.remove_stale_lock(instance.data, out)
+    # Debian's parser is slow to start, and the file usually has only comments.
+    has_variables = re.search(
+        r"^[ \t]*[^#\s]", read_text(instance.config.with_name("environment")), re.MULTILINE
+    )
 
     def has_started() -> bool:
         with switch_user(instance.account):
@@ -63,7 +79,7 @@ def start_standby(instance: Instance, out: TextIO) -> None:
             directory=str(instance.data),
             environment=(
                 ("PG_OOM_ADJUST_FILE", "/proc/self/oom_score_adj"),
-                *postgres_8.read_pg_environment_file(config, user, out),
+                *(postgres_8.read_pg_environment_file(config, user, out) if has_variables else ()),
             ),
             oom_score_adjust=-900,
             output=postgres_8.locate_debian_log(config),

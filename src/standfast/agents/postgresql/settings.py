@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import signal
+from collections.abc import Mapping
 from pathlib import Path
 
 from standfast.agents.contract import parameter
@@ -45,6 +46,7 @@ _CAPACITIES = {  # by their labels in pg_controldata
     "max_prepared_xacts": "max_prepared_transactions",
     "max_locks_per_xact": "max_locks_per_transaction",
 }
+START_SETTINGS = ("hba_file", "ssl", *_CAPACITIES.values())  # those that a start depends on
 
 
 def format_standby_names(nodes: tuple[str, ...], count: int) -> str:
@@ -56,12 +58,6 @@ def format_standby_names(nodes: tuple[str, ...], count: int) -> str:
 def remove_overrides(text: str) -> str:
     """Return postgresql.auto.conf without the settings that the agent manages."""
     return _OVERRIDE.sub("", text)
-
-
-def read_setting(instance: Instance, name: str) -> str:
-    """Return a setting from the administrator's files. Raises OperationError if they are invalid."""
-    program = instance.find_program("postgres")
-    return instance.run((program, "-C", name, "-D", str(instance.data), f"--config_file={instance.config}"))
 
 
 def write_password_file(instance: Instance) -> None:
@@ -116,7 +112,7 @@ def reload_settings(instance: Instance) -> None:
         os.kill(server.pid, signal.SIGHUP)
 
 
-def build_server_arguments(instance: Instance) -> tuple[str, ...]:
+def build_server_arguments(instance: Instance, configured: Mapping[str, str]) -> tuple[str, ...]:
     """Return the arguments of postgres, creating a certificate if it has none. ALTER SYSTEM cannot override them."""
     settings = (
         f"config_file={instance.work}/postgresql.conf",
@@ -126,24 +122,22 @@ def build_server_arguments(instance: Instance) -> tuple[str, ...]:
         *_ENFORCED,
         *(["promote_trigger_file="] if instance.read_version() == "15" else []),  # removed in 16
         "ssl=on",
-        *_provide_certificate(instance),
+        *(() if configured["ssl"] == "on" else _provide_certificate(instance)),
     )
     return ("-D", str(instance.data), *(f"--{one}" for one in settings))
 
 
-def list_lowered_capacities(instance: Instance) -> list[str]:
+def list_lowered_capacities(instance: Instance, configured: Mapping[str, str]) -> list[str]:
     """Return NAME=VALUE for each setting that is below the last primary's value, which a standby needs to start."""
     control = instance.run((instance.find_program("pg_controldata"), str(instance.data)))
     return [
         f"{_CAPACITIES[label]}={value}"
         for label, value in re.findall(r"^(\w+) setting: +([0-9]+)$", control, re.MULTILINE)
-        if label in _CAPACITIES and int(read_setting(instance, _CAPACITIES[label])) < int(value)
+        if label in _CAPACITIES and int(configured[_CAPACITIES[label]]) < int(value)
     ]
 
 
 def _provide_certificate(instance: Instance) -> tuple[str, ...]:
-    if read_setting(instance, "ssl") == "on":
-        return ()
     file = instance.work / "server.pem"
     if not file.exists():
         request = "openssl req -x509 -nodes -days 36500 -subj /CN=standfast -keyout -"

@@ -11,6 +11,7 @@ from msgspec import json
 
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import settings, sql
+from standfast.agents.postgresql.file_settings import read_setting
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
 from standfast.agents.postgresql.observation import BUNDLE
 from standfast.decoding import UnreadableError, from_json
@@ -34,7 +35,7 @@ def publish_config(instance: Instance, loaded_at: float) -> None:
         return
     if len(bundle) > JSON_BYTES_MAX:
         raise OperationError(Exit.GENERIC, "the configuration files exceed 3 MiB")
-    settings.read_setting(instance, "port")
+    read_setting(instance, "port")
     if line := sql.run_sql(
         instance, "select min(line_number) from pg_hba_file_rules where error is not null"
     ):

@@ -11,7 +11,7 @@ from hypothesis import given, seed
 from hypothesis import strategies as st
 
 from standfast.agents.contract import OperationError
-from standfast.agents.postgresql import health, shared_config, standby
+from standfast.agents.postgresql import file_settings, health, shared_config, standby
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance
 from standfast.agents.postgresql.timelines import parse_history
 
@@ -33,6 +33,32 @@ def test_damaged_bundle_leaves_the_configuration_unchanged(instance, bundle):
     with pytest.raises(OperationError, match="damaged"):
         shared_config.install_config(instance)
     assert instance.config.read_text() == "keep"
+
+
+def test_digest_changes_with_every_file_that_the_server_would_read(instance):
+    instance.config.write_text(
+        "#include 'no'\r\n include_dir = 'conf.d' # comment\r\ninclude_if_exists '../more'\r\n"
+    )
+    digests = [file_settings.compute_digest(instance)]
+    for name, text in (
+        ("conf.d/a.conf", "include 'b'"),
+        ("conf.d/b", ""),
+        ("../more", "a=1"),
+        ("postgresql.auto.conf", "a=1"),
+    ):
+        (instance.data / name).write_text(text)
+        digests.append(file_settings.compute_digest(instance))
+    assert len(set(digests) - {""}) == 5
+    (instance.data / "no").touch()
+    assert file_settings.compute_digest(instance) == digests[-1]
+
+
+@pytest.mark.parametrize(
+    "text", ["INCLUDE other", "include 'it''s'", "include 'postgresql.conf'", "include_dir 'missing'"]
+)
+def test_unusual_includes_have_no_digest(instance, text):
+    instance.config.write_text(text)
+    assert not file_settings.compute_digest(instance)
 
 
 def test_file_name_in_another_encoding_is_reported(instance):
