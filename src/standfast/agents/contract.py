@@ -183,12 +183,25 @@ def locate_resource_run_file(env: Mapping[str, str], category: str) -> Path:
     return Path(get_run_directory(env), category, quote_file_name(get_instance_name(env)))
 
 
-def write_file_atomically(path: Path, data: bytes) -> None:
-    """Replace a file atomically, creating its directory if needed. Raises OSError."""
+def write_file_atomically(path: Path, data: bytes, *, durable: bool = False) -> None:
+    """Replace a file atomically, creating its directory if needed. `durable` also fsyncs both. Raises OSError."""
     path.parent.mkdir(parents=True, exist_ok=True)
     new = path.with_name(f"{path.name}.new")
     new.write_bytes(data)
+    if durable:
+        _sync_path(new)
     new.replace(path)
+    if durable:
+        _sync_path(path.parent)
+        _sync_path(path.parent.parent)
+
+
+def _sync_path(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def build_helper_environment(env: Mapping[str, str], helper: str) -> dict[str, str]:

@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from standfast.conf.document import Element
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.findings import Finding, error
-from standfast.conf.model import Cluster, Service
+from standfast.conf.model import Cluster, ResourceElement, Service
+from standfast.conf.policy_model import ReplicationPolicy
 from standfast.conf.service_elements import iter_services_with_clones, service_name
 
 _STORAGE_AGENTS = frozenset(
@@ -41,6 +42,11 @@ def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:
             yield error(
                 spot, "I461", f"replicated clone {name} needs {count + 1} nodes, but has {len(nodes)}"
             )
+        is_degrading_pair = len(nodes) <= 2 and clone.replication.policy is ReplicationPolicy.DEGRADE
+        if not is_degrading_pair and _has_drbd(service.element):
+            yield error(
+                spot, "I463", f'<drbd-replica> in clone {name} needs two nodes and replication="degrade"'
+            )
         for node in config.nodes:
             for method in node.methods if node.name in nodes else ():
                 if method.steps and all(agent_name(step.agent) in _STORAGE_AGENTS for step in method.steps):
@@ -50,3 +56,7 @@ def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:
                         f'fence method "{method.name}" of {node.name} only cuts off shared storage, '
                         f"which does not stop the primary of {name}",
                     )
+
+
+def _has_drbd(element: ResourceElement) -> bool:
+    return element.type.lower() == "drbd-replica" or any(map(_has_drbd, element.children))

@@ -44,6 +44,7 @@ _NAMED = frozenset(
             "clusterfs",
             "docker",
             "drbd",
+            "drbd-replica",
             "fs",
             "lvm",
             "lvs",

@@ -248,6 +248,17 @@ DRBD = AgentDeclaration(
     program=RequiredProgram("drbd-utils", ("drbdadm",)),
 )
 
+DRBD_REPLICA = AgentDeclaration(
+    type="drbd-replica",
+    module="storage.drbd_replica",
+    shortdesc="One of the two copies of a DRBD resource, in a clone with replication",
+    parameters=DRBD.parameters,
+    actions=declare_actions(60, 60, (0, 10, 20), promote=90, demote=60, replicate=30),
+    rules=DRBD.rules,
+    program=DRBD.program,
+    units=("drbd",),
+)
+
 NFSSERVER = AgentDeclaration(
     type="nfsserver",
     module="nfs.nfsserver",
@@ -343,5 +354,5 @@ NFSCLIENT = AgentDeclaration(
     },
 )
 
-STORAGE = (FS, CLUSTERFS, NETFS, BIND_MOUNT, DRBD, LVM, NFSSERVER, NFSEXPORT, NFSCLIENT)
+STORAGE = (FS, CLUSTERFS, NETFS, BIND_MOUNT, DRBD, DRBD_REPLICA, LVM, NFSSERVER, NFSEXPORT, NFSCLIENT)
 """The agents for file systems, volumes and NFS."""

@@ -14,8 +14,17 @@ from standfast.decoding import UnreadableError
 
 HANDLER_SUBCOMMAND = "drbd-fence-peer"
 LINBIT_AGENT = "ocf.linbit.drbd"
-RESOURCE_PARAMETERS = {"drbd": "resource", LINBIT_AGENT: "drbd_resource"}  # names the DRBD resource, by agent
+REPLICA_AGENT = "drbd-replica"
+RESOURCE_PARAMETERS = {"drbd": "resource", REPLICA_AGENT: "resource", LINBIT_AGENT: "drbd_resource"}
+"""The parameter that names the DRBD resource, by agent."""
 CONFIG_BYTES_MAX = 4 * 1024 * 1024
+
+_REQUIRED_OPTIONS = {  # by drbd-replica
+    "protocol": "C",
+    "fencing": "resource-and-stonith",
+    "allow-two-primaries": "no",
+    "auto-promote": "no",
+}
 
 
 class DrbdHost(Struct, frozen=True):
@@ -41,11 +50,28 @@ class DrbdConfig(Struct, frozen=True, kw_only=True):
     minors: tuple[str, ...]
     fencing: str
     handler: tuple[str, ...]
+    protocol: str = "C"
+    ports: tuple[str, ...] = ()
 
     @property
     def aliases(self) -> dict[str, str]:
         """The HOST=NODE arguments of our fence-peer handler."""
         return parse_host_node_mapping(self.handler) if HANDLER_SUBCOMMAND in self.handler else {}
+
+    def describe_unsafe_settings(self) -> str:
+        """Return what must change before drbd-replica can run the resource, or ""."""
+        if len(self.hosts) != 2:
+            return f"{REPLICA_AGENT} needs exactly two hosts, but the resource has {len(self.hosts)}"
+        if HANDLER_SUBCOMMAND not in self.handler:
+            return f'set fence-peer "/usr/bin/standfast {HANDLER_SUBCOMMAND}" in /etc/drbd.d'
+        return describe_unsafe_options((("protocol", self.protocol), ("fencing", self.fencing)))
+
+
+def describe_unsafe_options(options: Iterable[tuple[str, str]]) -> str:
+    """Return the corrections that drbd-replica needs for these names and values of DRBD options, or ""."""
+    wrong = {name for name, value in options if _REQUIRED_OPTIONS.get(name, value) != value}
+    settings = " and ".join(f'"{name} {_REQUIRED_OPTIONS[name]}"' for name in sorted(wrong))
+    return settings and f"set {settings} in /etc/drbd.d"
 
 
 def parse_config(text: str) -> dict[str, DrbdConfig]:
@@ -62,6 +88,8 @@ def parse_config(text: str) -> dict[str, DrbdConfig]:
             minors=tuple(device.get("minor", "") for device in resource.iter("device")),
             fencing=_read_option(root, resource, "fencing"),
             handler=_split_command(_read_option(root, resource, "fence-peer")),
+            protocol=_read_option(root, resource, "protocol") or "C",
+            ports=tuple(address.get("port", "") for address in resource.iter("address")),
         )
         for resource in root.iter("resource")
     }

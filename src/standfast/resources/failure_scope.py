@@ -20,6 +20,7 @@ FILE_SYSTEMS = frozenset(("fs", "clusterfs", "netfs"))  # their agents report di
 _WRITES_NOTHING = frozenset(  # unqualified names of agents that a full disk does not affect
     (
         *("service", "fs", "clusterfs", "netfs", "bind-mount", "filesystem", "lvm", "lvm-activate", "drbd"),
+        "drbd-replica",
         *("ip", "ipaddr", "ipaddr2", "ipv6addr", "ipsrcaddr", "route", "lvs", "portblock"),
         *("nfsexport", "nfsclient", "exportfs", "iscsi-export", "iscsi-import"),
     )

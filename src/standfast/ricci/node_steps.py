@@ -10,11 +10,12 @@ from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError, StandfastError
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.startstop.daemon_call import call_daemon, describe_call_failure
-from standfast.ricci import alert_step, corosync_steps, node_checks, node_files, postgresql_steps
+from standfast.ricci import alert_step, corosync_steps, drbd_steps, node_checks, node_files, postgresql_steps
 from standfast.this_machine.node_settings import find_name_override
 from standfast.wire import node_steps
 from standfast.wire.config import StopCluster
 from standfast.wire.control import Acknowledged
+from standfast.wire.drbd_steps import CreateMirror, InspectMirrorDisk, RemoveMirror
 from standfast.wire.node_steps import MESSAGE_BYTES_MAX, NodeStep, StepResult
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.postgresql_steps import CheckPostgresqlTarget, InspectPostgresql, ReleasePostgresql
@@ -81,6 +82,8 @@ def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResul
             return StepResult(changed=alert_step.install_alerts(paths, step))
         case InspectPostgresql() | CheckPostgresqlTarget() | ReleasePostgresql():
             return postgresql_steps.run_step(step)
+        case InspectMirrorDisk() | CreateMirror() | RemoveMirror():
+            return drbd_steps.run_step(step)
         case node_steps.StopAllMembers():
             answer = call_daemon(paths.control_socket, StopCluster())
             if not isinstance(answer, Acknowledged):

@@ -10,6 +10,7 @@ from msgspec import Struct, json
 
 from standfast.decoding import from_json
 from standfast.wire.control import Status
+from standfast.wire.drbd_steps import CreateMirror, InspectMirrorDisk, MirrorFacts, RemoveMirror
 from standfast.wire.postgresql_steps import (
     CheckPostgresqlTarget,
     InspectPostgresql,
@@ -152,6 +153,9 @@ NodeStep = (
     | InspectPostgresql
     | CheckPostgresqlTarget
     | ReleasePostgresql
+    | InspectMirrorDisk
+    | CreateMirror
+    | RemoveMirror
 )
 
 
@@ -184,6 +188,7 @@ class StepResult(Struct, frozen=True, kw_only=True):
     facts: NodeFacts | None = None
     files: NodeFiles | None = None
     postgresql: PostgresqlServer | None = None
+    mirror: MirrorFacts | None = None
 
 
 def decode_step(data: bytes | str) -> NodeStep:

@@ -28,7 +28,8 @@ HOLD_S_MAX = 5.0  # how long udev may hold the device open after an unmount
 _POLL_S = 0.5
 
 
-def _get_resource_name(env: Mapping[str, str]) -> str:
+def get_resource_name(env: Mapping[str, str]) -> str:
+    """Return the DRBD resource that the parameters name. Raises OperationError."""
     return drbd_state.validate_name(contract.require_parameter(env, "resource", "r0"))
 
 
@@ -38,7 +39,7 @@ def _query_drbdadm(word: str, name: str) -> tuple[str, ...]:
 
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:
-    name = _get_resource_name(env)
+    name = get_resource_name(env)
     give_up = time.monotonic() + min(CONNECT_S_MAX, contract.time_left_s(env) / 2)
     while True:
         state = drbd_state.read_state(name)
@@ -63,7 +64,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
 def _explain_blocked_promotion(env: Mapping[str, str], name: str, state: drbd_state.DrbdState) -> str:
     """Return why this node must not be promoted yet, or "" if it may be."""
     # DRBD itself allows a second primary with allow-two-primaries.
-    if any(peer.role == drbd_state.PRIMARY for peer in state.peers):
+    if state.has_primary_peer:
         return f"{name} is primary on another node; run there: drbdadm secondary {name}"
     config = drbd_state.read_config(name)
     if sum(peer.is_connected for peer in state.peers) >= len(config.hosts) - 1:
@@ -101,9 +102,8 @@ def find_disconnected_nodes(
 
 
 def _wrote_while_disconnected(name: str) -> bool:
-    """Return whether this machine was the last to write without the other: then it has a bitmap UUID, the second field."""
-    generations = [line.split(":") for line in _query_drbdadm("get-gi", name)]
-    return any(len(fields) > 1 and fields[1].strip("0") for fields in generations)
+    """Return whether this machine was the last to write without the other: then it has a bitmap UUID."""
+    return any(generation.bitmap for generation in drbd_state.read_generations(name) or ())
 
 
 def _locate_primary_record(env: Mapping[str, str], name: str) -> Path:
@@ -125,11 +125,11 @@ def _was_last_primary(env: Mapping[str, str], name: str) -> bool:
         return False
 
 
-def _stop(env: Mapping[str, str], _out: TextIO) -> None:
-    name = _get_resource_name(env)
+def demote_resource(env: Mapping[str, str], name: str) -> bool:
+    """Make the resource secondary, and return whether it was primary. Raises OperationError."""
     give_up = time.monotonic() + min(HOLD_S_MAX, contract.time_left_s(env) / 2)
     if not drbd_state.read_role(name).startswith(drbd_state.PRIMARY):
-        return
+        return False
     while drbd_state.read_role(name).startswith(drbd_state.PRIMARY):
         ended = run_program(("drbdadm", "secondary", name), package=drbd_state.PACKAGE)
         if ended.returncode != 0 and time.monotonic() > give_up:
@@ -139,13 +139,20 @@ def _stop(env: Mapping[str, str], _out: TextIO) -> None:
             )
         if ended.returncode != 0:
             time.sleep(_POLL_S)
+    return True
+
+
+def _stop(env: Mapping[str, str], _out: TextIO) -> None:
+    name = get_resource_name(env)
+    if not demote_resource(env, name):
+        return
     with suppress(OSError):  # without the record, an operator must decide
         _locate_primary_record(env, name).parent.mkdir(parents=True, exist_ok=True)
         _locate_primary_record(env, name).write_text(_read_incarnation_and_generation(env, name))
 
 
 def _status(env: Mapping[str, str], out: TextIO) -> None:
-    name = _get_resource_name(env)
+    name = get_resource_name(env)
     state = drbd_state.read_state(name)
     if state is None or not state.is_primary:
         raise contract.OperationError(contract.Exit.NOT_RUNNING, f"{name} is not primary here")
@@ -170,7 +177,7 @@ def _require_up_to_date_copy(name: str, state: drbd_state.DrbdState) -> None:
 
 
 def _check_not_sole_copy(env: Mapping[str, str], _out: TextIO) -> None:
-    name = _get_resource_name(env)
+    name = get_resource_name(env)
     try:
         state = drbd_state.read_state(name)
     except contract.OperationError as error:
@@ -193,7 +200,7 @@ def _describe_sole_copy(name: str, state: drbd_state.DrbdState) -> str:
 
 
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:
-    drbd_state.read_config(_get_resource_name(env))
+    drbd_state.read_config(get_resource_name(env))
 
 
 _OPERATIONS = contract.build_operations(_start, _stop, _status, _validate) | {

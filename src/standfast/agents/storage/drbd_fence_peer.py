@@ -4,6 +4,9 @@ With `fencing resource-and-stonith`, DRBD calls it before this host writes witho
 connection, and when a disconnected secondary is promoted. Exit status 7 lets it write. After its reboot, the fenced peer's
 disk is only Consistent, and this handler refuses such a caller. So a copy that has missed writes is never promoted.
 A disk is also only Consistent after `drbdadm down`, so a promotion need not fence a peer whose clone copy has stopped.
+
+For a resource that the drbd-replica agent runs, the handler fences no node. It returns 4 once the cluster's replication
+record says that the peer cannot take over.
 """
 
 import os
@@ -22,9 +25,11 @@ from standfast.agents.contract import (
     OperationError,
     get_run_directory,
     log_line,
+    wait_until,
 )
 from standfast.agents.programs import run_program, summarize_failure
 from standfast.agents.storage.drbd_clone import is_peer_copy_stopped
+from standfast.agents.storage.drbd_copy import CopyMode, DrbdCopy
 from standfast.agents.storage.drbd_state import UP_TO_DATE, DrbdState, read_state, validate_name
 from standfast.command_line import dispatch
 from standfast.command_line.declaration import Argument, Command, Invocation, UsageError
@@ -33,16 +38,18 @@ from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = f"standfast {HANDLER_SUBCOMMAND}"
 FENCED = 7
+OUTDATED = 4
 REFUSED = 1
 RECENT_S = 30  # a node fenced this recently cannot have rebooted, resynchronized and disconnected again
 RETRY_S = 2.0
+RECORD_POLL_S = 0.05
 
 
 @Command(
     PROGRAM,
     Argument("[<host=node>...]", "Map a DRBD host name or address to a node in cluster.conf", key="aliases"),
     description="DRBD runs this command as its fence-peer handler.",
-    exit_status="7 if the peer is fenced, 1 if it is not, 2 for a usage error.",
+    exit_status="7 if the peer is fenced, 4 if it is recorded as outdated, 1 if neither, 2 for a usage error.",
 )
 def main(args: Invocation) -> int:
     """Run the handler and return its exit status. DRBD calls it only once, so on a primary it retries."""
@@ -56,8 +63,13 @@ def main(args: Invocation) -> int:
     since_s, logged = time.time() - RECENT_S, ""
     try:
         name, host = _read_resource_and_peer(environ)
+        copy, peer_id = DrbdCopy(environ, name), environ.get("DRBD_PEER_NODE_ID", "")
+        if copy.read_mode():
+            _wait_for_record(copy, peer_id, err)
+            _log(err, f"{name}: the replication record says that {host.label} cannot take over")
+            return OUTDATED
         while True:
-            state = _require_fencing_allowed(name, environ.get("DRBD_PEER_NODE_ID", ""))
+            state = _require_fencing_allowed(name, peer_id)
             obstacle = _ensure_host_fenced_since(
                 name, host, aliases, environ, since_s, is_primary=state.is_primary
             )
@@ -70,9 +82,24 @@ def main(args: Invocation) -> int:
                 _log(err, f"{name} stays suspended: {obstacle}; retrying")
                 logged = obstacle
             time.sleep(RETRY_S)
-    except OperationError as error:
+    except (OperationError, OSError) as error:
         _log(err, str(error))
         return REFUSED
+
+
+def _wait_for_record(copy: DrbdCopy, peer_id: str, err: TextIO) -> None:
+    """Return once this host may write without its peer. Raises OperationError if it has no right to."""
+    if copy.read_mode() is CopyMode.FORCED:
+        return
+    if not _require_fencing_allowed(copy.name, peer_id).is_primary:
+        if copy.read_mode() is CopyMode.PROMOTING:
+            return
+        text = f"{copy.name} is not promoted without its peer; see: standfast replica status"
+        raise OperationError(Exit.GENERIC, text)
+    _log(err, f"{copy.name} is suspended until the cluster has recorded the loss of its peer")
+    while not wait_until(lambda: copy.read_mode() is CopyMode.ALONE, RETRY_S, RECORD_POLL_S):
+        if not _require_fencing_allowed(copy.name, peer_id).is_primary:
+            raise OperationError(Exit.GENERIC, f"{copy.name} is no longer primary")
 
 
 def _read_resource_and_peer(environ: Mapping[str, str]) -> tuple[str, DrbdHost]:

@@ -4,6 +4,7 @@ With 8.4, `drbdadm role` and `dstate` print LOCAL/PEER for each volume. With 9, 
 `drbdsetup status --json` has the rest.
 """
 
+import re
 from pathlib import Path
 
 from msgspec import Struct
@@ -11,11 +12,19 @@ from msgspec import Struct
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.programs import REPORT_BYTES_MAX, run_checked, run_program, summarize_failure
 from standfast.decoding import UnreadableError, from_json
-from standfast.resources.drbd_config import DrbdConfig, parse_config
+from standfast.resources.drbd_config import DrbdConfig, describe_unsafe_options, parse_config
 
 PACKAGE = "drbd-utils"
 PRIMARY = "Primary"
 UP_TO_DATE = "UpToDate"
+INCONSISTENT = "Inconsistent"
+UNKNOWN_DISK = "DUnknown"
+INTACT_DISKS = frozenset({UP_TO_DATE, "Consistent", "Outdated"})  # usable, though possibly old
+FAILED_DISKS = frozenset({"Diskless", "Failed"})
+
+_JUST_CREATED = 4  # the current UUID after create-md
+_GENERATION = re.compile(r"^([0-9A-F]{16}):([0-9A-F]{16}):", re.MULTILINE)
+_OPTION = re.compile(r"^[ \t]*([a-z-]+)[ \t]+([^\s;]+);", re.MULTILINE)
 
 
 class DrbdPeer(Struct, frozen=True):
@@ -49,6 +58,38 @@ class DrbdState(Struct, frozen=True):
     is_primary: bool
     peers: tuple[DrbdPeer, ...]
     volumes: tuple[VolumeDiskStates, ...]
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether any peer is connected."""
+        return any(peer.is_connected for peer in self.peers)
+
+    @property
+    def has_primary_peer(self) -> bool:
+        """Whether a connected peer is primary."""
+        return any(peer.role == PRIMARY for peer in self.peers)
+
+    @property
+    def is_in_sync(self) -> bool:
+        """Whether every volume is UpToDate, both here and on a connected peer."""
+        disks = {disk for volume in self.volumes for disk in (volume.disk, *volume.peer_disks)}
+        return self.is_connected and disks == {UP_TO_DATE}
+
+    def describe_disks(self) -> str:
+        """Return the local disk state of each volume."""
+        return ", ".join(volume.disk for volume in self.volumes)
+
+
+class Generation(Struct, frozen=True):
+    """The UUIDs of a volume's data, without the role bit. `bitmap` is 0 unless it has writes that the peer may lack."""
+
+    current: int
+    bitmap: int
+
+    @property
+    def is_new(self) -> bool:
+        """Whether the volume has had no data since its metadata was created."""
+        return self.current == _JUST_CREATED
 
 
 class _PeerDevice(Struct, frozen=True, rename="kebab"):
@@ -136,3 +177,37 @@ def parse_status(text: str) -> DrbdState:
             for own in resource.devices
         ),
     )
+
+
+def read_generations(name: str) -> tuple[Generation, ...] | None:
+    """Return the generation of each volume, up or not, or None if one has no metadata. Raises OperationError."""
+    ended = run_program(("drbdadm", "get-gi", name), package=PACKAGE)
+    if not ended.returncode and (pairs := _GENERATION.findall(ended.stdout)):
+        return tuple(Generation(int(current, 16) & ~1, int(bitmap, 16) & ~1) for current, bitmap in pairs)
+    ended = run_program(("drbdadm", "dump-md", name), package=PACKAGE)  # get-gi does not say why it failed
+    if "No valid meta data found" in ended.stderr:
+        return None
+    raise OperationError(Exit.GENERIC, f"cannot read the metadata of {name}: {summarize_failure(ended)}")
+
+
+def is_standalone(name: str) -> bool:
+    """Return whether DRBD has stopped trying to connect. Raises OperationError."""
+    return "StandAlone" in run_checked(("drbdadm", "cstate", name), package=PACKAGE).split()
+
+
+def read_sync_percent(name: str) -> int:
+    """Return how much of all volumes is in sync with the peer. Raises OperationError."""
+    text = run_checked(("drbdsetup", "status", name, "--verbose", "--statistics"), package=PACKAGE)
+    size, missing = (
+        sum(map(int, re.findall(rf"\s{key}:([0-9]{{1,20}})", text))) for key in ("size", "out-of-sync")
+    )
+    return max(0, 100 * (size - missing) // size) if size else 0
+
+
+def describe_unsafe_settings(name: str) -> str:
+    """Return why the configured or the active settings can lose acknowledged writes, or "". Raises OperationError."""
+    if problem := read_config(name).describe_unsafe_settings():
+        return problem
+    active = _OPTION.findall(run_checked(("drbdsetup", "show", name, "--show-defaults"), package=PACKAGE))
+    problem = describe_unsafe_options(active)
+    return problem and f"{problem}, then run: drbdadm adjust {name}"

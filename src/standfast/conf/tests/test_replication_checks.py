@@ -34,3 +34,14 @@ def test_findings(attributes, agent, codes):
     loaded = load("cluster.conf", text.encode())
     assert {one.code for one in loaded.findings if one.spot.line == 3} == codes
     assert (loaded.cluster is None) == bool(codes)
+
+
+@pytest.mark.parametrize(
+    ("policy", "count", "is_valid"), [("degrade", 2, True), ("degrade", 3, False), ("strict", 2, False)]
+)
+def test_drbd_needs_a_degrading_pair(policy, count, is_valid):
+    nodes = "".join(f'<clusternode name="n{n}" nodeid="{n + 1}"/>' for n in range(count))
+    text = f"""<cluster name="c" config_version="1"><clusternodes>{nodes}</clusternodes><rm>
+<clone primaries="1" replication="{policy}"><service name="d"><drbd-replica name="d" resource="r0"/></service></clone>
+</rm></cluster>"""
+    assert ("I463" not in {one.code for one in load("cluster.conf", text.encode()).findings}) == is_valid
