@@ -10,7 +10,15 @@ from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError, StandfastError
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.startstop.daemon_call import call_daemon, describe_call_failure
-from standfast.ricci import alert_step, corosync_steps, drbd_steps, node_checks, node_files, postgresql_steps
+from standfast.ricci import (
+    alert_step,
+    corosync_steps,
+    drbd_steps,
+    node_checks,
+    node_files,
+    postgresql_steps,
+    takeover_steps,
+)
 from standfast.this_machine.node_settings import find_name_override
 from standfast.wire import node_steps
 from standfast.wire.config import StopCluster
@@ -19,6 +27,7 @@ from standfast.wire.drbd_steps import CreateMirror, InspectMirrorDisk, RemoveMir
 from standfast.wire.node_steps import MESSAGE_BYTES_MAX, NodeStep, StepResult
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.postgresql_steps import CheckPostgresqlTarget, InspectPostgresql, ReleasePostgresql
+from standfast.wire.takeover_steps import EditPacemaker, InspectPacemaker, InspectTakeover, RunTakeoverStage
 
 
 @Command(
@@ -81,9 +90,11 @@ def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResul
         case node_steps.InstallAlerts():
             return StepResult(changed=alert_step.install_alerts(paths, step))
         case InspectPostgresql() | CheckPostgresqlTarget() | ReleasePostgresql():
-            return postgresql_steps.run_step(step)
+            return postgresql_steps.run_step(step, paths.state_dir)
         case InspectMirrorDisk() | CreateMirror() | RemoveMirror():
             return drbd_steps.run_step(step)
+        case InspectTakeover() | InspectPacemaker() | RunTakeoverStage() | EditPacemaker():
+            return takeover_steps.run_step(step, paths, name_override)
         case node_steps.StopAllMembers():
             answer = call_daemon(paths.control_socket, StopCluster())
             if not isinstance(answer, Acknowledged):

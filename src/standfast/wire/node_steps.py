@@ -17,6 +17,7 @@ from standfast.wire.postgresql_steps import (
     PostgresqlServer,
     ReleasePostgresql,
 )
+from standfast.wire.takeover_steps import PacemakerFacts, TakeoverFacts, TakeoverStep
 
 STEP_COMMAND = ("standfast", "node", "step")
 KEY_BYTES = 256  # of a new cluster
@@ -156,6 +157,7 @@ NodeStep = (
     | InspectMirrorDisk
     | CreateMirror
     | RemoveMirror
+    | TakeoverStep
 )
 
 
@@ -189,6 +191,8 @@ class StepResult(Struct, frozen=True, kw_only=True):
     files: NodeFiles | None = None
     postgresql: PostgresqlServer | None = None
     mirror: MirrorFacts | None = None
+    takeover: TakeoverFacts | None = None
+    pacemaker: PacemakerFacts | None = None
 
 
 def decode_step(data: bytes | str) -> NodeStep:

@@ -1,0 +1,135 @@
+"""Checks that a running Pacemaker cluster can be taken over, without changing anything."""
+
+import re
+import secrets
+import shutil
+from collections.abc import Iterator, Mapping
+
+from standfast.cli.cluster.preflight import assess_nodes
+from standfast.cli.migration.takeover_session import TakeoverSession, refuse_problems
+from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
+from standfast.conf.load import load_cluster
+from standfast.conf.model import Cluster
+from standfast.errors import StandfastError
+from standfast.pacemaker import handover
+from standfast.pacemaker.cib import Cib
+from standfast.pacemaker.corosync import parse_corosync_conf
+from standfast.pacemaker.findings import Finding, Verdict
+from standfast.pacemaker.translate import Translation, translate
+from standfast.wire.node_steps import KEY_BYTES
+from standfast.wire.takeover_steps import Journal, PacemakerFacts, Stage, TakeoverFacts
+
+REFUSAL = "the cluster cannot be taken over, so nothing was changed"
+_TRANSFERRED = re.compile(
+    "--takeover transfers it|^standby is not part"
+)  # differences of a plain import only
+_DLM = "DLM cannot run without corosync, and cannot fence without Pacemaker"
+_SBD = "sbd watches Pacemaker and holds the watchdog, and only a restart of corosync changes that"
+
+
+def run_preflight(session: TakeoverSession) -> Journal:
+    """Return the first journal of a takeover. Raises StandfastError with everything that prevents it."""
+    operation = session.operation
+    if not shutil.which("cibadmin", path=f"{operation.args.environ.get('PATH', '')}:/usr/sbin"):
+        refuse_problems(REFUSAL, ["Pacemaker is not installed here; run this command on a cluster node"])
+    operation.report("Reading Pacemaker's configuration and state")
+    facts, cib = session.inspect_pacemaker()
+    refuse_problems(REFUSAL, list(handover.list_cluster_problems(cib)))
+    translation = translate_running_cluster(facts, cib)
+    unsupported = [
+        _describe_finding(one) for one in translation.findings if one.verdict is Verdict.UNSUPPORTED
+    ]
+    refuse_problems(REFUSAL, [f"not supported: {line}" for line in unsupported])
+    cluster = load_cluster("cluster.conf", translation.text.encode())
+    nodes = tuple(node.name for node in cluster.nodes)
+    operation.report(f"Checking names, agents and fence devices on {', '.join(nodes)}")
+    session.inspect_nodes(nodes, translation.text)
+    refuse_live_takeover(cluster, session.facts)
+    problems, _ = assess_nodes(session.nodes, {}, is_new_cluster=True)
+    problems += _list_node_problems(session)
+    problems += _list_pacemaker_problems(facts, translation)
+    refuse_problems(REFUSAL, problems or list(handover.list_takeover_problems(cib, translation)))
+    for finding in translation.findings:
+        if finding.verdict is Verdict.DIFFERENT and not _TRANSFERRED.search(finding.text):
+            operation.warn(_describe_finding(finding))
+    for line in dict.fromkeys(line for found in session.facts.values() for line in found.warnings):
+        operation.warn(line.replace(" warning:", "", 1))
+    return Journal(
+        stage=Stage.PAUSE_PACEMAKER,
+        nodes=nodes,
+        conf=translation.text,
+        key=secrets.token_bytes(KEY_BYTES),
+        services=dict(translation.services),
+        units=handover.list_systemd_units(cib),
+        handover=handover.build_takeover_handover(cib, translation),
+        serial=session.journal.serial,
+    )
+
+
+def translate_running_cluster(facts: PacemakerFacts, cib: Cib) -> Translation:
+    """Translate a CIB together with its node's corosync.conf. Raises StandfastError."""
+    return translate(cib, parse_corosync_conf("/etc/corosync/corosync.conf", facts.corosync_conf.encode()))
+
+
+def refuse_live_takeover(cluster: Cluster, facts: Mapping[str, TakeoverFacts]) -> None:
+    """Raise StandfastError with the procedure for a short outage, if DLM or sbd is in use."""
+    uses_dlm = cluster.dlm is not None or any(one.uses_dlm for one in facts.values())
+    uses_sbd = any(one.uses_sbd for one in facts.values()) or any(
+        is_fenced_by_watchdog(cluster, node.nodeid) for node in cluster.nodes
+    )
+    if not (uses_dlm or uses_sbd):
+        return
+    sbd_step = (
+        "On every node, with sbd disks: set SBD_PACEMAKER=no. Without disks: systemctl disable sbd, and set "
+        "STANDFAST_WATCHDOG in /etc/default/standfast"
+    )
+    steps = (
+        "standfast import pacemaker -o /root/cluster.conf; review the report, and run: standfast check /root/cluster.conf",
+        "standfast keygen; copy /etc/cluster/authkey and /root/cluster.conf to the same paths on every node",
+        "The outage begins. pcs cluster stop --all (or: crm cluster stop --all)",
+        *([sbd_step] if uses_sbd else []),
+        (
+            "On every node: systemctl mask pacemaker; install -m 600 /root/cluster.conf /etc/cluster/; "
+            "systemctl enable standfastd; standfast up --maintenance --no-wait"
+        ),
+        (
+            "If agents keep permanent node attributes, such as master-*, copy their values from "
+            "/var/lib/pacemaker/cib/cib.xml with: standfast attribute set NAME VALUE --node NODE"
+        ),
+        "standfast maintenance off --yes --wait. The outage ends.",
+    )
+    reasons = "; ".join(text for text, applies in ((_DLM, uses_dlm), (_SBD, uses_sbd)) if applies)
+    procedure = "".join(f"\n  {number}. {step}" for number, step in enumerate(steps, 1))
+    raise StandfastError(
+        f"the cluster cannot be taken over while its resources run, so nothing was changed: {reasons}.\n"
+        f"This procedure has the shortest outage, one stop and one start of the resources:{procedure}",
+        code="nodes-unfit",
+    )
+
+
+def _list_node_problems(session: TakeoverSession) -> Iterator[str]:
+    if session.journal.stage not in (Stage.REVERTED, Stage.PAUSE_PACEMAKER):
+        yield "another node has the journal of an unfinished takeover; repeat the command there"
+    for node, found in session.nodes.items():
+        if found.has_conf:
+            yield f"{node}: /etc/cluster/cluster.conf already exists; move it away, the takeover writes its own"
+        if not session.facts[node].runs_pacemaker:
+            yield f"{node}: Pacemaker does not run as the systemd unit pacemaker.service"
+
+
+def _list_pacemaker_problems(facts: PacemakerFacts, translation: Translation) -> Iterator[str]:
+    if translation.is_in_maintenance:
+        yield (
+            "Pacemaker is in maintenance mode, so its state may be outdated; end it with: "
+            "crm_attribute --name maintenance-mode --update false"
+        )
+    for resource in facts.always_managed:
+        yield f"{resource} overrides maintenance mode; remove its is-managed and maintenance settings"
+    for operation in facts.planned:
+        yield f"Pacemaker is about to {handover.describe_operation(operation)}; wait for it with: crm_resource --wait"
+    if "drbd-fence-by-handler-" in facts.cib:
+        yield "DRBD has fenced a peer with a constraint; wait until the peer is in sync and the constraint is gone"
+
+
+def _describe_finding(finding: Finding) -> str:
+    return f"{finding.source.kind} {finding.source.id}: {finding.text}"
