@@ -23,6 +23,8 @@ def _values(shape: shapes.Type, depth: int) -> st.SearchStrategy[Any]:
     match shape:
         case shapes.IntType():
             return small_ints
+        case shapes.StrType(pattern=str(pattern)):
+            return st.from_regex(pattern)
         case shapes.StrType():
             return short_texts
         case shapes.CustomType():

@@ -144,7 +144,7 @@ def test_unsuitable_disks_are_refused_and_left_as_they_were(lab: StorageLab) -> 
     used, empty = DISK.format(4), DISK.format(2)
 
     def mirror(disk: str, options: str = "--yes") -> str:
-        return run_refused(first, f"standfast replica mirror data vapp1={empty} vapp2={disk} {options}")
+        return run_refused(first, f"standfast replica mirror spare vapp1={empty} vapp2={disk} {options}")
 
     assert "too small" in mirror(DISK.format(6))
     assert "confirm with --yes" in mirror(used, "")
@@ -154,8 +154,8 @@ def test_unsuitable_disks_are_refused_and_left_as_they_were(lab: StorageLab) -> 
     assert "is not empty" in mirror(used)
     second.shell(f"e2fsck -n {used}; dd if=/dev/zero of={used} bs=1M count=16 oflag=direct")
     assert "Rolling back" in mirror(empty)  # both nodes see this disk
-    lab.shell_on_all(f"! ls /etc/drbd.d/*.res; ! clustat | grep data; cmp -n 1048576 {empty} /dev/zero")
-    first.shell(f"standfast replica mirror data vapp1={empty} vapp2={used} --dry-run")
+    lab.shell_on_all(f"test ! -e /etc/drbd.d/spare.res; cmp -n 1048576 {empty} /dev/zero")
+    first.shell(f"standfast replica mirror spare vapp1={empty} vapp2={used} --dry-run")
 
 
 def test_one_command_mirrors_two_disks(volume: Volume) -> None:

@@ -182,12 +182,18 @@ def parse_status(text: str) -> DrbdState:
 def read_generations(name: str) -> tuple[Generation, ...] | None:
     """Return the generation of each volume, up or not, or None if one has no metadata. Raises OperationError."""
     ended = run_program(("drbdadm", "get-gi", name), package=PACKAGE)
-    if not ended.returncode and (pairs := _GENERATION.findall(ended.stdout)):
-        return tuple(Generation(int(current, 16) & ~1, int(bitmap, 16) & ~1) for current, bitmap in pairs)
+    if not ended.returncode and (generations := parse_generations(ended.stdout)):
+        return generations
     ended = run_program(("drbdadm", "dump-md", name), package=PACKAGE)  # get-gi does not say why it failed
     if "No valid meta data found" in ended.stderr:
         return None
     raise OperationError(Exit.GENERIC, f"cannot read the metadata of {name}: {summarize_failure(ended)}")
+
+
+def parse_generations(text: str) -> tuple[Generation, ...]:
+    """Read the output of `drbdadm get-gi`."""
+    pairs = _GENERATION.findall(text)
+    return tuple(Generation(int(current, 16) & ~1, int(bitmap, 16) & ~1) for current, bitmap in pairs)
 
 
 def is_standalone(name: str) -> bool:
@@ -197,7 +203,12 @@ def is_standalone(name: str) -> bool:
 
 def read_sync_percent(name: str) -> int:
     """Return how much of all volumes is in sync with the peer. Raises OperationError."""
-    text = run_checked(("drbdsetup", "status", name, "--verbose", "--statistics"), package=PACKAGE)
+    command = ("drbdsetup", "status", name, "--verbose", "--statistics")
+    return parse_sync_percent(run_checked(command, package=PACKAGE))
+
+
+def parse_sync_percent(text: str) -> int:
+    """Read the output of `drbdsetup status --verbose --statistics`."""
     size, missing = (
         sum(map(int, re.findall(rf"\s{key}:([0-9]{{1,20}})", text))) for key in ("size", "out-of-sync")
     )
@@ -208,6 +219,11 @@ def describe_unsafe_settings(name: str) -> str:
     """Return why the configured or the active settings can lose acknowledged writes, or "". Raises OperationError."""
     if problem := read_config(name).describe_unsafe_settings():
         return problem
-    active = _OPTION.findall(run_checked(("drbdsetup", "show", name, "--show-defaults"), package=PACKAGE))
+    active = parse_options(run_checked(("drbdsetup", "show", name, "--show-defaults"), package=PACKAGE))
     problem = describe_unsafe_options(active)
     return problem and f"{problem}, then run: drbdadm adjust {name}"
+
+
+def parse_options(text: str) -> list[tuple[str, str]]:
+    """Return the names and values in the output of `drbdsetup show`."""
+    return _OPTION.findall(text)
