@@ -20,6 +20,7 @@ _PACKAGES = {  # modules, by the names of their packages
     "python-multipart": "python_multipart",
     "cryptography": "cryptography",
     "python-pam": "pam",
+    "segno": "segno",
 }
 _PUBLIC_URL = re.compile(
     r"https://(?P<host>[a-z0-9_.-]+|\[[0-9a-f:]+\])(?::(?P<port>[0-9]{1,5}))?(?P<path>(?:/[\w~-][\w.~-]*)*)/?",

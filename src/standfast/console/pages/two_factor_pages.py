@@ -1,16 +1,19 @@
 """Pages on which users turn their two-factor authentication on and off."""
 
+import segno
 from starlette.responses import Response
 
-from standfast.console.accounts.two_factor import generate_secret
+from standfast.console.accounts.two_factor import build_enrolment_uri, generate_secret
 from standfast.console.pages.page_rendering import render_page
 from standfast.console.web.request_context import RequestContext, get_cookie_name
 
 
 async def show_enrolment(visit: RequestContext) -> Response:
-    """Show a new secret. It is stored only when the user confirms it."""
+    """Show a new secret as a QR code. It is stored only when the user confirms it."""
     secret = generate_secret()
-    page = render_page(visit, "two_factor.html", here="account", secret=secret)
+    uri = build_enrolment_uri(secret, f"{visit.account}@{visit.console.url.hostname or 'console'}")
+    image = segno.make_qr(uri).svg_data_uri(scale=4, light="#fff")
+    page = render_page(visit, "two_factor.html", here="account", secret=secret, image=image)
     page.headers["cache-control"] = "no-store"
     return page
 
