@@ -16,7 +16,6 @@ from standfast.decoding import collapse_to_line
 PROXY_FORM = "http://HOST:PORT or http://USER:PASSWORD@HOST:PORT"
 ANSWER_S = 10.0
 HOOKS_MAX = 20
-WAITING_MAX = 100  # undelivered notifications per webhook; the oldest are dropped
 
 
 class HookTarget(Struct, frozen=True, kw_only=True):

@@ -19,8 +19,9 @@ from standfast.alerting.incidents import Incident, add_notifications, is_email_d
 from standfast.alerting.mail_delivery import AGAIN_MS, DeliveryResult, deliver_email
 from standfast.alerting.mail_message import build_email, format_body, format_subject
 from standfast.alerting.mail_settings import MailSettings
-from standfast.alerting.webhook_delivery import WAITING_MAX, HookTarget, post_webhook
+from standfast.alerting.webhook_delivery import HookTarget, post_webhook
 from standfast.alerting.webhook_formats import REFRESH_S, HookFormat, format_text
+from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.decoding import UnreadableError
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.monitoring.alert_settings import AlertSettings
@@ -117,7 +118,7 @@ class AlertDispatcher:
         for one in news:
             logger.info("alerts.news", extra={"text": format_text(one)})
         for waiting in self._waiting.values():
-            waiting[:] = [*waiting, *news][-WAITING_MAX:]
+            waiting[:] = enqueue_notifications(waiting, news)
         if news and self._mail is not None:
             self._incident = add_notifications(self._incident, news, now_ms())
             if self._in_flight is not None:
@@ -138,7 +139,8 @@ class AlertDispatcher:
                 f"Reported by {self._known.node}. For details, run on any node: standfast status; standfast "
                 "report"
             )
-            mail = build_email(settings, format_subject(incident.news), format_body(incident.news, last_line))
+            subject = format_subject(incident.news, len(incident.lasting))
+            mail = build_email(settings, subject, format_body(incident.news, last_line))
             self._in_flight = []
             sent = await send_mail(settings, mail)
             later, self._in_flight = self._in_flight, None
