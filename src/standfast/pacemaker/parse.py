@@ -36,7 +36,7 @@ _OPERATION_FIELDS = (
     *("interval-origin", "record-pending", "requires"),
 )
 _PCS_TEXT = re.compile(rb"(?m)^\W*(?:sudo )?pcs\s|^\s*(?:Cluster Name|Resources|Resource|Corosync Nodes):")
-_CRM_TEXT = re.compile(rb"(?m)^\W*(?:sudo )?(?:crm|node|primitive|property|configure)\s")
+_CRM_TEXT = re.compile(rb"(?m)^\W*(?:sudo )?(?:crm|node|primitive|property|configure) +[^ {]")
 
 
 def parse_cib(name: str, data: bytes) -> Cib:

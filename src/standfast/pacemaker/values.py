@@ -25,9 +25,8 @@ _UNITS_MS = {
     **dict.fromkeys(("h", "hr"), 3_600_000),
 }
 _DURATION = re.compile(r"([0-9]{1,12})(?:\.[0-9]*)?\s*([a-z]*)")
-_ISO_DURATION = re.compile(
-    r"p(?:N{0}w)?(?:N{0}d)?(?:t(?:N{0}h)?(?:N{0}m)?(?:N{0}s)?)?".replace("N{0}", "([0-9]{1,9})")
-)
+# Pacemaker also accepts hours and seconds without the T. Before it, M would mean months.
+_ISO_DURATION = re.compile(r"p(?:Nw)?(?:Nd)?(?![0-9]+m)t?(?:Nh)?(?:Nm)?(?:Ns)?".replace("N", "([0-9]{1,9})"))
 _ISO_UNITS_S = (604_800, 86_400, 3600, 60, 1)
 _POSIX_CLASSES = {
     "[:alnum:]": "A-Za-z0-9",

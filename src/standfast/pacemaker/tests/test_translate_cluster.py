@@ -1,0 +1,188 @@
+"""Nodes, quorum, corosync.conf and fencing, and whole clusters that pcs made from the commands in clusters/*.pcs."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from standfast.pacemaker.cib import PacemakerInputError
+from standfast.pacemaker.report import render_report
+from standfast.pacemaker.tests.cib_text import (
+    assert_findings,
+    build_cib,
+    device,
+    find_elements,
+    import_cib,
+    import_text,
+    pairs,
+)
+
+CLUSTERS = Path(__file__).with_name("clusters")
+COROSYNC = (CLUSTERS / "corosync.conf").read_text()
+PAIR = '<node id="1" uname="node1"/><node id="2" uname="node2"/>'
+
+
+@pytest.mark.parametrize(("name", "corosync"), [("web", COROSYNC), ("database", None)])
+def test_cluster_made_with_pcs_gives_the_stored_file_and_report(name, corosync):
+    translation = import_text((CLUSTERS / f"{name}.xml").read_text(), corosync)
+    stored, result = CLUSTERS / f"{name}.txt", f"{translation.text}\n{render_report(translation)}"
+    if os.environ.get("REWRITE"):
+        stored.write_text(result)
+    assert result == stored.read_text()
+    assert "tulip" not in render_report(translation)
+
+
+def test_cib_without_nodes_takes_them_from_corosync_conf():
+    with pytest.raises(PacemakerInputError, match="--corosync"):
+        import_cib(nodes="")
+    assert len(find_elements(import_text(build_cib(nodes=""), COROSYNC), "clusternode")) == 2
+
+
+def test_large_node_ids_are_renumbered_in_their_order():
+    translation = import_cib(nodes='<node id="1084753932" uname="a"/><node id="1084753931" uname="b"/>')
+    assert '<clusternode name="a" nodeid="2">' in translation.text
+    assert_findings(
+        translation, "different b: the nodes are renumbered", "different a: the nodes are renumbered"
+    )
+
+
+def test_state_is_returned_instead_of_written():
+    node = f'<node id="1" uname="n1">{pairs("instance_attributes", "n1", "site=a standby=on master-pg=1001")}</node>'
+    translation = import_cib(nodes=node, properties="maintenance-mode=true redis_REPL_INFO=n1")
+    assert find_elements(translation, "attribute") == ['<attribute name="site" value="a"/>']
+    assert (translation.standby, translation.is_in_maintenance) == (("n1",), True)
+    assert translation.node_attributes == {"n1": {"master-pg": "1001"}}
+    assert translation.cluster_attributes == {"redis_REPL_INFO": "n1"}
+
+
+@pytest.mark.parametrize(
+    ("nodes", "policy", "cman", "findings"),
+    [
+        (PAIR, "stop", ['<cman two_node="1" expected_votes="1" wait_for_all="1"/>'], []),
+        (PAIR, "ignore", ['<cman two_node="1" expected_votes="1"/>'], []),
+        (
+            None,
+            "ignore",
+            [],
+            ["different option-no-quorum-policy: no-quorum-policy=ignore has no counterpart"],
+        ),
+        (
+            None,
+            "freeze",
+            [],
+            ["different option-no-quorum-policy: no-quorum-policy=freeze has no counterpart"],
+        ),
+    ],
+)
+def test_quorum_policy(nodes, policy, cman, findings):
+    translation = import_cib(nodes=nodes, properties=f"no-quorum-policy={policy}")
+    assert find_elements(translation, "cman") == cman
+    assert_findings(translation, *findings)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected", "findings"),
+    [
+        (
+            "two_node: 1",
+            "device {\nmodel: net\nvotes: 1\nnet {\nhost: qnetd\nalgorithm: ffsplit\n}\n}",
+            '<quorumd model="net" tls="on" host="qnetd" algorithm="ffsplit"/>',
+            [],
+        ),
+        ("two_node: 1", "two_node: 1\nwait_for_all: 0", '<cman two_node="1" expected_votes="1"/>', []),
+        ("token: 5000", "join: 60", '<totem token="3000" join="60">', []),
+        ("linknumber: 1", "linknumber: 1\nmcastport: 6000", '<altname name="198.51.100.2" port="6000"/>', []),
+        ("knet\n", "udpu\n", "<totem", ["different totem.transport: the transport is always knet"]),
+        ("version: 2", "future: 1", "<totem", ["different totem.future: cluster.conf has no such setting"]),
+        (
+            "shop",
+            "a-very-long-cluster-name",
+            'name="a-very-long-clu"',
+            ["different totem.cluster_name: the cluster is"],
+        ),
+        ("5000", "soon", "INCOMPLETE", ["unsupported totem: cluster.conf does not allow this"]),
+    ],
+)
+def test_corosync_settings(old, new, expected, findings):
+    translation = import_text(build_cib(nodes=PAIR), COROSYNC.replace(old, new))
+    assert expected in translation.text
+    assert_findings(translation, *findings)
+
+
+@pytest.mark.parametrize("spelling", ["stonith-enabled", "fencing-enabled"])
+def test_fencing_that_is_off_is_a_difference_with_advice(spelling):
+    translation = import_cib(fencing="", properties=f"{spelling}=false")
+    assert_findings(translation, f"different option-{spelling}: fencing is off")
+    assert "fence_watchdog" in render_report(translation)
+
+
+@pytest.mark.parametrize(
+    ("fencing", "properties", "steps", "findings"),
+    [
+        (
+            device("d", ""),
+            "stonith-action=off",
+            ['port="node1" action="off"', 'port="node2" action="off"'],
+            [],
+        ),
+        (
+            device("d", "pcmk_host_map=node1:vm1;node2:vm2 pcmk_delay_base=node2:5s pcmk_host_argument=plug"),
+            "",
+            ['plug="vm1"', 'plug="vm2" delay="5"'],
+            [],
+        ),
+        (device("d", "", "fence_scsi"), "", ["", 'action="on"', "", 'action="on"'], []),
+        (
+            device("d", "pcmk_host_list=node2"),
+            "",
+            ['port="node2"'],
+            ["different : not every node has a fence device"],
+        ),
+        (
+            device("d", "pcmk_delay_max=9"),
+            "",
+            ['port="node1"', 'port="node2"'],
+            ["different d-pcmk_delay_max"],
+        ),
+        (
+            device("d", "", "ssh"),
+            "",
+            [],
+            ["different : not every node", "different d: the cluster-glue plugin ssh"],
+        ),
+        (
+            device("d", "ip=192.0.2.9", "fence_ipmilan"),
+            "",
+            ["", ""],
+            ["unsupported d: cluster.conf does not allow"],
+        ),
+    ],
+)
+def test_device_becomes_a_step_for_each_of_its_nodes(fencing, properties, steps, findings):
+    translation = import_cib(nodes=PAIR, fencing=fencing, properties=properties)
+    assert find_elements(translation, "device") == [f'<device name="d" {one}'.strip() + "/>" for one in steps]
+    assert_findings(translation, *findings)
+
+
+def test_ipmi_plugin_becomes_a_fence_agent():
+    plugin = device(
+        "d", "hostname=node1 ipaddr=192.0.2.9 userid=u passwd=p interface=lanplus", "external/ipmi"
+    )
+    assert find_elements(import_cib(nodes=PAIR, fencing=plugin), "fencedevice") == [
+        '<fencedevice name="d" agent="fence_ipmilan" ip="192.0.2.9" username="u" password="p" lanplus="1"/>'
+    ]
+
+
+def test_bmc_without_a_host_list_fences_the_node_that_it_is_banned_from():
+    ban = '<rsc_location id="l" rsc="d" node="node2" score="-INFINITY"/>'
+    translation = import_cib(
+        constraints=ban, nodes=PAIR, fencing=device("d", "ip=192.0.2.9", "fence_ipmilan")
+    )
+    assert ["<fence>" in one for one in find_elements(translation, "clusternode")] == [False, True]
+    assert_findings(translation, "different : not every node", "different d: the device names no node")
+
+
+def test_watchdog_fencing_is_the_last_method():
+    translation = import_cib(properties="stonith-watchdog-timeout=10")
+    assert [one.split('"')[1] for one in find_elements(translation, "method")] == ["power", "watchdog"] * 3
+    assert_findings(translation, "different option-stonith-watchdog-timeout: fence_watchdog replaces sbd")
