@@ -14,6 +14,7 @@ from tests.fuzz.dlm_readers import DLM_READERS
 from tests.fuzz.gfs2_readers import GFS2_READERS
 from tests.fuzz.iscsi_readers import ISCSI_READERS
 from tests.fuzz.monitoring_readers import MONITORING_READERS
+from tests.fuzz.pacemaker_readers import PACEMAKER_READERS
 from tests.fuzz.quorum_disk_readers import QUORUM_DISK_READERS
 from tests.fuzz.reader import Reader, files_in, made
 from tests.fuzz.reading import from_file, from_server, plain
@@ -430,6 +431,7 @@ READERS = (
     *DAEMON_FILE_READERS,
     *ATTRIBUTE_READERS,
     *SETTING_READERS,
+    *PACEMAKER_READERS,
     *RICCI_READERS,
     *BOOT_READERS,
     *GFS2_READERS,
