@@ -201,6 +201,7 @@ def open_copies(template: Path, count: int = 2, layout: str = LAYOUT) -> Iterato
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2G,mode=755", "tmpfs", directory], check=True)
         stack.callback(subprocess.run, ["umount", "--lazy", directory], check=True)
         server = stack.enter_context(fork_server())
+        server.daemon.settimeout(WAIT_S_MAX)
         copies = [Copy(directory / node, server, node, nodes) for node in nodes]
         first = copies[0]
         run_as_postgres("cp", "-a", template, first.data)

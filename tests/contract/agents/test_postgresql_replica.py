@@ -41,10 +41,14 @@ def test_seed_switchover_failover_and_rewind(template: Path) -> None:
         b.call("start")
         assert b.detach().data_id == seeded.data_id
         assert b.query("select pg_is_in_recovery()") == "t"
-        assert b.follow(a).data_id != seeded.data_id
+        rewound = b.follow(a)
+        assert rewound.data_id != seeded.data_id
         assert ReplicaState.REWINDING in b.states
         assert ReplicaState.SEEDING not in b.states
         b.await_rows("1 2 3")
+        b.crash()  # before its first restartpoint
+        b.call("start")
+        assert b.detach().data_id == rewound.data_id
 
 
 def test_unknown_files_are_replaced_only_on_request_and_kept(template: Path) -> None:

@@ -19,6 +19,7 @@ from typing import IO
 from msgspec import Struct, json
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError, parameter, read_integer_parameter
+from standfast.agents.postgresql.timelines import parse_lsn
 from standfast.agents.programs import RUN_S_MAX, summarize_failure
 from standfast.agents.servers.server_process import require_user
 from standfast.decoding import UnreadableError, from_json
@@ -31,6 +32,7 @@ JSON_BYTES_MAX = 4 * 2**20
 
 _DEBIAN_DATA = re.compile(r"/var/lib/postgresql/([0-9]+/[^/]+)")
 _BINDIRS = ("/usr/lib/postgresql/{}/bin", "/usr/pgsql-{}/bin")
+_LABEL_CHECKPOINT = re.compile(r"^CHECKPOINT LOCATION: ([0-9A-F]{1,8}/[0-9A-F]{1,8})$", re.MULTILINE)
 _CONTROL = struct.Struct("=Q8xi12xQ")  # system_identifier, state and checkPoint of ControlFileData
 _DB_SHUTDOWNED, _DB_IN_PRODUCTION = 1, 6
 
@@ -172,11 +174,19 @@ class Instance:
         fingerprint = self.run(("stat", "--format=%.9W", *files)) if files else ""
         if len(files) > 1:  # not every file system records the time of creation
             fingerprint += str(Path(files[1]).stat().st_ino)
-        state, checkpoint = self.state, self.read_control_file().checkpoint
+        state, checkpoint = self.state, self._read_start_checkpoint()
         if not state.data_id or fingerprint != state.fingerprint or checkpoint < state.checkpoint:
             state.data_id = os.urandom(8).hex()
         state.fingerprint, state.checkpoint = fingerprint, checkpoint
         self.save_state()
+
+    def _read_start_checkpoint(self) -> int:
+        """Return the checkpoint at which recovery begins.
+
+        After a seed or rewind, backup_label names it, and the first start sets the control file back to it.
+        """
+        label = _LABEL_CHECKPOINT.search(read_text(self.data / "backup_label"))
+        return parse_lsn(label[1]) if label else self.read_control_file().checkpoint
 
     def find_postmaster(self) -> Postmaster | None:
         """Return the server that runs in the data directory, whoever started it."""
