@@ -129,6 +129,9 @@ def update_standfast_tree(cache: Path) -> Iterator[Path]:
         for path in list_files(tree) - wanted:
             if path.suffix != ".pyc":
                 (tree / path).unlink()
+        for directory in tree.glob(f"{installation.HOME}/lib/*/site-packages/*.dist-info"):
+            if not (new / directory.relative_to(tree)).exists():
+                shutil.rmtree(directory)  # even an empty one would hide the installed version
         for path in wanted:
             source, target = new / path, tree / path
             if source.is_symlink() or not target.exists() or not filecmp.cmp(source, target, shallow=False):
