@@ -1,7 +1,6 @@
 """`standfast replica mirror` and the drbd-replica agent with the DRBD of Debian's kernel. The tests share one mirror."""
 
 import itertools
-import json
 import re
 import shlex
 import threading
@@ -123,14 +122,24 @@ class Volume:
         survivor.wait_until(f"fence_node {absent.name}")  # ends the wait for the absent node
 
 
+def allow_ssh(client: Machine, server: Machine) -> None:
+    key = client.shell(
+        "mkdir -p /root/.ssh; ssh-keygen -qt ed25519 -N '' -f /root/.ssh/id_ed25519; cat /root/.ssh/*.pub"
+    )
+    server.write_file("/root/.ssh/authorized_keys", f"{key}\n")
+    server.shell(
+        "ls /etc/ssh/ssh_host_ed25519_key || ssh-keygen -qt ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key"
+    )
+    server.shell("systemctl --no-reload enable --now ssh")
+    client.shell(f"ssh -o StrictHostKeyChecking=accept-new {server.name} true; sync -f /")
+
+
 @pytest.fixture(scope="module")
 def lab() -> Iterator[StorageLab]:
     with boot_storage_lab(2, DISKS_MIB) as lab:
         lab.shell_on_all("cat >/etc/drbd.d/global_common.conf", data=COMMON.encode())
         lab.start_cluster()
-        first, second = lab.machines
-        code = json.loads(second.shell("standfast pair --json"))["code"]
-        first.shell(f"{MIRROR} --dry-run --pair vapp2={code}")
+        allow_ssh(*lab.machines)
         yield lab
 
 
