@@ -17,7 +17,7 @@ from standfast.errors import StandfastError
 from standfast.ricci import consoles, pairing_code, session
 from standfast.ricci.consoles import Console, TrustedConsoles
 from standfast.ricci.pairing_code import ActivePairingCode, read_active_code
-from standfast.wire import node_steps, ricci
+from standfast.wire import node_steps, ricci, takeover_steps
 
 RICCI_READERS = (
     Reader(
@@ -86,6 +86,15 @@ RICCI_READERS = (
         read=plain(node_steps.decode_result),
         refuses=(UnreadableError,),
         covers=("wire/node_steps.py:decode_result",),
+    ),
+    Reader(
+        name="the journal of a takeover",
+        writer="`standfast import pacemaker`",
+        bytes_max=takeover_steps.JOURNAL_BYTES_MAX,
+        sound=made(takeover_steps.Journal),
+        read=plain(lambda data: takeover_steps.decode_journal(data, "journal.json")),
+        refuses=(StandfastError,),
+        covers=("wire/takeover_steps.py:decode_journal",),
     ),
     Reader(
         name="the record of a cluster test",

@@ -94,7 +94,7 @@ def run_script(machine: BootedMachine, script: str) -> str:
 
 
 class PacemakerCluster:
-    """The machines of a cluster. Two serve the web site with a file system, and three the other scenarios."""
+    """The machines of a cluster: three for PostgreSQL, otherwise two."""
 
     def __init__(self, machines: list[BootedMachine], directory: Path, pool: ThreadPoolExecutor) -> None:
         self.machines, self.directory, self._pool = machines, directory, pool
@@ -169,7 +169,7 @@ class PacemakerCluster:
 @contextmanager
 def open_pacemaker_cluster(scenario: str, directory: Path) -> Iterator[PacemakerCluster]:
     """Yield a running cluster. `directory` must be empty."""
-    packages, count = directory / "packages", 2 if scenario == "web" else 3
+    packages, count = directory / "packages", 3 if scenario == "postgresql" else 2
     download(packages, PACKAGES)
     key = get_ssh_key(packages)
 

@@ -22,7 +22,7 @@ from standfast.cluster.maintenance.requests import build_maintenance_record
 from standfast.cluster.state import Drained
 from standfast.cluster.store.durable_store import DRAIN, RecordVersion, Store, StoredRecord, put_record
 from standfast.conf.load import load_cluster
-from standfast.decoding import UnreadableError, collapse_to_line
+from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
 from standfast.node.corosync.corosync_conf import is_generated_conf
 from standfast.node.corosync.corosync_process import CONF
@@ -279,12 +279,9 @@ def _record_journal(paths: NodePaths, journal: Journal) -> Iterator[None]:
 def _read_journal(paths: NodePaths) -> Journal | None:
     path = paths.state_dir / takeover_steps.JOURNAL_FILE
     try:
-        return files.read_typed_json(path, Journal)
+        return takeover_steps.decode_journal(files.read_file(path), str(path))
     except FileNotFoundError:
         return None
-    except UnreadableError as error:
-        text = f"could not read {path}, which is damaged; replace it with another node's copy"
-        raise RefusedError(text, code="step-failed") from error
 
 
 def _get_setup_path(paths: NodePaths) -> Path:

@@ -4,9 +4,12 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from standfast.decoding import UnreadableError, from_json
+from standfast.errors import RefusedError
 from standfast.wire.attributes import NodeAttribute
 
 JOURNAL_FILE = "takeover/journal.json"  # in the state directory
+JOURNAL_BYTES_MAX = 16 * 1024 * 1024
 CIB_FILE = "takeover/cib.xml"
 MAINTENANCE_PURPOSE = "standfast import pacemaker --takeover or --revert"
 
@@ -66,6 +69,15 @@ class Journal(Struct, frozen=True, kw_only=True):
     serial: int = 0
     base: int = 0
     owner: str = ""
+
+
+def decode_journal(data: bytes, path: str) -> Journal:
+    """Decode a node's copy of the journal. Raises RefusedError."""
+    try:
+        return from_json(data, Journal, bytes_max=JOURNAL_BYTES_MAX)
+    except UnreadableError as error:
+        text = f"could not read {path}, which is damaged; replace it with another node's copy"
+        raise RefusedError(text, code="step-failed") from error
 
 
 class PacemakerEdit(StrEnum):

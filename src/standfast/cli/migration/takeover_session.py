@@ -9,13 +9,12 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from standfast.cli.cluster.operation import Operation
-from standfast.decoding import UnreadableError, from_json
 from standfast.errors import StandfastError
 from standfast.pacemaker.cib import Cib
 from standfast.pacemaker.parse import parse_cib
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire import takeover_steps
-from standfast.wire.node_steps import MESSAGE_BYTES_MAX, NodeFacts
+from standfast.wire.node_steps import NodeFacts
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.takeover_steps import Journal, PacemakerEdit, PacemakerFacts, Stage, TakeoverFacts
 
@@ -118,12 +117,11 @@ class TakeoverSession:
             raise StandfastError("could not continue: run this command as root on a node", code="step-failed")
         path = self.state_directory / takeover_steps.JOURNAL_FILE
         try:
-            return from_json(path.read_bytes(), Journal, bytes_max=MESSAGE_BYTES_MAX)
+            return takeover_steps.decode_journal(path.read_bytes(), str(path))
         except FileNotFoundError:
             return Journal(stage=Stage.REVERTED, nodes=())
-        except (OSError, UnreadableError) as error:
-            text = f"could not read {path}, which is damaged; replace it with another node's copy"
-            raise StandfastError(text, code="step-failed") from error
+        except OSError as error:
+            raise StandfastError(f"could not read {path}: {error.strerror}", code="step-failed") from error
 
 
 def refuse_problems(summary: str, problems: Collection[str], code: str = "nodes-unfit") -> None:
