@@ -120,3 +120,11 @@ def test_new_fence_subcommand_does_not_inherit_a_permission_unnoticed() -> None:
     words = list_subcommands("standfast fence", with_hidden=True)
     allowed = {word for word in words if get_required_permission(("standfast", "fence", word))}
     assert allowed == {"check", "confirm", "drill", "history", "node", "why"}
+
+
+def test_html_report_goes_to_standard_output(tmp_path: Path) -> None:
+    async def story(commands: CommandRunner) -> None:
+        text, _ = await whole(await commands.start_command(call("standfast", "report", "--html", "-"), ANNA))
+        assert text.startswith("<!doctype html>")
+
+    with_commands(tmp_path, story)

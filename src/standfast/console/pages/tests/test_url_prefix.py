@@ -7,10 +7,11 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from lxml import html
+from msgspec.structs import replace
 from starlette.routing import compile_path
 
 from standfast.console import pages
-from standfast.console.pages.tests.example_clusters import ALL, NOW_MS
+from standfast.console.pages.tests.example_clusters import ALL, NOW_MS, WELL, service
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.serving import ROUTES
 
@@ -88,3 +89,12 @@ def test_user_with_url_syntax_in_the_name_can_be_opened_and_removed(visitor: Vis
     assert name in html.fromstring(visitor.get(url)[1]).find(".//h1").text_content()
     assert visitor.send(f"{url}/remove") == (303, "/ha/users")
     assert [user.name for user in visitor.console.users.all()] == ["jo"]
+
+
+def test_service_with_a_slash_in_the_name_has_a_page(tmp_path: Path) -> None:
+    rows = (service("service:shop/web", "started", "vapp1"),)
+    cluster = replace(WELL, services=rows, status=replace(WELL.status, services=rows))
+    status, page = Visitor(tmp_path, (cluster,), NOW_MS).get(
+        f"/clusters/{WELL.id}/services/service%3Ashop%2Fweb"
+    )
+    assert (status, "shop/web" in page) == (200, True)
