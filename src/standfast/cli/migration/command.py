@@ -3,6 +3,7 @@
 from msgspec import Struct, json
 
 from standfast.cli.config.conf_file import FileError, create_file, replace_file
+from standfast.cli.migration import takeover
 from standfast.cli.migration.compare import build_json_comparison, render_comparison, run_comparison
 from standfast.cli.migration.source import Imported, load_import
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
@@ -45,15 +46,19 @@ Command("standfast import")
     Option("-o, --output <file>", "Write cluster.conf to this file, which other users cannot read"),
     Option("--force", "Replace an existing output file, and keep it as FILE.old"),
     Option("--compare", "Compare the placement with crm_simulate's, now and after the loss of each node"),
+    *takeover.OPTIONS,
     JSON,
     description="The report lists each construct as translated exactly, translated with a difference, or unsupported. "
     "Except for --compare, Pacemaker and the agents need not be installed.\n\n"
     "Without --output or --compare, cluster.conf is printed with its passwords masked, and the report "
     "goes to standard error.",
-    exit_status="0 if the translation is exact, 1 if it has differences, 2 if something is unsupported or unreadable.",
+    exit_status="0 if the translation is exact, 1 if it has differences, 2 if something is unsupported or unreadable. "
+    "With --takeover or --revert: 0 on success, otherwise 1.",
 )
 def import_pacemaker(args: Invocation) -> int:
     """Translate the cluster, write or print cluster.conf, and print the report."""
+    if takeover.is_requested(args):
+        return takeover.run(args)
     try:
         return _import_and_report(args)
     except (PacemakerInputError, FileError) as error:
