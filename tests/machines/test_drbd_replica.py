@@ -1,6 +1,7 @@
 """`standfast replica mirror` and the drbd-replica agent with the DRBD of Debian's kernel. The tests share one mirror."""
 
 import itertools
+import json
 import re
 import shlex
 import threading
@@ -44,6 +45,10 @@ MANUAL = (Path(__file__).parents[2] / "docs/drbd.md").read_text()
 def wait_for_status(machine: Machine, pattern: str, service: str = "data") -> None:
     machine.wait_until(f"standfast replica status {service} | grep -qE {shlex.quote(pattern)}")
     print(machine.shell(f"standfast replica status {service}"), flush=True)
+
+
+def read_term(machine: Machine) -> int:
+    return json.loads(machine.shell("standfast replica status data --json"))[0]["term"]
 
 
 def run_refused(machine: Machine, command: str) -> str:
@@ -193,9 +198,14 @@ def test_switchover_and_drain_fence_no_node(volume: Volume) -> None:
 
 def test_power_loss_of_the_primary_loses_no_acknowledged_row(volume: Volume) -> None:
     primary, secondary = volume.wait_until_safe()
+    # As on real hardware, the cluster is to notice the loss before DRBD does.
+    secondary.shell("drbdadm net-options --ping-int=120 data")
+    term = read_term(secondary)
     with volume.write_continuously():
         volume.lab.switch_off(primary.name)
         volume.verify(secondary)
+    assert read_term(secondary) == term + 1  # the first promotion has succeeded
+    secondary.shell("drbdadm adjust data")
     assert volume.wait_until_safe()[0].name == secondary.name
 
 

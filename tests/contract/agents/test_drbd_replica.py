@@ -106,7 +106,6 @@ def test_unsafe_configuration_does_not_start(copy: Copy, option: str, value: str
     [
         {"disks": HALF_SYNCED},
         {"disks": "Consistent/DUnknown", "peer": ""},
-        {"peer": "Primary"},
         {"active": {"protocol": "A"}},
         {"active": {"auto-promote": "yes"}},
     ],
@@ -115,6 +114,15 @@ def test_promotion_is_refused(copy: Copy, state: dict[str, object]) -> None:
     copy.change(**state)
     status, text = copy.call("promote", **ALONE)
     assert (status, "is not promoted" in text, copy.bench.state["calls"]) == (1, True, [])
+
+
+def test_promotion_waits_for_drbd_to_notice_a_dead_primary(copy: Copy) -> None:
+    copy.change(peer="Primary", peer_is_dead=True)
+    assert copy.call("promote", **ALONE) == (0, "")
+    copy.change(role="Secondary", peer="Primary", peer_is_dead=False)
+    copy.bench.given_s = 1
+    copy.environment = copy.bench.environment("drbd-replica", resource="r0")
+    assert (copy.call("promote", **ALONE)[0], copy.bench.state["role"]) == (1, "Secondary")
 
 
 @both_releases

@@ -25,6 +25,9 @@ from standfast.wire.replica_agent import (
     ReplicaState,
 )
 
+DEAD_PEER_S_MAX = 30.0  # DRBD's largest ping-timeout
+
+_RETRY_S = 0.2
 _Action = Callable[[DrbdCopy, Mapping[str, str], TextIO], None]
 
 
@@ -127,8 +130,6 @@ def _promote(copy: DrbdCopy, env: Mapping[str, str], _out: TextIO) -> None:
     is_forced = copy.read_mode() is CopyMode.FORCED and disks <= drbd_state.INTACT_DISKS
     if not order.is_primary:
         problem = "the replication record names another primary"
-    elif state.has_primary_peer:
-        problem = "its peer is primary"
     elif disks != {UP_TO_DATE} and not is_forced:
         problem = f"it is {state.describe_disks()}"
     else:
@@ -138,8 +139,11 @@ def _promote(copy: DrbdCopy, env: Mapping[str, str], _out: TextIO) -> None:
     if not is_forced:
         # No barrier precedes a promotion, so the record cannot come to rely on the peer while this runs.
         copy.set_mode(CopyMode.MIRRORED if order.is_relied_on else CopyMode.PROMOTING)
+    # DRBD may not have noticed yet that its primary was fenced. An attempt makes it check, and a live primary refuses.
+    limit_s = min(DEAD_PEER_S_MAX, contract.time_left_s(env) / 2) if state.has_primary_peer else 0
+    words = ("primary", *(("--force",) if is_forced else ()), copy.name)
     try:
-        _run_drbdadm(env, "primary", *(("--force",) if is_forced else ()), copy.name)
+        contract.retry_generic_errors(lambda: _run_drbdadm(env, *words), limit_s, _RETRY_S)
     finally:
         copy.set_mode(_choose_primary_mode(order))
 
