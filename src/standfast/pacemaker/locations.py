@@ -34,13 +34,14 @@ class _AttributeRule(Struct, frozen=True):
     is_ranking: bool = False
 
 
-class _Wishes(Struct):
+class _Wishes(Struct, eq=False):
     """What the location constraints say about one service."""
 
     scores: dict[str, int] = {}  # by node name
     primary_scores: dict[str, int] = {}
     rules: list[_AttributeRule] = []
     sources: list[Source] = []  # of the scores
+    followers: list["_Wishes"] = []  # whose scores have been added
     is_opt_in: bool = False
 
 
@@ -240,8 +241,7 @@ def _pass_to_leader(
     ).items():
         if score > 0:
             scores[name] = add_scores(scores.get(name, 0), score)
-            wishes.sources += own.sources
-    wishes.sources = list(dict.fromkeys(wishes.sources))
+            wishes.followers.append(own)
     if not leader.is_clone:
         leader.stickiness = add_scores(leader.stickiness, service.stickiness)
     for rule in own.rules if is_primary or not leader.is_clone else ():
@@ -311,8 +311,16 @@ def _rank_primaries(draft: Draft, service: ServiceDraft, wishes: _Wishes, allowe
         )
 
 
+def _list_score_sources(wishes: _Wishes) -> list[Source]:
+    found, seen = [wishes], {wishes}
+    for one in found:
+        found += [follower for follower in dict.fromkeys(one.followers) if follower not in seen]
+        seen.update(one.followers)
+    return [source for one in found for source in one.sources]
+
+
 def _report_scores(draft: Draft, service: ServiceDraft, wishes: _Wishes, text: str, scope: Scope) -> None:
-    for source in wishes.sources:
+    for source in _list_score_sources(wishes):
         draft.log.add_placement_difference(source, text, service.ids, scope)
 
 

@@ -4,7 +4,7 @@ import re
 
 from standfast.conf.nodes import NODEID_MAX
 from standfast.conf.values import read_integer
-from standfast.pacemaker.cib import Node, Setting, Settings, Source
+from standfast.pacemaker.cib import Node, PacemakerInputError, Setting, Source
 from standfast.pacemaker.corosync import FILE, Section
 from standfast.pacemaker.draft import ATTRIBUTE_NAME, Draft, NodeDraft
 from standfast.pacemaker.settings import SettingView
@@ -18,7 +18,7 @@ _AGENT_STATE = re.compile(
 
 
 def translate_nodes(draft: Draft, corosync: Section | None) -> None:
-    """Add the cluster nodes of corosync.conf and of the CIB, in that order."""
+    """Add the cluster nodes of corosync.conf and of the CIB, in that order. Raises PacemakerInputError."""
     configured: dict[str, Node] = {}
     for node in draft.cib.nodes:
         if node.type == "member":
@@ -29,6 +29,11 @@ def translate_nodes(draft: Draft, corosync: Section | None) -> None:
             )
             draft.log.add_unsupported(node.source, f"{node.type} nodes are not supported")
     entries = corosync.find("nodelist", "node") if corosync else []
+    if entries and configured and not any(_match_node(entry, configured) for entry in entries):
+        raise PacemakerInputError(
+            "corosync.conf lists none of the CIB's nodes; use both files from the same cluster",
+            code="pacemaker-input",
+        )
     for entry in entries:
         known = _match_node(entry, configured)
         draft.nodes.append(_translate_entry(draft, entry, configured.pop(known.name) if known else None))
@@ -107,7 +112,7 @@ def _translate_entry(draft: Draft, entry: Section, known: Node | None) -> NodeDr
 def _translate_node(draft: Draft, node: NodeDraft, known: Node) -> None:
     node.cib_id = known.id
     draft.log.add_exact(known.source, "cluster node")
-    for setting in _list_effective(draft, known.attributes):
+    for setting in draft.resolver.view(known.attributes).take_all():
         node.attributes[setting.name] = setting.value
         if setting.name in {"standby", "maintenance"}:
             _translate_mode(draft, node, setting)
@@ -126,10 +131,6 @@ def _translate_node(draft: Draft, node: NodeDraft, known: Node) -> None:
     sum_amounts(draft, draft.resolver.view(known.utilization), capacity)
     if capacity:
         node.children.append(draft.build_element("capacity", capacity))
-
-
-def _list_effective(draft: Draft, blocks: Settings) -> list[Setting]:
-    return draft.resolver.view(blocks).take_all()
 
 
 def _translate_mode(draft: Draft, node: NodeDraft, setting: Setting) -> None:

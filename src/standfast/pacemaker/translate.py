@@ -57,7 +57,7 @@ class Translation(Struct, frozen=True, kw_only=True):
 def translate(cib: Cib, corosync: Section | None = None) -> Translation:
     """Translate a cluster. Unless a finding is unsupported, the text is a valid cluster.conf.
 
-    Raises PacemakerInputError if neither file names a node.
+    Raises PacemakerInputError if neither file names a node, or they name different ones.
     """
     draft = _start_draft(cib)
     translate_nodes(draft, corosync)

@@ -38,6 +38,11 @@ def test_cib_without_nodes_takes_them_from_corosync_conf():
     assert len(find_elements(import_text(build_cib(nodes=""), COROSYNC), "clusternode")) == 2
 
 
+def test_corosync_conf_of_another_cluster_is_refused():
+    with pytest.raises(PacemakerInputError, match="lists none of the CIB's nodes"):
+        import_text(build_cib(), COROSYNC)
+
+
 def test_large_node_ids_are_renumbered_in_their_order():
     translation = import_cib(nodes='<node id="1084753932" uname="a"/><node id="1084753931" uname="b"/>')
     assert '<clusternode name="a" nodeid="2">' in translation.text
