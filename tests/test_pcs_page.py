@@ -1,0 +1,70 @@
+"""The command tables of docs/pcs.md agree with the manuals of the real pcs and crmsh, and with our commands."""
+
+import gzip
+import re
+from pathlib import Path
+
+import pytest
+from tests.pacemaker_tools import provide_tools
+
+from standfast.command_line.table import list_subcommands
+
+PAGE = (Path(__file__).parents[1] / "docs/pcs.md").read_text().partition("\n## All commands")[2]
+
+
+def read_column(number: int, text: str = PAGE) -> set[tuple[str, ...]]:
+    """Return the commands in a column, without their arguments. Links and options are not commands."""
+    cells = (line.split("|")[number + 1] for line in text.splitlines() if line.startswith("| "))
+    found = (re.findall(r"(?<!\[)`([a-z][^`]*)`", re.sub(r"\[.*?\]", "", cell)) for cell in cells)
+    return {read_words(command) for commands in found for command in commands}
+
+
+def read_words(command: str) -> tuple[str, ...]:
+    return tuple(re.match(r"(?:[a-z][a-z_-]*(?: |$))*", command)[0].split())
+
+
+def read_pcs_manual() -> set[tuple[str, ...]]:
+    text = gzip.decompress(
+        (provide_tools().parent / "root/usr/share/man/man8/pcs.8.gz").read_bytes()
+    ).decode()
+    commands = set()
+    sections = re.findall(r'(?ms)^\.SS "([a-z]+)"\n(.*?)(?=^\.S[SH])', text.partition(".SH CHANGES")[0])
+    for group, section in sections:
+        for usage in re.findall(r"(?m)^\.TP\n(.*)", section.replace("\\-", "-")):
+            words = read_words(re.sub(r"^\[([a-z]+)", r"\1 ", usage))  # the default subcommand is in brackets
+            commands.add((group, *words))
+    return {words for words in commands if len(words) > 1}
+
+
+def read_crm_manual() -> set[tuple[str, ...]]:
+    text = (provide_tools().parent / "root/usr/share/crmsh/crm.8.adoc").read_text()
+    commands = set()
+    for level, section in re.findall(r"(?ms)^=== `([a-z]+)`(.*?)(?=^=== |\Z)", text):
+        commands |= {(level, name) for name in re.findall(r"(?m)^==== `([^`]+)`", section)} or {(level,)}
+    return commands - {("end",), ("help",), ("quit",)}
+
+
+def begins_with(words: tuple[str, ...], prefix: tuple[str, ...]) -> bool:
+    return words[: len(prefix)] == prefix
+
+
+@pytest.mark.parametrize(("column", "read_manual"), [(0, read_pcs_manual), (1, read_crm_manual)])
+def test_page_lists_exactly_the_commands_of_the_manual(column, read_manual):
+    listed, real = read_column(column), read_manual()
+    synonyms = {tuple(word.replace("delete", "remove") for word in words) for words in listed}
+    assert len(real) > 100
+    assert {one for one in real if not any(begins_with(one, words) for words in listed | synonyms)} == set()
+    assert {
+        words
+        for words in listed
+        if not any(begins_with(one, words) or begins_with(words, one) for one in real)
+    } == set()
+
+
+@pytest.mark.parametrize("words", sorted(read_column(2, PAGE.partition("### Without")[0])), ids=" ".join)
+def test_standfast_command_exists(words):
+    name = "standfast"
+    for word in words:
+        if subcommands := list_subcommands(name):
+            assert word in subcommands
+            name += f" {word}"
