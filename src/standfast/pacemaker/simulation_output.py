@@ -44,10 +44,15 @@ def parse_transition(output: bytes) -> Transition:
             code="pacemaker-compare",
         )
     root = document.root
+    usable = {  # a lost or standby node keeps its score in the output
+        one.get("name")
+        for one in root.find_all("revised_cluster_status", "nodes", "node")
+        if one.get("online") == "true" and one.get("standby") != "true"
+    }
     scores: dict[Subject, dict[str, dict[str, int]]] = {}
     for one in root.get_section("allocations").elements("node_weight", "promotion_score"):
         instance, node, is_primary = one.get("id") or "", one.get("node"), one.name == "promotion_score"
-        if node and (is_primary or one.get("function") in _FINAL_SCORES):
+        if node and node in usable and (is_primary or one.get("function") in _FINAL_SCORES):
             tables = scores.setdefault(Subject(_strip_number(instance), is_primary), {})
             score = parse_score(one.get("score") or "")
             tables.setdefault("" if is_primary else instance, {})[node] = (
