@@ -106,7 +106,7 @@ class PacemakerCluster:
 
     def power_on(self, machine: BootedMachine) -> None:
         """Boot a machine that has been fenced or has shut down."""
-        machine.await_end()
+        machine.close()
         machine.power_on()
         (self.directory / machine.name / "pid").write_text(str(machine.init_pid))
         (self.directory / machine.name / "power").write_text("1")
