@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from starlette.responses import Response
 
 from standfast.console.http_errors import ConflictError, RequestError
-from standfast.console.pages.page_rendering import list_visible_clusters, render_page
+from standfast.console.pages.page_rendering import WHOLE, list_visible_clusters, render_page
 from standfast.console.pages.template_functions import quote_path_segment
 from standfast.console.permissions import ROLES, Grants, find_role
 from standfast.console.store.audit import PAGE
@@ -145,6 +145,7 @@ def _render_with_roles(visit: RequestContext, template: str, here: str, **values
     return render_page(
         visit,
         template,
+        layout=WHOLE,
         here=here,
         words=RIGHTS,
         roles=ROLES,
