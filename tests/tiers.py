@@ -30,7 +30,9 @@ NEEDS_PACKAGES = (
     "tests/manual/test_completion.py",
     "tests/manual/test_manual_pages.py",
     "tests/test_node_settings.py",
+    "tests/test_pacemaker_comparison.py",
     "tests/test_packaged_files.py",
+    "tests/test_pcs_page.py",
     "tests/test_units.py",
 )
 """Fast tests that are extended because they check our output against another package's programs or files."""
