@@ -12,7 +12,7 @@ from standfast.agents.contract import OperationError
 from standfast.agents.postgresql import file_settings, health, settings, shared_config, standby, timelines
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, LocalState
 from standfast.agents.programs import REPORT_BYTES_MAX
-from standfast.agents.storage.drbd_state import parse_status
+from standfast.agents.storage import drbd_state
 from standfast.cluster.replicas.replica_set import ReplicationRecord
 from standfast.cluster.store.durable_store import REPLICATION, VALUE_BYTES_MAX, StoredRecord, decode_value
 from standfast.decoding import UnreadableError
@@ -37,6 +37,17 @@ CONFIG = b"""<resource name="r0"><host name="a b"><device minor="1"/><address>10
 <section name="handlers"><option name="fence-peer" value="standfast drbd-fence-peer 'a=n'"/></section></resource>"""
 STATUS = b"""[{"role":"Primary","devices":[{"volume":0,"disk-state":"UpToDate"}],"connections":[{"peer-node-id":1,
 "name":"b","peer-role":"Unknown","peer_devices":[{"volume":0,"peer-disk-state":"DUnknown"}]}]}]"""
+DRBD_TEXT = b"""12CB2A566EFEDB5B:CFDEC96DA6238E65:0000000000000000:0000000000000000:1:1:0:0:0:1:0
+        protocol        \tC; # default
+      size:16344 read:0 written:0 out-of-sync:8000"""
+
+
+def read_drbd_state(data: bytes) -> drbd_state.DrbdState:
+    text = data.decode(errors="replace")
+    assert all(generation.current % 2 == 0 for generation in drbd_state.parse_generations(text))
+    assert 0 <= drbd_state.parse_sync_percent(text) <= 100
+    assert all(name and value for name, value in drbd_state.parse_options(text))
+    return drbd_state.parse_status(text)
 
 
 def match_hosts(data: bytes) -> list[str | None]:
@@ -159,8 +170,8 @@ REPLICATION_READERS = (
         name="DRBD's state",
         writer="`drbdsetup status`",
         bytes_max=REPORT_BYTES_MAX,
-        sound=st.just(STATUS),
-        read=plain(lambda data: parse_status(data.decode(errors="replace"))),
+        sound=st.sampled_from([STATUS, DRBD_TEXT]),
+        read=plain(read_drbd_state),
         refuses=(UnreadableError,),
         covers=("agents/storage/drbd_state.py:parse_status",),
     ),
