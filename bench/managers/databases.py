@@ -1,0 +1,187 @@
+"""PostgreSQL under Standfast and under Patroni, side by side on the nodes of one lab.
+
+Source: the Patroni documentation, "YAML Configuration Settings" and "Patroni REST API".
+"""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+from bench.managers.manager import must
+from bench.managers.pacemaker import download
+
+from standfast.lab import postgresql
+from standfast.lab.client_protocol import DaemonAction
+from standfast.lab.cluster import Lab, read_status, wait_until_ready
+from standfast.lab.emulated.kernel_package import get_cache_directory
+from standfast.wire.replicas import FailoverRisk
+
+NODES = ("vapp1", "vapp2", "vapp3")
+PATRONI_VERSION = "4.1.5"
+PATRONI_API_PORT = 8009
+WAIT_S = 300.0
+
+
+class StandfastDatabase:
+    """What `standfast adopt postgresql` sets up, with corosync and power fencing."""
+
+    name = "Standfast"
+    port = 5432
+
+    def __init__(self, lab: Lab) -> None:
+        self._lab = lab
+        self.data = f"/var/lib/postgresql/{postgresql.find_version()}/main"
+
+    def create(self) -> None:
+        """Start all nodes and replicate the first one's server."""
+        postgresql.create_servers(self._lab)
+        for node in NODES:
+            path = self._lab.place.cluster_conf(node)  # a fenced node stays off until the measurement is over
+            path.write_text(path.read_text().replace(' port="', ' action="off" port="'))
+            self.start(node)
+        assert not (obstacle := wait_until_ready(self._lab, WAIT_S)), obstacle
+        self._lab.node(NODES[0]).run(
+            (*postgresql.build_adopt_command(self._lab), "--yes"), timeout_s=WAIT_S, check=True
+        )
+
+    def start(self, node: str) -> None:
+        """Start the daemons of a node."""
+        self._lab.operate_daemon(node, DaemonAction.START)
+
+    def find_roles(self) -> tuple[str, str] | None:
+        """Return the primary and a synchronous standby, or None unless all copies are healthy."""
+        status = read_status(self._lab, NODES[0], WAIT_S)
+        if status is None or not status.replicas or status.replicas[0].failover is not FailoverRisk.SAFE:
+            return None
+        (clone,) = status.replicas
+        standbys = [copy.node for copy in clone.copies if copy.is_synchronous and copy.is_eligible]
+        return (clone.primary, standbys[0]) if clone.primary and len(standbys) == len(NODES) - 1 else None
+
+    def switch_over(self, primary: str, target: str) -> None:
+        """Request a switchover."""
+        must(self._lab.node(primary), ("standfast", "move", "postgresql", target))
+
+    def name_process(self, command_line: str) -> str:
+        """Return the part of this system that a process belongs to, or ""."""
+        if Path(command_line.split(maxsplit=1)[0]).name == "corosync":
+            return "corosync"
+        modules = {"node.daemon": "daemon", "agents.": "agent helpers"}
+        return next((part for module, part in modules.items() if f"standfast.{module}" in command_line), "")
+
+
+class PatroniDatabase:
+    """Patroni with its default timers and synchronous mode, and an etcd member on each node."""
+
+    name = "Patroni"
+    port = 5433
+    data = "/var/lib/postgresql/patroni"
+
+    def __init__(self, lab: Lab, directory: Path) -> None:
+        """`directory` must be readable by the user postgres."""
+        self._lab, self._directory = lab, directory
+        self._addresses = {machine.name: lab.network.address(machine) for machine in lab.layout().machines}
+
+    def create(self) -> None:
+        """Start all nodes. The first one to get the lock creates the database."""
+        shutil.copytree(install_patroni(), self._directory, symlinks=True)
+        for node in NODES:
+            (self._directory / f"{node}.yml").write_text(json.dumps(self._build_config(node)))
+            self.start(node)
+
+    def start(self, node: str) -> None:
+        """Start etcd and Patroni on a node."""
+        urls = {name: f"http://{self._addresses[name]}" for name in NODES}
+        members = ",".join(f"{name}={url}:2380" for name, url in urls.items())
+        etcd = (
+            f"{self._directory}/usr/bin/etcd --name {node} --data-dir {self.data}.etcd --initial-cluster {members} "
+            f"--listen-peer-urls {urls[node]}:2380 --initial-advertise-peer-urls {urls[node]}:2380 "
+            f"--listen-client-urls {urls[node]}:2379 --advertise-client-urls {urls[node]}:2379"
+        )
+        patroni = f"{Path(sys.executable).resolve()} -m patroni {self._directory}/{node}.yml"
+        as_postgres = "setpriv --reuid=postgres --regid=postgres --init-groups --reset-env"
+        for command in (etcd, f"env PYTHONPATH={self._directory}/python {patroni}"):
+            script = f"cd /; setsid --fork {as_postgres} {command} >>{self._directory}/{node}.log 2>&1"
+            must(self._lab.node(node), ("sh", "-c", script))
+
+    def find_roles(self) -> tuple[str, str] | None:
+        """Return the primary and a synchronous standby, or None unless all copies are healthy."""
+        with suppress(ValueError, KeyError):
+            members = json.loads(self._request(NODES[0], "cluster"))["members"]
+            roles = {one["role"]: one["name"] for one in members}
+            if sorted(one["state"] for one in members) == ["running", "streaming", "streaming"]:
+                return roles["leader"], roles["sync_standby"]
+        return None
+
+    def switch_over(self, primary: str, target: str) -> None:
+        """Request a switchover."""
+        answer = self._request(
+            primary, "switchover", "--data", json.dumps({"leader": primary, "candidate": target})
+        )
+        assert answer.startswith("Success"), answer
+
+    def name_process(self, command_line: str) -> str:
+        """Return the part of this system that a process belongs to, or ""."""
+        if Path(command_line.split(maxsplit=1)[0]).name == "etcd":
+            return "etcd"
+        return "Patroni" if " -m patroni " in command_line else ""
+
+    def _request(self, node: str, path: str, *options: str) -> str:
+        url = f"http://{self._addresses[node]}:{PATRONI_API_PORT}/{path}"
+        return self._lab.core.run(
+            ("curl", "--silent", "--noproxy", "*", *options, url), timeout_s=WAIT_S
+        ).stdout
+
+    def _build_config(self, node: str) -> dict[str, object]:
+        api, server = (f"{self._addresses[node]}:{port}" for port in (PATRONI_API_PORT, self.port))
+        return {
+            "scope": "bench",
+            "name": node,
+            "restapi": {"listen": api, "connect_address": api},
+            "etcd3": {"hosts": [f"{self._addresses[name]}:2379" for name in NODES]},
+            "watchdog": {"mode": "off"},
+            "bootstrap": {
+                "dcs": {"synchronous_mode": True, "postgresql": {"use_pg_rewind": True}},
+                "initdb": ["no-sync", {"locale": "C.UTF-8"}, {"wal-segsize": "1"}],
+            },
+            "postgresql": {
+                "listen": server,
+                "connect_address": server,
+                "data_dir": self.data,
+                "bin_dir": f"/usr/lib/postgresql/{postgresql.find_version()}/bin",
+                "pgpass": f"{self.data}.pgpass",
+                "authentication": {
+                    "superuser": {"username": "postgres"},
+                    "replication": {"username": "replicator"},
+                },
+                "parameters": {"unix_socket_directories": "/var/lib/postgresql"},
+                "pg_hba": ["local all all peer", "host all,replication all samenet trust"],
+            },
+        }
+
+
+def install_patroni() -> Path:
+    """Return a directory in the cache with Patroni from PyPI and Debian's etcd, and fill it if necessary."""
+    cached = get_cache_directory(os.environ) / f"patroni-{PATRONI_VERSION}-{sys.implementation.cache_tag}"
+    if not cached.exists():
+        new = cached.with_name(f"{cached.name}.new")
+        shutil.rmtree(new, ignore_errors=True)
+        download(new / "packages", ("--reinstall", "etcd-server"))
+        for package in new.glob("packages/etcd-server*.deb"):
+            subprocess.run(("dpkg-deb", "--extract", package, new), check=True)
+        shutil.rmtree(new / "packages")
+        pip = (
+            sys.executable,
+            "-m",
+            "pip",
+            "install",
+            "--quiet",
+            "--no-warn-conflicts",
+            f"--target={new}/python",
+        )
+        subprocess.run((*pip, f"patroni[etcd3,psycopg2-binary]=={PATRONI_VERSION}"), check=True)
+        new.rename(cached)
+    return cached
