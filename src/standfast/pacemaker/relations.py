@@ -248,13 +248,15 @@ def _break_cycles(draft: Draft, links: list[_Link]) -> list[_Link]:
     own = [((service, True), (service, False)) for service in draft.services if service.primaries]
     suspects = _find_cycle_members([*own, *(one.edge for one in links if one.is_waiting)])
     waits: dict[_Subject, list[_Subject]] = {primary: [copy] for primary, copy in own}
+    awaited = {copy for _, copy in own}
 
     def accept(link: _Link) -> bool:
         subject, target = link.edge
         if link.is_waiting and subject in suspects and target in suspects:
-            if _is_reachable(waits, target, subject):
+            if subject in awaited and _is_reachable(waits, target, subject):
                 return False
             waits.setdefault(subject, []).append(target)
+            awaited.add(target)
         return True
 
     result = dict(enumerate(links))
@@ -265,8 +267,7 @@ def _break_cycles(draft: Draft, links: list[_Link]) -> list[_Link]:
             continue
         del result[position]
         if link.element == "colocate":
-            result[position] = replacement = _turn_colocation(draft, link)
-            accept(replacement)
+            result[position] = _turn_colocation(draft, link)  # its leader already waits, so no path is new
         elif link.is_required:
             draft.log.add_unsupported(
                 link.source, "this order closes a cycle between services, and is left out", link.ids
