@@ -21,7 +21,7 @@ from standfast.wire.postgresql_steps import (
 
 def run_step(
     step: InspectPostgresql | CheckPostgresqlTarget | ReleasePostgresql,
-    state_dir: Path = Path("/var/lib/standfast"),
+    state_dir: Path,
 ) -> StepResult:
     """Run one step. Raises StandfastError and OSError."""
     if isinstance(step, InspectPostgresql):
