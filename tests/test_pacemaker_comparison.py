@@ -1,0 +1,221 @@
+"""`standfast import pacemaker --compare` with the real crm_simulate, on configurations made with the real pcs."""
+
+import io
+import json
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+from tests.pacemaker_tools import build_environment, change_cib, create_cib
+
+from standfast.cli.migration.compare import run_comparison
+from standfast.cli.migration.source import load_import
+
+NODES = ["node3", "node2", "node1"]  # Pacemaker breaks a tie by name, and Standfast by node ID
+BASE = """
+property set stonith-enabled=false
+resource defaults update resource-stickiness=1000
+resource create fs ocf:pacemaker:Dummy passwd=hunter2 --group web
+resource create httpd ocf:pacemaker:Dummy --group web
+resource create db ocf:pacemaker:Stateful promotable
+resource create vip ocf:pacemaker:Dummy
+constraint colocation add vip with Promoted db-clone
+constraint order promote db-clone then vip
+"""
+
+
+@pytest.fixture(scope="module")
+def base(tmp_path_factory) -> Path:
+    return create_cib(tmp_path_factory.mktemp("cib") / "base.xml", NODES, BASE)
+
+
+@pytest.fixture
+def cib(base, tmp_path) -> Path:
+    return Path(shutil.copy(base, tmp_path / "cib.xml"))
+
+
+def run_tool(cib: Path, *command: str) -> None:
+    subprocess.run(command, env=build_environment() | {"CIB_file": str(cib)}, check=True, capture_output=True)
+
+
+def set_scores(cib: Path, lifetime: str, **scores: int) -> None:
+    for node, score in scores.items():
+        run_tool(cib, "crm_attribute", "-l", lifetime, "-N", node, "-n", "master-db", "-v", str(score))
+
+
+def start_cluster(cib: Path) -> None:
+    """Add the status that Pacemaker reaches with all nodes online."""
+    cib.write_text(cib.read_text().replace("<cib ", '<cib have-quorum="1" '))
+    run_tool(
+        cib,
+        "crm_simulate",
+        "-x",
+        str(cib),
+        "-S",
+        "-O",
+        str(cib),
+        *(f"--node-up={n}" for n in NODES),
+    )
+
+
+def run_import(
+    *arguments: str | Path, environ: dict[str, str] | None = None
+) -> subprocess.CompletedProcess[str]:
+    command = [Path(sys.executable).with_name("standfast"), "import", "pacemaker", "--compare", *arguments]
+    return subprocess.run(
+        command, env=environ or build_environment(), capture_output=True, text=True, check=False
+    )
+
+
+def compare(cib: Path, translated: Path | None = None) -> dict[tuple[str | None, str], tuple[str, str, str]]:
+    """Return the rows by lost node and resource. Importing another file, `translated`, stands for a faulty import."""
+    environ = build_environment()
+    imported = load_import(str(cib), None, environ)
+    if translated:
+        imported = replace(imported, translation=load_import(str(translated), None, environ).translation)
+    return {
+        (scenario.lost_node, row.subject.resource + "*" * row.subject.is_primary): (
+            " ".join(row.pacemaker),
+            " ".join(row.standfast),
+            row.result,
+        )
+        for scenario in run_comparison(imported, environ, io.StringIO()).scenarios
+        for row in scenario.rows
+    }
+
+
+def list_results(rows) -> set[str]:
+    return {result for _, _, result in rows.values()}
+
+
+def test_ties_of_groups_primaries_and_copies_are_equally_good(cib):
+    rows = compare(change_cib(cib, "resource create cache ocf:pacemaker:Dummy clone clone-max=1"))
+    assert {lost for lost, _ in rows} == {None, *NODES}
+    assert list_results(rows) == {"same", "equally-good"}
+    tied = {name for (_, name), (_, _, result) in rows.items() if result == "equally-good"}
+    assert tied == {"fs", "httpd", "db*", "vip", "cache"}
+
+
+def test_tie_after_the_loss_of_the_preferred_node_is_equally_good(tmp_path):
+    commands = """
+    property set stonith-enabled=false
+    resource create vip ocf:pacemaker:Dummy
+    constraint location vip prefers node1
+    """
+    rows = compare(create_cib(tmp_path / "cib.xml", NODES, commands))
+    assert rows["node1", "vip"] == ("node2", "node3", "equally-good")
+
+
+def test_lost_preference_of_one_point_is_a_real_difference_despite_stickiness(cib, base):
+    change_cib(
+        cib,
+        "constraint location web prefers node1=1\nconstraint location db-clone rule role=Promoted score=1 #uname eq node1",
+    )
+    rows = compare(cib, translated=base)
+    assert {rows[None, name][2] for name in ("fs", "httpd", "db*", "vip")} == {"unannounced"}
+    assert rows[None, "db"][2] == "same"
+    assert "unannounced" not in list_results(compare(cib))
+
+
+def test_status_gives_the_places_and_the_promotion_scores(cib):
+    set_scores(cib, "forever", node2=10)
+    start_cluster(cib)
+    set_scores(cib, "reboot", node1=7, node3=5)
+    rows = compare(cib)
+    assert {result for (lost, _), (_, _, result) in rows.items() if lost is None} == {"same"}
+    assert rows[None, "db*"] == ("node2", "node2", "same")
+    assert rows["node2", "db*"] == rows["node2", "vip"] == ("node1", "node1", "same")
+    assert rows["node2", "db"] == ("node1 node3", "node1 node3", "same")
+
+
+def test_moving_what_pacemaker_leaves_in_place_is_never_equally_good(cib, tmp_path):
+    change_cib(
+        cib, "resource defaults update resource-stickiness=0\nconstraint location web prefers node1=5 node2=5"
+    )
+    start_cluster(cib)
+    other = change_cib(Path(shutil.copy(cib, tmp_path / "other.xml")), "constraint location web avoids node1")
+    assert compare(cib, translated=other)[None, "fs"] == ("node1", "node2", "unannounced")
+
+
+def test_announcement_covers_the_followers_but_only_its_own_kind_of_difference(cib, tmp_path):
+    set_scores(cib, "forever", node1=5, node2=10, node3=1)
+    change_cib(cib, "constraint location db-clone rule role=Promoted score=100 #uname eq node1")
+    rows = compare(cib)
+    assert rows[None, "db*"] == rows[None, "vip"] == ("node1", "node2", "announced")
+    assert rows["node1", "db*"] == ("node2", "node2", "same")
+    stopped = change_cib(
+        Path(shutil.copy(cib, tmp_path / "stopped.xml")), "resource meta db target-role=Stopped"
+    )
+    rows = compare(stopped, translated=cib)
+    assert {rows[None, name][2] for name in ("db", "db*", "vip")} == {"unannounced"}
+
+
+def test_state_outside_cluster_conf_is_applied(cib):
+    commands = """
+    resource create ping ocf:pacemaker:ping host_list=gateway multiplier=10 clone
+    constraint location vip rule score=-INFINITY pingd lt integer 10 or not_defined pingd
+    resource meta web is-managed=false
+    node standby node3
+    property set maintenance-mode=true
+    """
+    rows = compare(change_cib(cib, commands))
+    assert list_results(rows) <= {"same", "equally-good"}
+    assert rows[None, "db"] == ("node1 node2", "node1 node2", "same")
+    assert rows[None, "fs"] == ("", "", "same")
+    assert rows["node1", "vip"] == ("node2", "node2", "same")
+
+
+def test_loss_of_quorum_is_simulated_on_both_sides(cib):
+    start_cluster(cib)
+    run_tool(cib, "crm_simulate", "-x", str(cib), "-S", "-O", str(cib), "--node-down=node3")
+    rows = compare(cib)
+    assert {lost for lost, _ in rows} == {None, "node1", "node2"}
+    assert rows[None, "db"] == ("node1 node2", "node1 node2", "same")
+    assert {row for (lost, _), row in rows.items() if lost} == {("", "", "same")}
+
+
+def test_command_prints_tables_and_json(cib, tmp_path):
+    set_scores(cib, "forever", node1=5, node2=10, node3=1)
+    change_cib(cib, "constraint location db-clone rule id=east role=Promoted score=100 #uname eq node1")
+    text, data = run_import(cib), run_import(cib, "--json", "-o", tmp_path / "cluster.conf")
+    assert (text.returncode, text.stderr, data.returncode) == (1, "", 1)
+    lines = [" ".join(line.split()) for line in text.stdout.splitlines()]
+    assert any(
+        line.startswith("db (primary) node1 node2 different, announced: location-db-clone (line ")
+        for line in lines
+    )
+    assert "After the loss of node2:" in lines
+    assert lines[-1].endswith(", 0 different and not announced.")
+    comparison = json.loads(data.stdout)["comparison"]
+    assert [one["lost_node"] for one in comparison["scenarios"]] == [None, *NODES]
+    vip = comparison["scenarios"][0]["placements"][-1]
+    assert (vip["resource"], vip["pacemaker"], vip["standfast"], vip["result"]) == (
+        "vip",
+        ["node1"],
+        ["node2"],
+        "announced",
+    )
+    assert vip["announced_by"][0]["id"] == "location-db-clone"
+    assert "hunter2" not in text.stdout + data.stdout
+    assert (tmp_path / "cluster.conf").exists()
+
+
+def test_missing_crm_simulate_is_an_error_and_nothing_is_written(cib, tmp_path):
+    done = run_import(cib, "-o", tmp_path / "cluster.conf", environ=dict(os.environ))
+    assert (done.returncode, done.stdout) == (2, "")
+    assert "--compare needs crm_simulate, which is not installed" in done.stderr
+    assert not (tmp_path / "cluster.conf").exists()
+
+
+def test_cib_that_pacemaker_rejects_is_an_error_that_leaves_no_copy(cib, tmp_path):
+    cib.write_text(cib.read_text().replace('name="passwd"', 'name="passwd" colour="red"'))
+    (temporary := tmp_path / "tmp").mkdir()
+    done = run_import(cib, environ=build_environment() | {"TMPDIR": str(temporary)})
+    assert (done.returncode, done.stdout) == (2, "")
+    assert "crm_simulate failed (exit status" in done.stderr
+    assert "hunter2" not in done.stderr
+    assert not any(temporary.iterdir())
