@@ -5,6 +5,7 @@ Source: the Patroni documentation, "YAML Configuration Settings" and "Patroni RE
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -40,8 +41,13 @@ class StandfastDatabase:
         """Start all nodes and replicate the first one's server."""
         postgresql.create_servers(self._lab)
         for node in NODES:
-            path = self._lab.place.cluster_conf(node)  # a fenced node stays off until the measurement is over
-            path.write_text(path.read_text().replace(' port="', ' action="off" port="'))
+            path = self._lab.place.cluster_conf(node)
+            text, count = re.subn(
+                "<totem [^>]*/>", "", path.read_text()
+            )  # the lab's timers are not the defaults
+            assert count == 1
+            # A fenced node stays off until the measurement is over.
+            path.write_text(text.replace(' port="', ' action="off" port="'))
             self.start(node)
         assert not (obstacle := wait_until_ready(self._lab, WAIT_S)), obstacle
         self._lab.node(NODES[0]).run(
