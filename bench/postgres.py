@@ -55,7 +55,7 @@ class Comparison:
 
     def measure_switchover(self, phase_s: float) -> dict[str, float]:
         """Request a switchover to a synchronous standby, in one system after the other."""
-        outages = {}
+        outages: dict[str, float] = {}
         for system in self.systems:
             outages |= self._measure(
                 [system], partial(system.switch_over, *self.wait_for_roles(system)), phase_s
@@ -64,7 +64,7 @@ class Comparison:
 
     def measure_kill(self, phase_s: float) -> dict[str, float]:
         """Kill the primary's postmaster and its children, in one system after the other."""
-        outages = {}
+        outages: dict[str, float] = {}
         for system in self.systems:
             node = self.lab.node(self.wait_for_roles(system)[0])
             script = f"pid=$(head -1 {system.data}/postmaster.pid); kill -KILL $pid $(ps -o pid= --ppid $pid)"
