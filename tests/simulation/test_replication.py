@@ -1,6 +1,6 @@
 """The cluster promotes a replica without waiting whenever that is safe. Rule S6 checks only the converse."""
 
-from itertools import groupby
+from itertools import groupby, takewhile
 
 import pytest
 
@@ -157,3 +157,14 @@ def test_drain_of_the_primary_is_refused_until_a_standby_has_caught_up():
     assert "no standby of service:s0 has caught up" in forecast_moves(behind, drain).refusal
     moves = {move.service: move.target for move in forecast_moves(states[-1], drain).moves}
     assert moves["primary:s0"] == "node2"
+
+
+def test_rolling_restart_keeps_a_synchronous_standby_until_the_primary_restarts():
+    states = sample_states(3, (0, Ask(1, Operation.RESTART, 0, None)))
+    before = list(takewhile(lambda state: state.service("primary:s0").state == "started", states))
+    assert {one.name for state in before for one in state.services if one.state == "stopping"} >= {
+        "copy:s0@node2",
+        "copy:s0@node3",
+    }
+    assert all(state.replicas["service:s0"].record.guaranteed for state in before)
+    assert len(before) < len(states)

@@ -1,6 +1,6 @@
 """The copies of one clone as the scheduler sees them: which count towards the maximum, and which are preferred."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from functools import cached_property
 
 from standfast.conf.instances import get_configured_name
@@ -13,6 +13,7 @@ from standfast.services.proposal import ServiceProposal, ServiceRequest, Start
 from standfast.services.record import Goal, ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.sorted_records import select_by_prefix
+from standfast.services.standby_condition import make_condition_name
 
 Decide = Callable[[ServiceRecord, Service, ServiceRequest | None, SchedulerContext], ServiceProposal | None]
 """Returns the next proposal for an instance, given the first request that is queued for it."""
@@ -123,6 +124,13 @@ class CopySet:
             self.is_in_transition(record, decide) and not handovers.must_wait(record)
             for record in filter(None, map(self._counts.get_record, watchers))
         )
+
+    def find_lagging_standby(self, among: Iterable[ServiceRecord]) -> ServiceRecord | None:
+        """Return a started copy of a replicated clone that has not caught up with a running primary."""
+        if not any(primary.state is ServiceState.STARTED for primary in self.primaries):
+            return None
+        attributes, name = self.context.placement.attributes, make_condition_name(self.name)
+        return next((r for r in among if r.owner is not None and name in attributes.get(r.owner, ())), None)
 
     def _can_start(self, record: ServiceRecord, decide: Decide) -> bool:
         if record.state is not ServiceState.STOPPED or record.intent is not None:

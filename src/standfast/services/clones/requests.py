@@ -257,6 +257,8 @@ def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide)
     remaining = sorted(
         (r for r in copies.started if r.name not in done), key=lambda copy: not copy.may_change
     )
+    if remaining and copies.find_lagging_standby(r for r in copies.started if r.name in done):
+        return None
     return _add_steps(request, remaining[:1]) or _summarize(request)
 
 

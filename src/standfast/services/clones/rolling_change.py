@@ -32,6 +32,7 @@ def _is_next(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
     if (
         _find_changing_copy(copies)
         or _find_failed_copy(copies)
+        or (record.change_interrupts and _find_lagging_copy(copies))
         or any(map(is_restarting_for_change, copies.records))
     ):
         return False
@@ -51,12 +52,18 @@ def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
             f"it keeps its previous definition because {failed.name} failed with the new one; correct cluster.conf, "
             f"or fix the cause and run: {format_clusvcadm_command('-e', failed.name)}"
         )
+    if record.change_interrupts and (lagging := _find_lagging_copy(copies)):
+        return f"it applies the current definition when {lagging.name} has caught up; see: standfast replica status"
     changing = _find_changing_copy(copies)
     return f"it applies the current definition after {changing.name if changing else 'the other copies'}"
 
 
 def _find_changing_copy(copies: CopySet) -> ServiceRecord | None:
     return next((copy for copy in copies.records if copy.may_change and copy.owner is not None), None)
+
+
+def _find_lagging_copy(copies: CopySet) -> ServiceRecord | None:
+    return copies.find_lagging_standby(copy for copy in copies.started if not is_change_pending(copy))
 
 
 def _find_failed_copy(copies: CopySet) -> ServiceRecord | None:

@@ -5,7 +5,7 @@ Pure.
 
 from collections.abc import Sequence
 
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import NodeId, ServiceName
 from standfast.simulation import chronicle as steps
 from standfast.simulation.chronicle import Step
@@ -137,6 +137,8 @@ def check_success_replies(history: Sequence[Step]) -> verdict.Verdict:
                 asked[step.request] = step
             case steps.ServiceActionEnded(start=True, ok=True):
                 starts[get_configured_name(step.service), step.nodeid] = step.at_ms
+                if is_copy(step.service):
+                    clones.add(get_configured_name(step.service))
             case steps.PolicyActivated():
                 clones.update(service.name for service in step.config.rm.services if service.clone)
             case steps.OperatorRequestAnswered(code=Code.SUCCESS):
