@@ -241,7 +241,7 @@ def test_secondary_is_monitored(volume: Volume) -> None:
     volume.verify(primary)
     volume.wait_until_safe()  # the cluster has restarted it
 
-    secondary.set_disk_state(DiskState.FAILING)
+    secondary.set_disk_state(DiskState.FAILING, 0, 1)
     volume.verify(primary)
     wait_for_status(primary, "Failover unavailable")
     primary.wait_until("standfast history | grep -q 'data is Diskless'")
