@@ -39,6 +39,7 @@ NOT_LISTED = {
     "console/pages/consequences.py": "commands' outputs, by from_json alone",
     "console/store/records.py": "the console's own database",
     "console/work/boot_servers.py": "a command's output, by from_json alone",
+    "console/work/event_watch.py": "a command's output, by from_json alone",
     "console/work/fence_device_watch.py": "a command's output, by from_json alone",
     "console/work/tasks.py": "the console's own database",
     "lab/console.py": "programs of ours",

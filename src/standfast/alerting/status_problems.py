@@ -35,7 +35,7 @@ def find_status_problems(status: Status, fencing: FenceReport | None) -> list[Pr
     ]
 
 
-def select_worst_problems(found: Iterable[Problem]) -> tuple[Problem, ...]:
+def sort_problems_by_severity(found: Iterable[Problem]) -> tuple[Problem, ...]:
     """Return all problems, worst first, with long texts shortened. Alerting treats an omitted one as resolved."""
     shown = sorted(found, key=lambda problem: problem.severity)
     return tuple(

@@ -9,7 +9,7 @@ from standfast.alerting.problem import Place, Problem, Severity
 from standfast.alerting.status_problems import (
     describe_node_state,
     find_status_problems,
-    select_worst_problems,
+    sort_problems_by_severity,
 )
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.status_source import SILENT_MS, NodeObservation, choose_status_source
@@ -106,7 +106,7 @@ def list_problems(
     if status is not None:
         found += find_status_problems(status, fencing)
         found += _find_connection_problems(status, heard, now_ms)
-    return select_worst_problems(found)
+    return sort_problems_by_severity(found)
 
 
 def _find_missing_status_problems(

@@ -15,7 +15,7 @@ from standfast.alerting.prometheus_format import (
 from standfast.alerting.status_problems import (
     describe_node_state,
     find_status_problems,
-    select_worst_problems,
+    sort_problems_by_severity,
 )
 from standfast.conf.attribute_syntax import parse_number
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
@@ -115,7 +115,7 @@ def _build_samples(look: PollResult, past: HistoryStatistics | None, now_ms: int
         status.cluster,
         quorate=status.quorate,
         seen_ms=now_ms,
-        problems=select_worst_problems(find_status_problems(status, look.fencing)),
+        problems=sort_problems_by_severity(find_status_problems(status, look.fencing)),
         nodes={node.name: describe_node_state(node, quorate=status.quorate) for node in status.nodes},
         services=list_all_rows(status),
     )

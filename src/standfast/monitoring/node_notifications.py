@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.alerts import LASTING_MS, Alert, Key, News, make_alert_key, update_alerts
 from standfast.alerting.problem import Place, Problem, Severity
-from standfast.alerting.status_problems import find_status_problems, select_worst_problems
+from standfast.alerting.status_problems import find_status_problems, sort_problems_by_severity
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.clone_outages import merge_clone_outages
 from standfast.ledger.incidents import STABLE_MS
@@ -82,7 +82,7 @@ def update_alert_state(
         return known, news  # cluster problems stay open while this node cannot see them
     # Each node alerts about its own links, per peer.
     links = {warning.line for warning in status.health if warning.check == Check.LINK}
-    problems = select_worst_problems(
+    problems = sort_problems_by_severity(
         _append_remedy_text(one)
         for one in find_status_problems(status, look.fencing)
         if one.text not in links

@@ -1,11 +1,11 @@
 """The on-disk checkpoint of a node's rollout turn. It survives daemon restarts and reboots."""
 
-import os
 from pathlib import Path
 
 from msgspec import Struct, json
 
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.file_replacement import replace_file_durably
 from standfast.wire.paths import paths_under
 
 NOTE_BYTES_MAX = 4 * 1024 * 1024  # the names of 10,000 services fit
@@ -46,14 +46,4 @@ def read_checkpoint(path: Path) -> TurnCheckpoint:
 
 def write_checkpoint(path: Path, note: TurnCheckpoint) -> None:
     """Write the checkpoint to disk. Raises OSError."""
-    beside = path.with_name(f".{path.name}.{os.getpid()}")
-    with beside.open("wb") as file:
-        file.write(json.encode(note))
-        file.flush()
-        os.fsync(file.fileno())
-    beside.replace(path)
-    directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+    replace_file_durably(path, json.encode(note), mode=0o644)

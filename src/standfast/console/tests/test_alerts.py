@@ -14,7 +14,7 @@ from standfast.alerting.alerts import Alert, News, update_alerts
 from standfast.alerting.incidents import Incident, add_notifications
 from standfast.alerting.mail_message import format_body, format_subject
 from standfast.alerting.problem import Place, Problem, Severity
-from standfast.alerting.status_problems import find_status_problems, select_worst_problems
+from standfast.alerting.status_problems import find_status_problems, sort_problems_by_severity
 from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.console.cluster_picture import ClusterPicture
@@ -131,7 +131,9 @@ def test_only_addresses_of_programs_are_taken(tmp_path: Path) -> None:
 def stop_services(count: int) -> ClusterPicture:
     rows = tuple(service(f"service:app{number}", "stopped", None) for number in range(count))
     status = replace(WELL.status, services=rows)
-    return replace(WELL, status=status, problems=select_worst_problems(find_status_problems(status, None)))
+    return replace(
+        WELL, status=status, problems=sort_problems_by_severity(find_status_problems(status, None))
+    )
 
 
 def test_many_problems_displace_none_and_are_all_counted() -> None:
