@@ -57,7 +57,7 @@ class TakeoverSession:
         return {node: facts.boot_id for node, facts in self.facts.items()}
 
     def inspect_nodes(self, nodes: Collection[str], conf: str = "") -> None:
-        """Fetch the state of the nodes, and continue with the newest journal that any of them has."""
+        """Fetch the state of the nodes, and before the first stage also the newest journal that any has."""
         access = self.operation.access
         access.connect(nodes)
         results = access.map(
@@ -66,6 +66,8 @@ class TakeoverSession:
         self.local = next(filter(access.is_local, nodes), self.local)
         self.nodes = {node: one.facts for node, one in results.items() if one.facts}
         self.facts = {node: one.takeover for node, one in results.items() if one.takeover}
+        if self.journal.owner == self._owner:
+            return  # a newer journal is another command's, and must stop this one at its next step
         if journals := [one.journal for one in self.facts.values() if one.journal]:
             self.journal = max(journals, key=lambda one: one.serial)
         self._base = self.journal.serial
