@@ -13,6 +13,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.wire.control import Acknowledged, GetStatus
+from standfast.wire.reasons import ReasonCode
 from standfast.wire.replica_agent import ReplicaReport
 from standfast.wire.replicas import ChangeReplica, CopyStatus, ReplicaAction, ReplicaStatus
 
@@ -87,7 +88,7 @@ def format_replica_status(clone: ReplicaStatus) -> str:
                 report.history[-1].name if report.history else "-",
                 _format_position(report.position),
                 "-" if copy.lag is None else f"{copy.lag:,}",
-                "; ".join(_list_notes(clone, report)),
+                "; ".join(_list_notes(clone, report)) if copy.report else "see: standfast status",
             )
         )
     lines = (
@@ -160,6 +161,10 @@ def _change_copy(args: Invocation, action: ReplicaAction, risk: str) -> None:
     """State the risk, ask for confirmation, and send the request. Raises StandfastError."""
     (clone,) = _fetch_clones(args)
     copy = _find_copy(clone, args.node)
+    if action is ReplicaAction.FORCE and clone.primary:
+        raise StandfastError(str(ReasonCode.REPLICA_MAY_HAVE_PRIMARY()), code="request-failed")
+    if action is ReplicaAction.RESEED and clone.primary in (None, copy.node):
+        raise StandfastError(str(ReasonCode.REPLICA_NO_SOURCE()), code="request-failed")
     args.print_line(f"{format_replica_status(clone)}\n\n{risk}")
     if not args.confirm("Continue?"):
         raise StandfastError("not confirmed, so nothing was changed", code="request-failed")

@@ -63,7 +63,7 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
                 is_primary=node == primary,
                 is_synchronous=node in synchronous,
                 is_eligible=node in replicas.scores and node != primary,
-                lag=lags.get(node),
+                lag=lags.get(node) if node in reports else None,
                 report=reports.get(node),
             )
             for node in view.nodes
