@@ -146,7 +146,8 @@ class Comparison:
         others depend on it, and confining them could drag it to a worse node.
         """
         original = self._find_differences(first.places, ours)
-        simulation, confined = first, {}
+        simulation = first
+        confined: dict[Subject, frozenset[str]] = {}
         while True:
             groups = _group_related(self._find_differences(simulation.places, ours), self._followers)
             leaders = (_find_first_placed(group, simulation) for group in groups)
