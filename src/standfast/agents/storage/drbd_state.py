@@ -148,6 +148,15 @@ def read_role(name: str) -> str:
 
 def read_state(name: str) -> DrbdState | None:
     """Return the resource's roles and disk states, or None if it is not up. Raises OperationError."""
+    try:
+        return _query_state(name)
+    except OperationError as error:
+        if error.status is not Exit.GENERIC:
+            raise
+        return _query_state(name)  # drbdadm's own timeout is short, and one stall must not restart a primary
+
+
+def _query_state(name: str) -> DrbdState | None:
     role, _, peer_role = read_role(name).partition("/")
     if not role:
         return None
