@@ -140,8 +140,8 @@ def list_revert_problems(imported: Cluster, current: Cluster, status: Status) ->
     for node in status.nodes:
         if not node.manager and not node.estranged:
             yield f"{node.name} is not a member; run standfast up there"
-    for name in dict.fromkeys(one.unfreeze_name for one in status.services or () if one.frozen):
-        yield f"{name} is frozen, but Pacemaker would manage it; run: standfast service unfreeze {name}"
+    for frozen in dict.fromkeys(one.unfreeze_name for one in status.services or () if one.frozen):
+        yield f"{frozen} is frozen, but Pacemaker would manage it; run: standfast service unfreeze {frozen}"
 
 
 def build_revert_handover(journal: Journal, imported: Cluster, status: Status) -> Handover:
