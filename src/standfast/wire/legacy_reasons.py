@@ -205,6 +205,7 @@ LEGACY_TEXTS = {
     "REPLICA_NOT_IN_SYNC": "the copy is not streaming or has not caught up; see: standfast replica status",
     "REPLICA_UNUSABLE": "the copy on {node} is not running, not ready, or has changed; see: standfast replica status",
     "REPLICA_NO_SOURCE": "a reseed needs a running primary on another node",
+    "REPLICA_NO_SUCCESSOR": "no standby of {service} has caught up",
     "REPLICA_MAY_HAVE_PRIMARY": "a primary may still be running; use standfast move, or wait until its node is fenced",
     "REPLICA_FORCE_NEEDLESS": "{nodes} can be promoted without force; see: standfast why",
     "PROMOTION_AWAITS_COPY": "no copy is promoted until the copy on {node} is known to have started or stopped",

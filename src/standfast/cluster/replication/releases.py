@@ -152,6 +152,7 @@ KINDS_SINCE: dict[str, int] = {
     "Relation": 3,
     "Role": 3,
     "Branch": 3,
+    "Promotion": 3,
     "DataCopy": 3,
     "ReplicaAction": 3,
     "ReplicaReport": 3,
