@@ -64,7 +64,8 @@ def test_all_is_there_that_no_other_page_shows() -> None:
 
 def test_form_has_what_means_something_or_is_written() -> None:
     fields = {field.name: field for field in form(place=VAPP1).fields}
-    assert (list(fields), fields["nodeid"].is_required) == (["name", "nodeid", "votes", "weight"], True)
+    assert list(fields) == ["name", "nodeid", "votes", "weight", "address"]
+    assert fields["nodeid"].is_required
     offered = {field.name for field in form(into="", kind="fence_daemon").fields}
     assert offered & {"post_join_delay", "override_time"} == {"post_join_delay"}
     assert [field.value for field in form(place="own:").fields] == ["1"]
