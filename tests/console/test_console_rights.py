@@ -88,8 +88,9 @@ def test_role_reaches_exactly_what_it_may(role: str, admin: Browser, data: Path)
     answers = {(one.method, one.path): browser.status(one.method, address(one, task)) for one in endpoints}
     forbidden = {one for one, status in answers.items() if status == 403}
     assert forbidden == {one for one, is_allowed in allowed.items() if not is_allowed}
+    need_password = ("/login", "/account/totp", "/account/totp/disable")
     assert {one: status for one, status in answers.items() if status in {401, 500}} == {
-        ("POST", "/login"): 401
+        ("POST", path): 401 for path in need_password
     }
 
 
