@@ -235,10 +235,12 @@ def test_repeating_the_command_changes_the_policy_and_adds_health_checks() -> No
         assert cluster.run("vapp1", waits_for) == ""
         pid = cluster.run("vapp1", f"head -1 {DATA}/postmaster.pid")
 
-        output = cluster.run("vapp1", f"{ADOPT} --replication strict --health-port 8008 --yes")
+        output = cluster.run("vapp1", f"{ADOPT} --replication strict --yes")
         assert "a failover would lose no acknowledged write" in output
         assert "policy strict" in cluster.run("vapp1", "standfast replica status")
         assert "vapp2" in cluster.run("vapp1", waits_for)
         assert cluster.run("vapp1", f"head -1 {DATA}/postmaster.pid") == pid
-        check = "curl --noproxy '*' -sf http://vapp2:8008/replica"
+
+        assert "restart PostgreSQL on each node" in cluster.run("vapp1", f"{ADOPT} --health-port 8008 --yes")
+        check = "curl --noproxy '*' -sf http://vapp2:8008/health"
         cluster.wait_for(lambda: cluster.try_run("core", check), "the health check")

@@ -86,6 +86,7 @@ def _adopt(operation: Operation) -> str:
     wait_for_standbys(operation, args.name, [name for name, _, _ in _list_addresses(args)])
     if args.replication == "strict":  # any earlier, it would block all writes during the seeds
         _apply_edit(args, lambda document: clone_service(document, args.name, {"replication": "strict"}).text)
+        wait_for_standbys(operation, args.name, ())  # an asynchronous standby has yet to become synchronous
     (outcome,) = (one.text for one in fetch_status(args).replicas if one.service == f"service:{args.name}")
     return f"{args.name} is replicated on {', '.join(nodes)}; {outcome}"
 
@@ -181,6 +182,8 @@ def _update_services(operation: Operation, nodes: Sequence[str]) -> bool:
         return clone_service(_apply_options(args, document), args.name, {"replication": "strict"}).text
 
     changes = _validate_edit(operation, edit_with_policy if args.replication == "strict" else edit)
+    if args.health_port and not any(one.element.get("health_port") == args.health_port for one in resources):
+        changes += ("restart PostgreSQL on each node in turn, which interrupts its clients",)
     if operation.approve(changes):
         _apply_edit(args, edit)
     return not args.dry_run
