@@ -24,7 +24,6 @@ NOT_LISTED = {
     "simulation/daemon_services.py": "a replica order that the simulated daemon has just encoded",
     "ricci/postgresql_handover.py": "its own record, by read_typed_json alone",
     "ricci/postgresql_server.py": "a row from psql, by from_json alone",
-    "ricci/pacemaker_tools.py": "the output of crm_mon and crm_simulate",
     "ricci/takeover_steps.py": "its own record of corosync's setup, by read_typed_json alone",
     "cli/events.py": "an event script's input, which the daemon writes",
     "this_machine/facts.py": "a report of iproute2, by from_json alone",

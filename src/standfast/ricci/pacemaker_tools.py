@@ -7,8 +7,11 @@ import subprocess
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from xml.etree.ElementTree import Element, fromstring, tostring
 
+from standfast.conf.document import Element, walk
+from standfast.conf.findings import Finding
+from standfast.conf.parse import parse_or_report
+from standfast.conf.write import render_xml_node
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
 from standfast.node.corosync.corosync_process import CONF, SBIN
@@ -45,25 +48,23 @@ def inspect_pacemaker(wait_s: int) -> PacemakerFacts:
 def parse_transition_graph(xml: str) -> tuple[PlannedOperation, ...]:
     """Return the fencing, probes, starts, stops and role changes in a graph saved by crm_simulate."""
     planned = []
-    for action in _parse_output(xml).iterfind("synapse/action_set/*"):
-        name, node, primitive = (
-            action.get("operation", ""),
-            action.get("on_node", ""),
-            action.find("primitive"),
-        )
-        is_probe = action.get("operation_key", "").endswith("_monitor_0")
+    action_sets = _parse_output(xml).find_all("synapse", "action_set")
+    for action in (one for action_set in action_sets for one in action_set.elements()):
+        name, node = action.get("operation") or "", action.get("on_node") or ""
+        primitive = action.find_child("primitive")
+        is_probe = (action.get("operation_key") or "").endswith("_monitor_0")
         if name == "stonith":
             planned.append(PlannedOperation("fence", "", node))
         elif primitive is not None and (is_probe or name not in ("monitor", "cancel", "notify", "delete")):
-            resource = primitive.get("id", "").partition(":")[0]
+            resource = (primitive.get("id") or "").partition(":")[0]
             planned.append(PlannedOperation("probe" if is_probe else name, resource, node))
     return tuple(planned)
 
 
 def parse_managed_resources(xml: str) -> tuple[str, ...]:
     """Return the resources that crm_mon shows as managed."""
-    resources = _parse_output(xml).iter("resource")
-    return tuple(dict.fromkeys(one.get("id", "") for one in resources if one.get("managed") == "true"))
+    resources = (one for one in walk(_parse_output(xml)) if one.name == "resource")
+    return tuple(dict.fromkeys(one.get("id") or "" for one in resources if one.get("managed") == "true"))
 
 
 def is_in_maintenance() -> bool:
@@ -102,15 +103,15 @@ def pin_resources(pins: Mapping[str, str]) -> None:
     """Create the constraints that `crm_resource --move` would, which refuses a resource's current node."""
     for resource, node in pins.items():
         fields = {"id": f"cli-prefer-{resource}", "rsc": resource, "node": node, "score": "INFINITY"}
-        xml = tostring(Element("rsc_location", fields), encoding="unicode")
+        xml = render_xml_node(Element(name="rsc_location", attributes=tuple(fields.items())))
         _run_tool("cibadmin", "--modify", "--allow-create", "--scope=constraints", f"--xml-text={xml}")
 
 
 def _parse_output(xml: str) -> Element:
-    try:
-        return fromstring(xml)
-    except SyntaxError as error:
-        raise RefusedError(f"could not read Pacemaker's output: {error}", code="step-failed") from error
+    document = parse_or_report(xml.encode())
+    if isinstance(document, Finding):
+        raise RefusedError(f"could not read Pacemaker's output: {document.text}", code="step-failed")
+    return document.root
 
 
 def _run_tool(*command: str, cib_file: Path | None = None, wait_s: int = 0, may_fail: bool = False) -> str:
