@@ -11,9 +11,11 @@ from standfast.conf.model import Cluster
 from standfast.errors import ConfError, RefusedError
 from standfast.node.corosync.corosync_process import KEY_BYTES_LEAST, KEY_BYTES_MOST
 from standfast.node.files.cluster_conf import write_config
+from standfast.node.files.conf_versions import read_archived_config
 from standfast.node.files.files import read_file, remove_file, replace_file_durably, sync_directory
 from standfast.node.files.lock import take_lock
 from standfast.node.files.node_paths import NodePaths
+from standfast.wire.paths import paths_under
 from standfast.wire.ricci import ClusterFiles, FoundCluster, Right
 
 
@@ -48,14 +50,19 @@ def install_cluster_files(place: NodePaths, call: FoundCluster, nodename: str) -
     return cluster
 
 
-def read_files(place: NodePaths, rights: frozenset[Right]) -> ClusterFiles:
-    """Return the cluster files that these permissions allow reading. Raises RefusedError, OSError."""
+def read_files(place: NodePaths, rights: frozenset[Right], version: int | None = None) -> ClusterFiles:
+    """Return the cluster files that these permissions allow reading. Raises RefusedError, OSError.
+
+    If `version` is archived on this node, it replaces the current cluster.conf.
+    """
     if not rights & {Right.CONFIG, Right.MEMBERSHIP}:
         raise RefusedError(
             f'the "{Right.CONFIG}" or "{Right.MEMBERSHIP}" permission is required', code="ricci-right"
         )
     data = read_file(place.cluster_conf)
     cluster = load(place.cluster_conf.name, data).cluster
+    if version is not None:
+        data = read_archived_config(Path(paths_under(place.prefix).versions), version) or data
     key = b""
     if Right.MEMBERSHIP in rights and (path := find_key_path(place, cluster)).exists():
         key = read_file(path, KEY_BYTES_MOST)

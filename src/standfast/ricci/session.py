@@ -177,7 +177,7 @@ class Session:
         fields = {"call": name, "user": call.user, "host": call.host, "console": self._client.address}
         try:
             if isinstance(call, ricci.ReadFiles):
-                found = read_files(agent.place, call.rights)
+                found = read_files(agent.place, call.rights, call.version)
                 logger.info("files.read", extra=fields)
                 return found
             if ricci.Right.MEMBERSHIP not in call.rights:

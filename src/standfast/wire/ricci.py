@@ -98,11 +98,13 @@ class ReadFiles(Struct, frozen=True, tag="read-files", kw_only=True):
     """Ask for the node's cluster.conf as it is, passwords included, and for the cluster's key.
 
     The file needs `Right.CONFIG` or `Right.MEMBERSHIP`, the key the latter: a console gives both to a new node.
+    With `version`, the node returns that archived version if it has it. Earlier releases ignore the field.
     """
 
     user: str
     host: str = ""
     rights: frozenset[Right] = frozenset()
+    version: int | None = None
 
 
 class DropCluster(Struct, frozen=True, tag="drop", kw_only=True):

@@ -138,7 +138,7 @@ def merge(base: Document, mine: Document, theirs: Document) -> MergeResult:
 def _build_comparison_key(element: Element) -> tuple[object, ...]:
     return (
         element.name,
-        element.attributes,
+        frozenset(element.attributes),
         tuple(_build_comparison_key(child) for child in element.elements()),
     )
 

@@ -10,6 +10,7 @@ from standfast.conf.findings import Finding, render_finding
 from standfast.conf.nodes import read_config_version
 from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import redact_document
+from standfast.console.config.drafts import parse_draft_text
 from standfast.console.config.masks import mask_secrets, restore_secrets
 from standfast.console.http_errors import ConflictError, NodeError, RequestError
 from standfast.console.nodes.clusters import ClusterRegistry
@@ -59,12 +60,22 @@ class ConfigurationManager:
 
     async def get(self, cluster: str, asker: Requester) -> Configuration:
         """Return the active cluster.conf with passwords masked; raises NodeError, RequestError."""
-        document = await self._fetch_active_document(cluster, asker)
+        document = await self._fetch_document(cluster, asker)
         return Configuration(version=_get_config_version(document), text=mask_secrets(document))
 
-    async def fetch_unmasked(self, cluster: str, asker: Requester) -> EditedConfiguration:
-        """Return the active cluster.conf with passwords, for a server-side draft; raises NodeError, RequestError."""
-        document = await self._fetch_active_document(cluster, asker)
+    async def fetch_unmasked(
+        self, cluster: str, asker: Requester, version: int | None = None
+    ) -> EditedConfiguration:
+        """Return a version (by default the active one) with passwords, for a draft; raises NodeError, RequestError."""
+        document = await self._fetch_document(cluster, asker, version)
+        if version not in {None, _get_config_version(document)}:
+            # A node of an earlier release provides old versions only with masked passwords, which then keep their
+            # active values. The command also explains why a version is missing.
+            command = ("standfast", "config", "show", str(version))
+            out, err, status = await self._commands.run(cluster, command, asker, within_s=ANSWER_S)
+            if status:
+                raise ConflictError(err.strip(), code="config-changed")
+            document = parse_draft_text(out)
         return EditedConfiguration(version=_get_config_version(document), text=document.text)
 
     async def plan(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> Plan:
@@ -85,16 +96,16 @@ class ConfigurationManager:
     async def apply(self, cluster: str, edited: EditedConfiguration, plan: str, asker: Requester) -> Task:
         """Activate an edited file by the plan that was seen; raises RequestError, ConcurrentUpdateError."""
         text = await self._prepare_for_activation(cluster, edited, asker)
-        changes = _list_differences(await self._fetch_active_document(cluster, asker), text)
+        changes = _list_differences(await self._fetch_document(cluster, asker), text)
         title = f"Change cluster.conf version {edited.version}: {'; '.join(changes) or 'comments, layout or passwords'}"
         return self._commands.start_task(
             cluster, ("standfast", "apply", "--plan", plan, "-"), asker, stdin=text, title=title
         )
 
-    async def _fetch_active_document(self, cluster: str, asker: Requester) -> Document:
+    async def _fetch_document(self, cluster: str, asker: Requester, version: int | None = None) -> Document:
         connection = await self._clusters.connect_to_node(cluster)
         try:
-            call = ReadFiles(user=asker.account, host=asker.host, rights=asker.rights)
+            call = ReadFiles(user=asker.account, host=asker.host, rights=asker.rights, version=version)
             files = await connection.request(call, ClusterFiles, ANSWER_S)
         finally:
             await connection.close()
@@ -111,7 +122,7 @@ class ConfigurationManager:
         self, cluster: str, edited: EditedConfiguration, asker: Requester
     ) -> str:
         """Return an edited text with its passwords and with the next version."""
-        current = await self._fetch_active_document(cluster, asker)
+        current = await self._fetch_document(cluster, asker)
         version = _get_config_version(current)
         if version != edited.version:
             raise ConcurrentUpdateError(

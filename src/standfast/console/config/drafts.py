@@ -18,6 +18,7 @@ from standfast.console.store.database import Database
 from standfast.console.store.records import Records, pin_released_name
 
 FILE = "cluster.conf"
+OFFLINE = "/offline"  # in place of a cluster id, for the file that a user edits without a cluster
 UNDONE_MAX = 20  # undo depth
 UNDONE_CHARS_MAX = 1_000_000  # total size of the undo history
 DRAFTS_MAX = 200  # the least recently changed draft is evicted

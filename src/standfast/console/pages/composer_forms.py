@@ -15,19 +15,17 @@ from standfast.console.composer.domains import KIND as DOMAIN
 from standfast.console.composer.domains import MEMBER, PRIORITY
 from standfast.console.composer.tree import list_resource_groups
 from standfast.console.composer.validation import find_new_errors
-from standfast.console.config.drafts import parse_draft_text
+from standfast.console.config.drafts import Draft, parse_draft_text
 from standfast.console.http_errors import RequestError
-from standfast.console.pages.composer_pages import (
-    DOMAINS,
-    FENCING,
-    build_editor_url,
-    build_element_url,
+from standfast.console.pages.composer_pages import DOMAINS, FENCING, build_editor_url, build_element_url
+from standfast.console.pages.editing import (
+    editor_url,
+    fetch_agent_metadata,
+    list_fence_agents,
+    load_draft,
     render_editor_page,
+    save_edit,
 )
-from standfast.console.pages.edit_pages import load_draft
-from standfast.console.pages.node_queries import run_json_query
-from standfast.console.pages.page_rendering import render_page
-from standfast.console.pages.template_functions import cluster_url
 from standfast.console.web.request_context import RequestContext
 from standfast.errors import ConfError
 from standfast.resources.agent import AgentMetadata
@@ -44,13 +42,13 @@ async def show_element_form(visit: RequestContext) -> Response:
     draft = await load_draft(visit)
     subject = forms.resolve_form_target(draft.document, _parse_form_target(visit.request.query_params))
     if subject.kind == "fencedevice" and not subject.agent:
-        agents, error = await run_json_query(visit, ("ccs", "--json", "--lsfenceopts"), tuple[str, ...])
+        agents, error = await list_fence_agents(visit)
         back = build_editor_url(visit, FENCING)
         return render_editor_page(
-            visit, "composer/agents.html", FENCING, draft, agents=agents or (), error=error, back=back
+            visit, "composer/agents.html", FENCING, draft, agents=agents, error=error, back=back
         )
     said, error = await _fetch_agent_metadata(visit, subject)
-    return _render_form(visit, draft.document, forms.build_form(draft.document, subject, said), error)
+    return _render_form(visit, draft, forms.build_form(draft.document, subject, said), error)
 
 
 async def submit_element_form(visit: RequestContext) -> Response:
@@ -74,10 +72,8 @@ async def submit_element_form(visit: RequestContext) -> Response:
         except (ConfError, RequestError) as failure:
             wrong.append(str(failure))
     if wrong:
-        return _render_form(visit, document, forms.refill_form(form, typed), error, wrong)
-    step = _describe_edit(form, typed.values)
-    visit.audit_action = f"draft of cluster.conf: {step}"
-    visit.console.drafts.put(visit.cluster, visit.account, draft.add_edit(text, step))
+        return _render_form(visit, draft, forms.refill_form(form, typed), error, wrong)
+    save_edit(visit, draft, text, _describe_edit(form, typed.values))
     return visit.redirect(_build_return_url(visit, subject, parse_draft_text(text), typed.values))
 
 
@@ -99,9 +95,7 @@ async def _fetch_agent_metadata(
     asked = forms.build_metadata_query(subject)
     if asked is None:
         return None, ""
-    verb = "--lsfenceopts" if asked.is_fencing else "--lsresourceopts"
-    found, error = await run_json_query(visit, ("ccs", "--json", verb, asked.agent), AgentMetadata)
-    return found, "" if found else error
+    return await fetch_agent_metadata(visit, asked.agent, is_fencing=asked.is_fencing)
 
 
 def _parse_submission(fields: Mapping[str, str]) -> forms.FormSubmission:
@@ -148,17 +142,19 @@ def _build_return_url(
 
 
 def _render_form(
-    visit: RequestContext, document: Document, form: forms.Form, error: str, wrong: Sequence[str] = ()
+    visit: RequestContext, draft: Draft, form: forms.Form, error: str, wrong: Sequence[str] = ()
 ) -> Response:
-    subject = form.subject
-    return render_page(
+    subject, document = form.subject, draft.document
+    return render_editor_page(
         visit,
         "composer/form.html",
+        "",
+        draft,
         form=form,
         wrong=wrong,
         error=error,
         may_be_shared=bool(subject.place) and may_be_shared(locate_element(document, subject.place)),
-        action=cluster_url(visit.cluster, "compose/part"),
+        action=editor_url(visit, "compose/part"),
         back=_build_return_url(
             visit,
             subject,

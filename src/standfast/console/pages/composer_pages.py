@@ -24,15 +24,23 @@ from standfast.console.composer.other_parts import list_other_elements
 from standfast.console.composer.resource_forms import list_builtin_resource_types, list_shared_resource_names
 from standfast.console.composer.settings import SECTIONS, build_settings_form
 from standfast.console.composer.validation import find_new_errors
-from standfast.console.config.drafts import Draft, parse_draft_text
+from standfast.console.config.drafts import parse_draft_text
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
-from standfast.console.pages.edit_pages import load_draft
+from standfast.console.pages.editing import (
+    editor_url,
+    is_offline,
+    load_draft,
+    render_editor_page,
+    save_draft,
+    save_edit,
+    set_audit_action,
+)
 from standfast.console.pages.fence_table import fence_rows
-from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
-from standfast.console.pages.template_functions import cluster_url
+from standfast.console.pages.page_rendering import get_requested_cluster
 from standfast.console.web.request_context import RequestContext
 
 SERVICES, FENCING, DOMAINS, SETTINGS, OTHER = "services", "fencing", "domains", "settings", "other"
+TEXT = "text"
 _PAGES = frozenset({SERVICES, FENCING, DOMAINS, SETTINGS, OTHER})
 
 
@@ -98,7 +106,7 @@ async def show_fencing(visit: RequestContext) -> Response:
     """Show all fence devices, and by which of them each node is fenced."""
     draft = await load_draft(visit)
     document = draft.document
-    report = get_requested_cluster(visit).fencing
+    report = None if is_offline(visit) else get_requested_cluster(visit).fencing
     badges = {row.device: row.badge for row in reversed(fence_rows(report))} if report else {}
     return render_editor_page(
         visit,
@@ -177,14 +185,16 @@ async def remove_part(visit: RequestContext) -> Response:
 
 
 async def undo(visit: RequestContext) -> Response:
-    """Take the last step back."""
+    """Undo the last step of the draft."""
     draft = await load_draft(visit)
-    visit.audit_action = "draft of cluster.conf: last change undone"
     before, fields = draft.undo_last_edit(), await visit.read_form()
-    visit.console.drafts.put(visit.cluster, visit.account, before)
+    save_draft(visit, before, "last change undone")
     if place := fields.get("at", ""):
         return visit.redirect(build_element_url(visit, before.document, place))
-    return visit.redirect(build_editor_url(visit, fields.get("page", "").removeprefix("compose/")))
+    page = fields.get("page", "")
+    return visit.redirect(
+        editor_url(visit, "configuration/text") if page == TEXT else build_editor_url(visit, page)
+    )
 
 
 async def _apply_edit(
@@ -195,7 +205,7 @@ async def _apply_edit(
     document = draft.document
     element = locate_element(document, place).element
     said = f"{describe_element(element)} {action}"
-    visit.audit_action = f"draft of cluster.conf: {said}"
+    set_audit_action(visit, said)
     text = change(document)
     edited = parse_draft_text(text)
     faults = await to_thread(find_new_errors, document, edited)
@@ -203,7 +213,7 @@ async def _apply_edit(
         raise ConflictError(
             f"{describe_element(element)} cannot be {action}: {'; '.join(faults)}", code="part-faults"
         )
-    visit.console.drafts.put(visit.cluster, visit.account, draft.add_edit(text, said))
+    save_edit(visit, draft, text, said)
     same = [
         one.place
         for one in iter_descendants(edited.root)
@@ -214,7 +224,7 @@ async def _apply_edit(
 
 def build_editor_url(visit: RequestContext, page: str) -> str:
     """Return the URL of an editor page."""
-    return cluster_url(visit.cluster, f"compose/{page if page in _PAGES else SERVICES}")
+    return editor_url(visit, f"compose/{page if page in _PAGES else SERVICES}")
 
 
 def build_element_url(visit: RequestContext, document: Document, place: str, *, moved: str = "") -> str:
@@ -233,23 +243,6 @@ def build_element_url(visit: RequestContext, document: Document, place: str, *, 
         case ["rm", kind, *_] if kind in {*GROUPS, CLONE}:
             top = get_service_path(place)
             if any(one.place == top for one in tree.list_resource_groups(document)):
-                return f"{cluster_url(visit.cluster, 'compose/service')}?{urlencode({'at': top, **more})}"
+                return f"{editor_url(visit, 'compose/service')}?{urlencode({'at': top, **more})}"
             return build_editor_url(visit, SERVICES)
     return build_editor_url(visit, SERVICES if steps[:2] in (["rm"], ["rm", "resources"]) else OTHER)
-
-
-def render_editor_page(
-    visit: RequestContext, template: str, page: str, draft: Draft, **values: object
-) -> Response:
-    """Render an editor page below the draft summary."""
-    return render_cluster_tab(
-        visit,
-        template,
-        "Configuration",
-        draft=draft,
-        page=f"compose/{page}",
-        shown=visit.request.query_params.get("at", ""),
-        compose=cluster_url(visit.cluster, "compose"),
-        place_here=cluster_url(visit.cluster, "configuration"),
-        **values,
-    )

@@ -11,6 +11,7 @@ from standfast.console.config.configurations import ConcurrentUpdateError, Edite
 from standfast.console.config.drafts import Draft, parse_draft_text, restore_draft_secrets
 from standfast.console.http_errors import RequestError
 from standfast.console.pages.consequences import build_plan_effects
+from standfast.console.pages.editing import load_draft
 from standfast.console.pages.page_rendering import render_cluster_tab
 from standfast.console.pages.template_functions import cluster_url
 from standfast.console.web.request_context import RequestContext
@@ -76,15 +77,6 @@ async def discard_draft(visit: RequestContext) -> Response:
     return visit.redirect(_build_configuration_url(visit, ""))
 
 
-async def load_draft(visit: RequestContext) -> Draft:
-    """Return the user's draft, or a new draft of the active configuration."""
-    kept = visit.console.drafts.get(visit.cluster, visit.account)
-    if kept is not None:
-        return kept
-    found = await visit.console.configurations.fetch_unmasked(visit.cluster, visit.requester)
-    return Draft(version=found.version, text=found.text, base=found.text)
-
-
 def _render_draft_rejection(visit: RequestContext, draft: Draft, failure: RequestError) -> Response:
     """Show why a draft was rejected, and keep it. After a concurrent update, the next page shows both changes."""
     if isinstance(failure, ConcurrentUpdateError):
@@ -98,7 +90,13 @@ def _build_configuration_url(visit: RequestContext, page: str) -> str:
 
 def _render_editor_page(visit: RequestContext, template: str, **values: object) -> Response:
     return render_cluster_tab(
-        visit, template, "Configuration", place_here=_build_configuration_url(visit, ""), **values
+        visit,
+        template,
+        "Configuration",
+        page="text",
+        editor=cluster_url(visit.cluster),
+        place_here=_build_configuration_url(visit, ""),
+        **values,
     )
 
 

@@ -5,9 +5,11 @@ from pathlib import Path
 import pytest
 
 from standfast.errors import StandfastError
+from standfast.node.files.conf_versions import archive_version
 from standfast.node.files.lock import take_lock
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.ricci.cluster_files import install_cluster_files, read_files, remove_cluster_files
+from standfast.wire.paths import paths_under
 from standfast.wire.ricci import FoundCluster, Right
 
 CONF = """<cluster name="c" config_version="1"><cman{}/>
@@ -84,6 +86,15 @@ def test_who_may_only_look_reads_no_passwords(place: NodePaths) -> None:
     with pytest.raises(StandfastError):
         read_files(place, frozenset({Right.VIEW, Right.SERVICE_CMD, Right.NODE_CMD, Right.REMOVE}))
     assert read_files(place, frozenset({Right.CONFIG})).key == ""
+
+
+def test_archived_version_is_read_on_request(place: NodePaths) -> None:
+    found(place)
+    rights, versions = frozenset({Right.CONFIG}), Path(paths_under(place.prefix).versions)
+    versions.parent.mkdir(parents=True, exist_ok=True)
+    archive_version(versions, 7, "<cluster config_version='7'/>")
+    assert read_files(place, rights, 7).cluster_conf == "<cluster config_version='7'/>"
+    assert read_files(place, rights, 8) == read_files(place, rights)
 
 
 def test_file_that_cluster_conf_only_calls_a_key_is_neither_read_nor_removed(

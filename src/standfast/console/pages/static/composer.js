@@ -104,7 +104,7 @@ composer.addEventListener("drop", (event) => {
   if (before && before === dragged.dataset.place) before = dragged.dataset.before; // it leaves its own place first
   const into = mark === "drop-into" ? item.dataset.place : item.dataset.around;
   const after = { "drop-before": before, "drop-after": item.dataset.place, "drop-into": last?.dataset.place ?? "" }[mark];
-  const body = new URLSearchParams({ forgery_token: token, at: dragged.dataset.place, in: into, after });
+  const body = new URLSearchParams({ forgery_token: token, base: composer.dataset.base, at: dragged.dataset.place, in: into, after });
   const name = dragged.dataset.name;
   unmark();
   send(`${composer.dataset.compose}/move`, body, { name }).catch(() => location.reload());

@@ -99,7 +99,9 @@ class RecordedConfigurations(ConfigurationManager):
         text = (Path(__file__).parent / "recorded/config-show-2.txt").read_text(encoding="utf-8")
         return Configuration(version=2, text=text)
 
-    async def fetch_unmasked(self, cluster: str, asker: Requester) -> EditedConfiguration:
+    async def fetch_unmasked(
+        self, cluster: str, asker: Requester, version: int | None = None
+    ) -> EditedConfiguration:
         found = await self.get(cluster, asker)
         return EditedConfiguration(version=found.version, text=found.text)
 
