@@ -166,5 +166,6 @@ REMEDIES = {
     "I408": "Remove one of these rules. Put `colocate` into the service that starts later.",
     "I409": "Remove one of these requirements, or turn it into a preference.",
     "I410": "Lower the `demand`, or raise the `capacity` of a node that may run the service.",
+    "I141": 'Set `ordered="1"` on the failover domain, or remove the priorities.',
     "I140": "Correct the resource, or remove the address, route, mount or volume from the node's own configuration.",
 }

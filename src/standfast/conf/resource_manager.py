@@ -154,6 +154,17 @@ def _check_domains(domains: tuple[Element, ...], nodes: set[str]) -> Iterator[Fi
         for member in domain.elements("failoverdomainnode"):
             yield from _check_domain_member(domain, member, nodes, members)
             members.add((member.get("name") or "").lower())
+        priorities = {
+            read_integer(one.get("priority") or "") for one in domain.elements("failoverdomainnode")
+        }
+        if len(priorities) > 1 and not _is_ordered(domain):
+            yield warning(
+                domain.spot, "I141", f'domain {name}: the priorities are ignored without ordered="1"'
+            )
+
+
+def _is_ordered(domain: Element) -> bool:
+    return (domain.get("ordered") or "0").strip(BLANKS).lower() in {"1", "yes", "on", "true"}
 
 
 def _check_domain_member(
@@ -170,14 +181,13 @@ def _check_domain_member(
             member.spot, "I54", f'{where}: node "{name}" is not a cluster node{did_you_mean(name, nodes)}'
         )
     text = member.get("priority")
-    ordered = (domain.get("ordered") or "0").strip(BLANKS).lower() in {"1", "yes", "on", "true"}
     if text is not None and text.strip(BLANKS):
         priority = read_integer(text)
         if priority is None or not 1 <= priority <= 100:
             yield error(
                 member.locate_attribute("priority"), "I55", f'{where}: priority "{text}" must be 1..100'
             )
-    elif ordered:
+    elif _is_ordered(domain):
         yield warning(
             member.locate_attribute("priority"),
             "I55",

@@ -72,6 +72,13 @@ from standfast.conf.tests.conf_texts import POLICIES, lines, rm, service
             ),
             'f:10:38: warning: domain d: node "a" has no priority and comes last [I55]',
         ),
+        (
+            rm(
+                '<failoverdomains>\n<failoverdomain name="d"><failoverdomainnode name="a" priority="1"/>'
+                '<failoverdomainnode name="b" priority="2"/></failoverdomain></failoverdomains>'
+            ),
+            'f:10:1: warning: domain d: the priorities are ignored without ordered="1" [I141]',
+        ),
         (service("", ""), "f:9:1: error: service without name [I56]"),
         (rm("<vm/>"), "f:9:1: error: vm without name [I56]"),
         (
