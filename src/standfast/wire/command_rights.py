@@ -46,7 +46,7 @@ _READ_ONLY_SUBCOMMANDS = frozenset(
     }
 )  # read-only
 
-_DENIED_FENCE_WORDS = frozenset({"device", "disk"})  # they change cluster.conf or a shared disk
+_DENIED_FENCE_WORDS = frozenset({"device", "disk", "test"})  # they need more than the node permission
 _FILE_WORDS = frozenset(
     {"apply", "check", "place", "plan", "ports", "reconfigure", "report"}
 )  # accept a file
@@ -66,6 +66,8 @@ def get_required_permission(arguments: Sequence[str]) -> Right | None:
     match arguments:
         case ["standfast", "fence", "check", "--last", *_]:
             return _VIEW
+        case ["standfast", "fence", "test", *_]:  # runs the agents and password scripts that the file names
+            return _CONFIG
         case ["standfast", "fence", word, *rest] if not _DENIED_FENCE_WORDS.isdisjoint(
             rest if word.startswith("-") else [word]
         ):
@@ -93,6 +95,8 @@ def get_required_permission(arguments: Sequence[str]) -> Right | None:
 def takes_file_argument(arguments: Sequence[str]) -> bool:
     """Whether the command works on a file: a console writes `-` for it and sends the text as `RunCommand.stdin`."""
     match arguments:
+        case ["standfast", "fence", "test", *_]:
+            return True
         case ["standfast", word, *_]:
             return word in _FILE_WORDS
         case _:

@@ -52,6 +52,13 @@ class FencePath(Struct, frozen=True, kw_only=True):
     ms: int = 0
 
 
+class NodeFencePath(Struct, frozen=True, kw_only=True):
+    """A row of `standfast fence test --json`: the result for one device of the named node."""
+
+    node: str
+    path: FencePath
+
+
 class GetFencing(Struct, frozen=True, tag="fencing"):
     """Request the fence domain, the fencing history and the results of the device checks."""
 

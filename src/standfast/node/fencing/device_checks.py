@@ -5,7 +5,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from standfast.cluster.participant_events import DevicesChecked, Event
@@ -15,6 +15,7 @@ from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import ClusterNode, FenceMethod, FenceStep
 from standfast.fencing import device_checks
 from standfast.fencing.domain import find_busy_devices
+from standfast.fencing.metadata import AgentMetadata
 from standfast.fencing.method import DeviceTask
 from standfast.fencing.method_execution import IS_OFF, describe_plug_mismatch
 from standfast.fencing.plug_identity import PlugMatch, get_configured_plugs, identify_plug_owner
@@ -191,10 +192,19 @@ class FenceDeviceChecker:
         while await self._wait_until(lambda: not self._is_device_busy_fencing(step.device), FREE_S_MAX):
             begun_at = time.monotonic()
             self._device, self._cancel = step.device, self._loop.create_future()
-            found = await self._query_device(node, DeviceTask(step=0, device=step, action=""), others)
+            found = await query_device(
+                self._devices,
+                node,
+                step,
+                others,
+                self._cancel,
+                may_be_off=lambda _: self._wait_until_offline(node.nodeid),
+            )
             took_ms = int((time.monotonic() - begun_at) * 1000)
             if found[0] is not Proof.FAILED:
-                found = await self._explain_why_fence_may_fail(node, method, step) or found
+                found = (
+                    await explain_why_fence_may_fail(self._devices, node, method, step, self._cancel) or found
+                )
             self._device = ""
             if not self._cancel.done():
                 (proof, text), ms = found, took_ms
@@ -209,74 +219,88 @@ class FenceDeviceChecker:
             ms=ms,
         )
 
-    async def _explain_why_fence_may_fail(
-        self, node: ClusterNode, method: FenceMethod, step: FenceStep
-    ) -> tuple[Proof, str] | None:
-        """Return why a device that answers correctly may still not fence the node, or None."""
-        metadata = await self._devices.catalog.get_metadata(
-            self._devices.catalog.resolve_agent(step), self._cancel
-        )
-        if metadata is None or agent_name(step.agent) in MANUAL:
-            return None
-        tasks = await self._devices.plan_method(method, self._cancel)
-        if tasks.objection:
-            return Proof.FAILED, f"its method cannot be used: {tasks.objection}"
-        if disks := self._devices.find_sbd_disks(step, metadata, node.name):
-            if defect := await disks.find_disk_problem(self._cancel):
-                return Proof.FAILED, defect
-            return Proof.UNPROVEN, (
-                f"the slot is readable, but only a drill shows that writes succeed and that sbd runs on {node.name}"
-            )
-        if is_self_fencing(step):
-            return (
-                Proof.UNPROVEN,
-                f"no fault was found, but only a drill shows that {node.name} resets itself",
-            )
-        text = next((explain_unverified(task, metadata) for task in tasks.cuts if task.device == step), "")
-        return (Proof.UNPROVEN, text) if text else None
 
-    async def _query_device(
-        self, node: ClusterNode, task: DeviceTask, others: tuple[str, ...]
-    ) -> tuple[Proof, str]:
-        metadata = await self._devices.catalog.get_metadata(
-            self._devices.catalog.resolve_agent(task.device), self._cancel
+async def explain_why_fence_may_fail(
+    devices: FenceDeviceController,
+    node: ClusterNode,
+    method: FenceMethod,
+    step: FenceStep,
+    cancel: asyncio.Future[None],
+) -> tuple[Proof, str] | None:
+    """Return why a device that answers correctly may still not fence the node, or None."""
+    metadata = await devices.catalog.get_metadata(devices.catalog.resolve_agent(step), cancel)
+    if metadata is None or agent_name(step.agent) in MANUAL:
+        return None
+    tasks = await devices.plan_method(method, cancel)
+    if tasks.objection:
+        return Proof.FAILED, f"its method cannot be used: {tasks.objection}"
+    if disks := devices.find_sbd_disks(step, metadata, node.name):
+        if defect := await disks.find_disk_problem(cancel):
+            return Proof.FAILED, defect
+        return Proof.UNPROVEN, (
+            f"the slot is readable, but only a drill shows that writes succeed and that sbd runs on {node.name}"
         )
-        if metadata is None:
-            if self._devices.catalog.find_program(self._devices.catalog.resolve_agent(task.device)) is None:
-                return Proof.FAILED, self._devices.catalog.explain_missing_agent(task.device.agent)
-            return Proof.UNPROVEN, "not checked: its agent does not list its actions"
-        if agent_name(task.device.agent) in MANUAL:
-            return Proof.UNPROVEN, "not checked: the node is fenced manually"
-        has_status = "status" in metadata.actions
-        if not has_status and "monitor" not in metadata.actions:
-            return Proof.UNPROVEN, "not checked: its agent supports only switching"
-        action = "status" if has_status else "monitor"
-        answer = await self._devices.run_action(task, action, node.name, self._cancel, ASK_MS_MAX)
-        if answer.exit_code != 0 and not (has_status and answer.exit_code == IS_OFF):
-            return Proof.FAILED, answer.reason
-        if answer.exit_code == IS_OFF and has_status and not await self._wait_until_offline(node.nodeid):
-            what = f"it reports the running node {node.name} as off, so its fencing results cannot be trusted"
-            if metadata.is_fabric_fencing:
-                return (
-                    Proof.FAILED,
-                    f"{what}; unfence {node.name} with fence_node -U on that node, or restart it",
-                )
-            return Proof.FAILED, f"{what}; switch this power supply on, or correct the plug in cluster.conf"
-        plugs = get_configured_plugs(task.device.arguments)
-        if not plugs or "list" not in metadata.actions:
-            return Proof.UNPROVEN, "it answers, but cannot report which node it controls"
-        listed = await self._devices.run_action(task, "list", node.name, self._cancel, ASK_MS_MAX)
-        if listed.reason:
-            return Proof.UNPROVEN, f"it reports the node's state, but did not list its plugs: {listed.reason}"
-        verdict, name = identify_plug_owner(listed.output, plugs, node.name, others)
-        if verdict is PlugMatch.OTHER:
-            return Proof.FAILED, describe_plug_mismatch(task, plugs, name, node.name)
-        if verdict is PlugMatch.PROVEN:
-            return Proof.PROVEN, ""
+    if is_self_fencing(step):
         return (
             Proof.UNPROVEN,
-            f'plug {",".join(plugs)} is not named "{node.name}"; rename it on the device',
+            f"no fault was found, but only a drill shows that {node.name} resets itself",
         )
+    text = next((explain_unverified(task, metadata) for task in tasks.cuts if task.device == step), "")
+    return (Proof.UNPROVEN, text) if text else None
+
+
+async def query_device(
+    devices: FenceDeviceController,
+    node: ClusterNode,
+    step: FenceStep,
+    others: tuple[str, ...],
+    cancel: asyncio.Future[None],
+    *,
+    may_be_off: Callable[[AgentMetadata], Awaitable[bool]],
+) -> tuple[Proof, str]:
+    """Query a device for a node's power state and plug name. `others` names the other nodes.
+
+    An agent without metadata is not run, because it might fence regardless of the requested action.
+    `may_be_off` is awaited if the device reports the node as off.
+    """
+    task = DeviceTask(step=0, device=step, action="")
+    metadata = await devices.catalog.get_metadata(devices.catalog.resolve_agent(task.device), cancel)
+    if metadata is None:
+        if devices.catalog.find_program(devices.catalog.resolve_agent(task.device)) is None:
+            return Proof.FAILED, devices.catalog.explain_missing_agent(task.device.agent)
+        return Proof.UNPROVEN, "not checked: its agent does not list its actions"
+    if agent_name(task.device.agent) in MANUAL:
+        return Proof.UNPROVEN, "not checked: the node is fenced manually"
+    has_status = "status" in metadata.actions
+    if not has_status and "monitor" not in metadata.actions:
+        return Proof.UNPROVEN, "not checked: its agent supports only switching"
+    action = "status" if has_status else "monitor"
+    answer = await devices.run_action(task, action, node.name, cancel, ASK_MS_MAX)
+    if answer.exit_code != 0 and not (has_status and answer.exit_code == IS_OFF):
+        return Proof.FAILED, answer.reason
+    if answer.exit_code == IS_OFF and has_status and not await may_be_off(metadata):
+        what = f"it reports the running node {node.name} as off, so its fencing results cannot be trusted"
+        if metadata.is_fabric_fencing:
+            return (
+                Proof.FAILED,
+                f"{what}; unfence {node.name} with fence_node -U on that node, or restart it",
+            )
+        return Proof.FAILED, f"{what}; switch this power supply on, or correct the plug in cluster.conf"
+    plugs = get_configured_plugs(task.device.arguments)
+    if not plugs or "list" not in metadata.actions:
+        return Proof.UNPROVEN, "it answers, but cannot report which node it controls"
+    listed = await devices.run_action(task, "list", node.name, cancel, ASK_MS_MAX)
+    if listed.reason:
+        return Proof.UNPROVEN, f"it reports the node's state, but did not list its plugs: {listed.reason}"
+    verdict, name = identify_plug_owner(listed.output, plugs, node.name, others)
+    if verdict is PlugMatch.OTHER:
+        return Proof.FAILED, describe_plug_mismatch(task, plugs, name, node.name)
+    if verdict is PlugMatch.PROVEN:
+        return Proof.PROVEN, ""
+    return (
+        Proof.UNPROVEN,
+        f'plug {",".join(plugs)} is not named "{node.name}"; rename it on the device',
+    )
 
 
 def _is_operator_check_pending(state: ClusterState, last: device_checks.CheckReport | None) -> bool:

@@ -20,6 +20,8 @@ from standfast.wire.ricci import Right
         ("standfast fence drill vapp2", Right.NODE_CMD),
         ("standfast fence check", Right.NODE_CMD),
         ("standfast fence check --last --json", Right.VIEW),
+        ("standfast fence test - --json", Right.CONFIG),
+        ("standfast fence --json test -", None),
         ("standfast fence history", Right.VIEW),
         ("standfast config show 7", Right.VIEW),
         ("standfast config rollback 7", Right.CONFIG),
