@@ -119,7 +119,7 @@ def test_what_changes_something_goes_on_however_much_it_says(tmp_path: Path) -> 
 def test_new_fence_subcommand_does_not_inherit_a_permission_unnoticed() -> None:
     words = list_subcommands("standfast fence", with_hidden=True)
     allowed = {word for word in words if get_required_permission(("standfast", "fence", word))}
-    assert allowed == {"check", "confirm", "drill", "history", "node", "why"}
+    assert allowed == {"check", "confirm", "drill", "history", "node", "test", "why"}
 
 
 def test_html_report_goes_to_standard_output(tmp_path: Path) -> None:
