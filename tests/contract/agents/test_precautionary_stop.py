@@ -44,7 +44,8 @@ def _bench(tmp_path: Path, isolated: ForkServer) -> Bench:
 
 
 def assert_kept(bench: Bench, kind: str, **given: str) -> None:
-    show = "ip -brief address show eth0 scope global; ip route; cat /proc/self/mounts"
+    # Other mounts are inherited from the host, and disappear when a parallel test removes their directory.
+    show = "ip -brief address show eth0 scope global; ip route; grep ' /mnt/' /proc/self/mounts"
     before = shell(bench, show)
     status, text = bench.agent(kind, "stop", **given)
     assert (status, "was left alone" in text) == (150, True), text
