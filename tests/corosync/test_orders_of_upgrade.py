@@ -1,6 +1,7 @@
 """Real daemons of all releases on corosync: upgrades, downgrades, fencing, and the required feature level."""
 
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 from tests.corosync.mixed_town import MixedTown, mixed_town
@@ -14,23 +15,45 @@ from standfast.lab.client_protocol import DaemonAction
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 NODES = ("vapp1", "vapp2", "vapp3")
+TOTEM = '<totem token="5000"/>'  # long enough that no node is fenced merely because the host is busy
 ON_ITS_WAY = (
     "Invalid value 'Ledger"  # sent just before a daemon of 0.1.0 came; it passes over that, and says so
 )
 
 
-@pytest.fixture(name="cluster", scope="module")
-def _cluster() -> Iterator[MixedTown]:
-    with mixed_town(min(COMMITS)) as mixed:
-        yield mixed
+class ClusterKeeper:
+    """Creates a cluster on first use, and keeps it until it is closed."""
+
+    def __init__(self) -> None:
+        self._stack = ExitStack()
+        self._cluster: MixedTown | None = None
+
+    def get_cluster(self) -> MixedTown:
+        if self._cluster is None:
+            self._cluster = self._stack.enter_context(mixed_town(min(COMMITS), totem=TOTEM))
+        return self._cluster
+
+    def close(self) -> None:
+        self._cluster = None
+        self._stack.close()
+
+
+@pytest.fixture(name="keeper", scope="module")
+def _keeper() -> Iterator[ClusterKeeper]:
+    keeper = ClusterKeeper()
+    yield keeper
+    keeper.close()
 
 
 @pytest.fixture(name="mixed")
-def _mixed(cluster: MixedTown) -> Iterator[MixedTown]:
-    """The shared cluster, with whatever releases the previous test installed."""
+def _mixed(keeper: ClusterKeeper, request: pytest.FixtureRequest) -> Iterator[MixedTown]:
+    """The shared cluster, with whatever releases the previous test installed. It is replaced after a failure."""
+    cluster, failures = keeper.get_cluster(), request.session.testsfailed
     cluster.town.begin()
     yield cluster
     print(cluster.town.log())
+    if request.session.testsfailed > failures:
+        keeper.close()
 
 
 def find_release(mixed: MixedTown, name: str) -> int:
