@@ -92,6 +92,12 @@ class DrainNode(Struct, frozen=True, tag="drain", kw_only=True):
     plan: bool = False
 
 
+class DrainNodes(DrainNode, frozen=True, tag="drain-nodes", kw_only=True):
+    """A DrainNode for several nodes together, so that no service moves from one of them to another."""
+
+    others: tuple[str, ...]
+
+
 class SwitchManager(Struct, frozen=True, tag="manager", kw_only=True):
     """Stop or start this node's service manager. The answer does not wait for services to move."""
 
@@ -151,6 +157,7 @@ OperatorCall = (
     | ChangeMaintenance
     | ChangeReplica
     | DrainNode
+    | DrainNodes
     | SwitchManager
     | ConfigCall
     | AcknowledgeFencing

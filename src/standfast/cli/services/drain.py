@@ -20,7 +20,16 @@ from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.objections import fetch_shutdown_blockers, render_warnings
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
 from standfast.linux.command_wrapper import INTERRUPTED
-from standfast.wire.control import Answer, DrainNode, GetStatus, Move, Moves, ServiceStatus, Status
+from standfast.wire.control import (
+    Answer,
+    DrainNode,
+    DrainNodes,
+    GetStatus,
+    Move,
+    Moves,
+    ServiceStatus,
+    Status,
+)
 
 ANSWER_S_MAX = 10.0  # timeout for a plan or a status query
 PAUSE_S = 0.2  # polling interval
@@ -29,7 +38,7 @@ SETTLED = ("started", "stopped", "disabled", "failed")
 
 NEVER_ASKS = Option("--yes", "Accepted for scripts; this command never asks for confirmation")
 _PARAMETERS = (
-    Argument("<node>"),
+    Argument("<node>...", "With several nodes, each service moves only once"),
     Option("-n, --dry-run, --plan", "Show which services would move, and change nothing"),
     Option("--json", "Print the plan as JSON"),
     NEVER_ASKS,
@@ -44,13 +53,18 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Print the plan, drain or undrain the node, and wait for the services."""
     ask = ask or make_daemon_client(args.environ)
     word = args.subcommand
-    call = DrainNode(nodename=args.node, drained=word == "drain")
+    first, *others = args.node
+    call = DrainNode(nodename=first, drained=word == "drain")
+    if others:
+        call = DrainNodes(nodename=first, drained=call.drained, others=tuple(others))
     plan = _fetch_plan(ask, call)
     if not isinstance(plan, Moves):
         return _report_failure(args, plan)
-    args.out.write(json.encode(plan).decode() + "\n" if args.json else render_plan(word, args.node, plan))
+    args.out.write(
+        json.encode(plan).decode() + "\n" if args.json else render_plan(word, ", ".join(args.node), plan)
+    )
     args.out.flush()
-    args.err.write(render_warnings(plan.objections, call.nodename))
+    args.err.write(render_warnings(plan.objections, " or ".join(args.node)))
     return int(bool(plan.refusal)) if args.plan else _drain_and_wait(args, ask, call)
 
 
@@ -93,8 +107,13 @@ def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int
 def _fetch_plan(ask: DaemonRequestSender, call: DrainNode) -> Answer:
     plan = ask(replace(call, plan=True), timeout_s=ANSWER_S_MAX)
     if call.drained and isinstance(plan, Moves):
-        return replace(plan, objections=fetch_shutdown_blockers(ask, call.nodename))
+        objections = (one for node in _list_nodes(call) for one in fetch_shutdown_blockers(ask, node))
+        return replace(plan, objections=tuple(objections))
     return plan
+
+
+def _list_nodes(call: DrainNode) -> tuple[str, ...]:
+    return call.nodename, *(call.others if isinstance(call, DrainNodes) else ())
 
 
 def _drain_and_wait(
@@ -105,7 +124,7 @@ def _drain_and_wait(
         if not isinstance(done, Moves):
             return _report_failure(args, done)
         return _wait_for_moves(
-            done.moves, call.nodename, ask, args.err if args.json else args.out, must_run=must_run
+            done.moves, _list_nodes(call), ask, args.err if args.json else args.out, must_run=must_run
         )
     except KeyboardInterrupt:
         args.print_error("the operation continues; watch it with: standfast status")
@@ -113,12 +132,12 @@ def _drain_and_wait(
 
 
 def render_plan(word: str, node: str, plan: Moves) -> str:
-    """Format the planned service moves."""
+    """Format the planned service moves. `node` may list several nodes, separated by ", "."""
     if plan.refusal:
         return replace_unprintable(f"cannot {word} {node}: {plan.refusal}") + "\n"
     if not plan.moves:
         what = (
-            "runs no services and will not be assigned any"
+            f"run{'' if ', ' in node else 's'} no services and will not be assigned any"
             if word == "drain"
             else "can run services again; no service will move"
         )
@@ -126,7 +145,9 @@ def render_plan(word: str, node: str, plan: Moves) -> str:
     width = max(len(move.service) for move in plan.moves)
     lines = (f"  {replace_unprintable(move.service):{width}}  {describe_move(move)}\n" for move in plan.moves)
     # The remaining services only restart in place.
-    count = sum(move.target != move.source or move.source.lower() == node.lower() for move in plan.moves)
+    count = sum(
+        move.target != move.source or move.source.lower() in node.lower().split(", ") for move in plan.moves
+    )
     return f"{replace_unprintable(node)}: {count} service{'' if count == 1 else 's'}\n{''.join(lines)}"
 
 
@@ -142,7 +163,7 @@ def describe_move(move: Move) -> str:
 
 
 def _wait_for_moves(
-    moves: Sequence[Move], node: str, ask: DaemonRequestSender, out: TextIO, *, must_run: bool
+    moves: Sequence[Move], nodes: Sequence[str], ask: DaemonRequestSender, out: TextIO, *, must_run: bool
 ) -> int:
     """Wait for the planned moves and restarts, print the result of each, and return the exit status.
 
@@ -162,7 +183,7 @@ def _wait_for_moves(
         busy = {one.name for one in services if one.state not in SETTLED or one.under_way}
         has_begun |= busy
         is_due = any(
-            _is_move_pending(one, planned[one.name], node) for one in services if one.name not in has_begun
+            _is_move_pending(one, planned[one.name], nodes) for one in services if one.name not in has_begun
         )
         quiet_polls = 0 if busy or is_due or known is None else quiet_polls + 1
         for service in services:
@@ -176,17 +197,17 @@ def _wait_for_moves(
             if not service.owner == move.source == move.target:
                 print(_describe_result(service, move), file=out, flush=True)
             should_run = move.target is not None or (must_run and not move.is_redundant)
-            if _is_move_pending(service, move, node) or (service.state != "started" and should_run):
+            if _is_move_pending(service, move, nodes) or (service.state != "started" and should_run):
                 status = 1
         if waiting:
             time.sleep(PAUSE_S)
     return status
 
 
-def _is_move_pending(service: ServiceStatus, move: Move, node: str) -> bool:
+def _is_move_pending(service: ServiceStatus, move: Move, nodes: Sequence[str]) -> bool:
     """Return True if the service has yet to leave the drained node, or to return to the undrained one."""
     names = [name.lower() for name in (move.source, move.target) if name]
-    is_direct = any(node.lower() in (name, name.partition(".")[0]) for name in names)
+    is_direct = any(node.lower() in (name, name.partition(".")[0]) for name in names for node in nodes)
     return is_direct and service.owner == move.source != move.target
 
 

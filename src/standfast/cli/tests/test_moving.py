@@ -226,7 +226,7 @@ def test_service_that_is_there_already_is_left_alone(options: tuple[str, ...], s
     assert (out.getvalue(), daemon.asked) == (said, [GetStatus()])
 
 
-@pytest.mark.parametrize("argv", [(), ("a", "b"), ("-y",)])
+@pytest.mark.parametrize("argv", [(), ("-y",)])
 def test_wrong_command_lines_are_answered_with_the_usage(argv: tuple[str, ...]) -> None:
     drained_status, _, said = drained(Answers(), *argv)
     assert (drained_status, "usage: standfast drain" in said) == (1, True)

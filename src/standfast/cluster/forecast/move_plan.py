@@ -7,6 +7,8 @@ from msgspec.structs import replace
 
 from standfast.cluster.forecast.planned_actions import Action, PlannedAction, group_by_service
 from standfast.cluster.forecast.request_forecast import forecast_attribute_writes, forecast_request
+from standfast.cluster.leaving import describe_drain_obstacle, set_drained
+from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import NodeId, ServiceName
@@ -18,7 +20,7 @@ from standfast.wire.bans import list_bans
 from standfast.wire.control import Move, Moves, PlanAttributes
 from standfast.wire.reasons import ReasonCode
 
-MoveCause = DrainRequest | ServiceRequest | PlanAttributes
+MoveCause = DrainRequest | tuple[DrainRequest, ...] | ServiceRequest | PlanAttributes
 
 
 def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
@@ -27,7 +29,13 @@ def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
     The result also lists services that stay: those that cannot leave a drained node, and those that the service lock keeps
     from moving.
     """
-    if isinstance(request, PlanAttributes):
+    if isinstance(request, DrainRequest):
+        request = (request,)
+    if isinstance(request, tuple):
+        if len(request) > 1 and (obstacle := _find_joint_drain_obstacle(state, request)):
+            return Moves((), obstacle)
+        forecast = forecast_request(replace(state, locked=False), request[0], {}, {}, along_with=request[1:])
+    elif isinstance(request, PlanAttributes):
         forecast = forecast_attribute_writes(replace(state, locked=False), request.writes)
     else:
         forecast = forecast_request(replace(state, locked=False), request, {}, {})
@@ -46,14 +54,23 @@ def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
             for m in moves
             if m.source
         ]
-    if isinstance(request, DrainRequest) and request.drained:
-        moves.extend(_list_remaining_services(state, request.nodeid))
+    for drain in request if isinstance(request, tuple) else ():
+        moves.extend(_list_remaining_services(state, drain.nodeid) if drain.drained else ())
     return Moves(tuple(moves), forecast.obstacle)
+
+
+def _find_joint_drain_obstacle(state: ClusterState, requests: tuple[DrainRequest, ...]) -> str:
+    """Return why one of the nodes could not be drained if the others were drained already, or ""."""
+    nodeids = [request.nodeid for request in requests if request.drained]
+    for nodeid in nodeids:
+        state = set_drained(state, nodeid, drained=True)
+    reasons = (describe_drain_obstacle(state, one) or find_missing_successor(state, one) for one in nodeids)
+    return str(next(filter(None, reasons), ""))
 
 
 def _describe_move(
     state: ClusterState,
-    request: MoveCause,
+    request: tuple[DrainRequest, ...] | ServiceRequest | PlanAttributes,
     after: ClusterState,
     actions: list[PlannedAction],
 ) -> Move:
@@ -69,7 +86,7 @@ def _describe_move(
             ban.service in (name, get_configured_name(name)) for ban in list_bans(request.writes)
         )
     else:
-        is_requested = state.name_of(request.nodeid) in (source, target)
+        is_requested = any(state.name_of(drain.nodeid) in (source, target) for drain in request)
     is_live = {action.action for action in actions} == {Action.MIGRATE}
     others = "" if target else ", ".join(_list_nodes_in_same_role(after, name))
     # Released consoles look for "while it runs" and "restart" in these texts.

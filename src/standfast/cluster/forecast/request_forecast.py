@@ -37,8 +37,10 @@ def forecast_request(
     old: Trees,
     new: Trees,
     unloadable: Collection[ServiceName] = (),
+    *,
+    along_with: Iterable[OperatorRequest] = (),
 ) -> RequestForecast:
-    """Predict how the cluster would carry out a request.
+    """Predict how the cluster would carry out a request, and those submitted `along_with` it.
 
     `old` and `new` are the resource trees of the active and, if there is one, the proposed configuration. `unloadable`
     services lack an agent in the proposed configuration.
@@ -51,7 +53,8 @@ def forecast_request(
         else first.state
     )
     dry_run = DryRunCluster(start, first.works, old=old, new=new, unloadable=unloadable)
-    dry_run.submit_request(request)
+    for one in (request, *along_with):
+        dry_run.submit_request(one)
     dry_run.run()
     outcome = next((o for o in dry_run.state.outcomes if o.request == request.id), None)
     obstacle = "a member is not responding; see: clustat"

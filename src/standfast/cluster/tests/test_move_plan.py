@@ -12,7 +12,7 @@ from standfast.wire.operations import Operation
 
 
 def drained(nodeid: int, *, drained: bool = True) -> DrainRequest:
-    return DrainRequest(id="plan", asked_by=ONE, nodeid=NodeId(nodeid), drained=drained)
+    return DrainRequest(id=f"plan {nodeid}", asked_by=ONE, nodeid=NodeId(nodeid), drained=drained)
 
 
 def relocated(service: str, target: int | None = None) -> ServiceRequest:
@@ -65,6 +65,12 @@ def test_what_is_said_is_what_is_done(
         if old.generation != new.generation
     }
     assert said == owners
+
+
+def test_joint_drain_moves_every_service_to_the_remaining_node() -> None:
+    state = known_after("service a", "service b", "service c", "begin")
+    moves = forecast_moves(state, (drained(1), drained(2))).moves
+    assert sorted((move.source, move.target) for move in moves) == [("node1", "node3"), ("node2", "node3")]
 
 
 def test_reasons_are_given_for_what_does_not_simply_move() -> None:

@@ -479,25 +479,33 @@ class CallHandler:
         self._daemon.restart()
 
     def _drain(self, call: control.DrainNode, reply: ReplyCallback) -> None:
-        nodeid = self._resolve_node(call.nodename, reply)
-        if nodeid is None:
-            return
-        request = DrainRequest(
-            id=self.requests.allocate_id(), asked_by=self._nodeid, nodeid=nodeid, drained=call.drained
-        )
+        requests: dict[NodeId, DrainRequest] = {}
+        for name in (call.nodename, *(call.others if isinstance(call, control.DrainNodes) else ())):
+            if (nodeid := self._resolve_node(name, reply)) is None:
+                return
+            requests[nodeid] = DrainRequest(
+                id=self.requests.allocate_id(), asked_by=self._nodeid, nodeid=nodeid, drained=call.drained
+            )
+        outcomes: list[Outcome] = []
 
         def settle(moves: control.Moves, outcome: Outcome) -> None:
+            outcomes.append(outcome)
             if outcome.code is Code.SUCCESS and outcome.text:
                 reply(control.Progress(f"warning: {outcome.text}"))
-            reply(moves if outcome.code is Code.SUCCESS else build_request_failure(outcome))
+            if len(outcomes) == len(requests):
+                failed = [one for one in outcomes if one.code is not Code.SUCCESS]
+                reply(build_request_failure(failed[0]) if failed else moves)
 
         def handle_plan(moves: control.Moves) -> None:
             if call.plan:
                 reply(moves)
-            else:
-                self.requests.submit(request, lambda done: settle(moves, done))
+            elif moves.refusal and len(requests) > 1:  # the coordinator would check each node on its own
+                reply(control.Failure(code="request-failed", text=moves.refusal))
+            else:  # all requests enter the log before the first one is decided
+                for request in requests.values():
+                    self.requests.submit(request, lambda done: settle(moves, done))
 
-        self._forecaster.predict_service_moves(request, reply, handle_plan)
+        self._forecaster.predict_service_moves(tuple(requests.values()), reply, handle_plan)
 
     def _ask_node(self, call: GetObjections | InspectStorage, reply: ReplyCallback) -> None:
         if (nodeid := self._resolve_node(call.nodename, reply)) is not None:
