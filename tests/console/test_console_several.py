@@ -111,3 +111,35 @@ def test_failure_leaves_the_others_as_they_are(admin: Browser, nodes: StandIns) 
     assert (found["state"], found["text"]) == ("failed", "failed: vapp1; skipped: vapp2")
     assert "vapp1: one\nvapp1: service stays\n" in admin.get(f"/tasks/{task}").text
     assert not any("standfast drain vapp2" in asked(nodes, name) for name in NAMES)
+
+
+def test_failure_of_one_service_does_not_stop_the_others(admin: Browser, nodes: StandIns) -> None:
+    for node in nodes.nodes.values():
+        node.outputs["clusvcadm -R service:web1"] = ("it failed", 1)
+    found = ended(admin, begin(admin, "restart", "service:web1", "service:web3"))
+    assert (found["text"], [step["state"] for step in found["steps"]]) == ("failed: web1", ["failed", "done"])
+
+
+def test_bulk_action_can_be_resumed_after_a_restart_of_the_console(tmp_path: Path) -> None:
+    data = tmp_path / "data"
+    with running_console(data):
+        pass
+    with stand_ins(tmp_path, data / "client.pem") as nodes:
+        (node, _) = nodes.add_cluster("votus", NAMES[:2])
+        node.holds = "clusvcadm -Z"
+        with running_console(data) as lines:
+            admin = signed_in(data, lines)
+            admin.call("/api/clusters", address=f"127.0.0.1:{node.port}", code="K7QF-29XM")
+            eventually(lambda: admin.get("/api/clusters/votus").json["services"])
+            task = begin(admin, "freeze", "service:web1", "service:web2")
+            eventually(lambda: "clusvcadm -Z service:web1" in asked(nodes, "vapp1"))
+        first, second = (status := node.report.status).services
+        status = replace(status, services=(replace(first, frozen=True), second))
+        nodes.tell(node, replace(node.report, status=status))
+        with running_console(data) as lines:
+            admin = signed_in(data, lines)
+            found = ended(admin, task)
+            assert (found["state"], found["text"]) == ("lost", "the console was restarted")
+            assert [step["state"] for step in found["steps"]] == ["done", None]
+            assert f'?resume={task}">Resume' in admin.get(f"/tasks/{task}").text
+            assert "<h1>Freeze web2</h1>" in admin.get(f"/clusters/votus/several?resume={task}").text

@@ -30,7 +30,8 @@ def build_cluster_status_view(
     speaker = choose_status_source(heard, now_ms)
     status = None if speaker is None else speaker.status
     by_name = {node.name: node for node in heard}
-    known = () if status is None else status.nodes
+    # A node that was removed from cluster.conf is listed only while it is online or awaits fencing.
+    known = [one for one in (status.nodes if status else ()) if one.online or one.victim or not one.estranged]
     others = sorted(set(by_name) - {node.name for node in known})
     nodes = (
         *(_build_member_view(node, status, by_name.get(node.name), now_ms) for node in known),

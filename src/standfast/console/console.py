@@ -74,6 +74,7 @@ class Console:
         self.clusters.start_monitoring(tasks)
         self.tasks.set_task_group(tasks)
         self.jobs.resume_jobs()
+        self.series.settle_interrupted_batches()
         self.tasks.mark_interrupted_as_lost()
         tasks.create_task(self._fencing.run())
         tasks.create_task(self.boot_servers.run())

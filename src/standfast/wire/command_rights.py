@@ -23,6 +23,8 @@ _WORDS: Mapping[str, Right] = {  # subcommands of `standfast`
     "plan": _VIEW,
     "place": _VIEW,
     "ports": _VIEW,
+    "locks": _VIEW,
+    "wait": _VIEW,
     "apply": _CONFIG,
     "reconfigure": _CONFIG,
     "config": _CONFIG,
@@ -41,16 +43,47 @@ _READ_ONLY_SUBCOMMANDS = frozenset(
         ("attribute", "get"),
         ("attribute", "list"),
         ("fence", "history"),
+        ("replica", "history"),
+        ("replica", "status"),
         ("storage", "status"),
         *(("config", word) for word in ("diff", "example", "history", "show")),
     }
 )  # read-only
+
+_COMMON_OPTIONS = ("-n", "--dry-run", "--yes", "--json", "--wait", "--timeout")
+_SUBCOMMANDS: Mapping[tuple[str, str], tuple[Right, str]] = {
+    ("attribute", "delete"): (_CONFIG, "--node --cluster"),
+    ("attribute", "set"): (_CONFIG, "--node --cluster --transient"),
+    ("cluster", "test"): (_NODE, "--without --result"),
+    ("daemon", "restart"): (_NODE, ""),
+    ("maintenance", "off"): (_NODE, "--force"),
+    ("maintenance", "on"): (_NODE, ""),
+    ("replica", "adopt"): (
+        _CONFIG,
+        "--replicas --address --read-address --replication --health-port --name --data",
+    ),
+    ("replica", "mirror"): (_CONFIG, "--mount --fstype --addresses"),
+    ("replica", "promote"): (_CONFIG, "--force"),
+    ("replica", "reseed"): (_CONFIG, ""),
+    ("service", "ban"): (_SERVICE, "--for"),
+    ("service", "cleanup"): (_SERVICE, ""),
+    ("service", "clear"): (_SERVICE, ""),
+    ("service", "clone"): (_CONFIG, ""),
+    ("service", "restart"): (_SERVICE, ""),
+    ("service", "unclone"): (_CONFIG, ""),
+    ("storage", "check"): (_CONFIG, ""),
+    ("storage", "create"): (_CONFIG, "--lvm --journals --options --overwrite"),
+    ("storage", "disable"): (_CONFIG, ""),
+    ("storage", "enable"): (_CONFIG, "--label --device"),
+}
+"""The permission and the further allowed options of each subcommand. Options that name a file or a login are omitted."""
 
 _DENIED_FENCE_WORDS = frozenset({"device", "disk", "test"})  # they need more than the node permission
 _FILE_WORDS = frozenset(
     {"apply", "check", "place", "plan", "ports", "reconfigure", "report"}
 )  # accept a file
 _SERVICE_WORDS = frozenset({"move", "rollout", "service", "why", "why-not"})  # service names may contain "/"
+_DEVICE_WORDS = frozenset({"attribute", "replica", "storage"})  # take devices, mount points or free text
 _ROLLOUT_OPTIONS = ("--without=", "--may-stop=", "--limit=")
 
 _PROGRAMS: Mapping[str, Right] = {
@@ -82,6 +115,12 @@ def get_required_permission(arguments: Sequence[str]) -> Right | None:
             return _NODE if all(one.startswith(_ROLLOUT_OPTIONS) for one in options) else None
         case ["standfast", word, what, *_] if (word, what) in _READ_ONLY_SUBCOMMANDS:
             return _VIEW
+        case ["standfast", "service", "clone", *words] if any("@" in one for one in words):
+            return None  # KEY@FILE reads a file
+        case ["standfast", word, what, *words] if (word, what) in _SUBCOMMANDS:
+            right, allowed = _SUBCOMMANDS[word, what]
+            given = {one.partition("=")[0] for one in words if one.startswith("-")}
+            return right if given <= {*_COMMON_OPTIONS, *allowed.split()} else None
         case ["standfast", word, *_]:
             return _WORDS.get(word)
         case ["ccs", "--json", "--lsfenceopts" | "--lsresourceopts", *names] if len(names) < 2:
@@ -104,10 +143,10 @@ def takes_file_argument(arguments: Sequence[str]) -> bool:
 
 
 def allows_slashes_in_arguments(arguments: Sequence[str]) -> bool:
-    """Whether the arguments may contain slashes, because none of them can be a file name."""
+    """Whether the arguments may contain slashes, because none of them names a file that is read or written."""
     match arguments:
         case ["standfast", word, *_]:
-            return word in _SERVICE_WORDS
+            return word in _SERVICE_WORDS | _DEVICE_WORDS
         case [program, *_]:
             return program in {"clustat", "clusvcadm"}
         case _:

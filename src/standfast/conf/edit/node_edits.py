@@ -37,7 +37,7 @@ def append_node(document: Document, name: str, *, links: Sequence[str] = ()) -> 
     return text
 
 
-def delete_node(document: Document, name: str) -> str:
+def delete_node(document: Document, name: str, *, allows_two_node: bool = True) -> str:
     """Return the next version without a node and its failover domain entries. Two remaining nodes get two_node."""
     draft = _parse_draft(ccs_tool_edits.remove_node(Draft(_FILE, document), name))
     splices = []
@@ -49,7 +49,7 @@ def delete_node(document: Document, name: str) -> str:
                 f'{name} is the only node of the failover domain "{domain.get("name")}"; change or remove the domain first'
             )
         splices.append(splice.remove_child(draft.document, domain, member))
-    if len(nodes := _list_nodes(draft.document)) == 2:
+    if len(nodes := _list_nodes(draft.document)) == 2 and allows_two_node:
         splices += ccs_tool_edits.adjust_two_node_mode(draft, nodes[:1], read_node_votes(nodes[1]) or 0)
     return draft.apply(*splices)
 

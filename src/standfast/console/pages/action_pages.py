@@ -4,31 +4,41 @@ from collections.abc import Mapping
 
 from starlette.responses import Response
 
-from standfast.console.http_errors import ConflictError, RequestError
-from standfast.console.pages import bulk_actions
-from standfast.console.pages.actions import Action, find_action
-from standfast.console.pages.badges import shorten_service_name
-from standfast.console.pages.node_queries import predict_consequences
+from standfast.console.cluster_picture import ClusterPicture
+from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
+from standfast.console.pages import actions, bulk_actions
+from standfast.console.pages.actions import Action, Values
+from standfast.console.pages.clone_actions import list_clone_actions
+from standfast.console.pages.consequences import PredictedEffects
+from standfast.console.pages.node_queries import predict_consequences, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, list_visible_clusters, render_page
+from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.console.pages.template_functions import cluster_url, node_url, service_url
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.batches import BatchCommand
 from standfast.console.work.task import TaskState
 
 PLAN_S = 12.0
+CHECKS_S = 50.0  # for dry runs that probe all nodes; below the 60 s timeout of reverse proxies
 TASKS_MAX = 200  # on the page
 TICK = "on:"  # prefix of the selection checkboxes
 
 
 async def show_confirmation(visit: RequestContext) -> Response:
-    """Show the action's predicted effects and ask for confirmation."""
+    """Ask for the action's input, if any. Then show its predicted effects and ask for confirmation."""
     query = visit.request.query_params
-    action = _get_requested_action(visit, query.get("name", ""), query.get("target", ""))
-    found = await predict_consequences(visit, action.plan, PLAN_S) if action.plan else None
+    action = _get_requested_action(visit, query)
+    values = {field.name: query.get(field.name, "").strip() for field in action.fields}
+    is_previewed = not action.has_form or "preview" in query
+    if is_previewed:
+        _validate_fields(action, values)
+    found = await _predict_effects(visit, action) if is_previewed and action.plan else None
+    is_rejected = action.has_form and found is not None and found.refusal
     return render_page(
         visit,
-        "action.html",
+        "action.html" if is_previewed and not is_rejected else "action_form.html",
         deed=action,
+        entered=values,
         found=found,
         action=f"{cluster_url(visit.cluster, 'do')}/{action.key}",
         back=_build_return_url(visit, action),
@@ -38,25 +48,84 @@ async def show_confirmation(visit: RequestContext) -> Response:
 async def start_action(visit: RequestContext) -> Response:
     """Start the action and redirect to its task page."""
     fields = await visit.read_form()
-    action = _get_requested_action(visit, fields.get("name", ""), fields.get("target", ""))
-    visit.audit_action = action.command
+    action = _get_requested_action(visit, fields)
+    parts = (action, *action.followed_by)
+    visit.audit_action = "; ".join(part.command for part in parts)
+    _validate_fields(action, fields)
     if action.oath and fields.get("oath") != "yes":
         raise RequestError(f'confirmation required: "{action.oath}"', code="oath-missing")
-    task = visit.console.commands.start_task(
-        visit.cluster, action.arguments, visit.requester, node=action.node
-    )
+    if action.followed_by:
+        commands = [
+            BatchCommand(arguments=part.arguments, about=part.node, what=part.command, node=part.node)
+            for part in parts
+        ]
+        task = visit.console.series.start(
+            visit.cluster, action.title, commands, visit.requester, is_at_once=False
+        )
+    else:
+        task = visit.console.commands.start_task(
+            visit.cluster, action.arguments, visit.requester, node=action.node, title=action.title
+        )
     return visit.redirect(f"/tasks/{task.id}")
 
 
-def _get_requested_action(visit: RequestContext, name: str, target: str) -> Action:
-    cluster = get_requested_cluster(visit)
-    action = find_action(cluster, visit.path_params["deed"], name, target)
+def _get_requested_action(visit: RequestContext, fields: Mapping[str, str]) -> Action:
+    cluster, name, target = get_requested_cluster(visit), fields.get("name", ""), fields.get("target", "")
+    values = {key: value.strip() for key, value in fields.items()}
+    action = _find_action(cluster, visit.path_params["deed"], name, values)
     if action is None or (target and target not in action.targets):
         raise ConflictError(
             f'this action is no longer available for "{name or cluster.name}"; reload the page',
             code="deed-over",
         )
     return action
+
+
+def _find_action(cluster: ClusterPicture, key: str, name: str, values: Values) -> Action | None:
+    """Return the action that a URL identifies, or None if it is unknown or currently unavailable."""
+    if key == "rollback":
+        is_version = name.isascii() and name.isdecimal() and len(name) < 12
+        return actions.build_rollback_action(int(name)) if is_version else None
+    found = [
+        *actions.list_cluster_actions(cluster, values),
+        *actions.list_fencing_actions(cluster),
+        *list_storage_actions(cluster, values),
+    ]
+    for service in cluster.rows:
+        if service.name == name:
+            found += actions.list_service_actions(cluster, service, values)
+            found += list_clone_actions(cluster, service, values)
+    for node in cluster.nodes:
+        if node.name == name:
+            found += actions.list_node_actions(cluster, node)
+    return next((action for action in found if (action.key, action.name) == (key, name)), None)
+
+
+def _validate_fields(action: Action, values: Values) -> None:
+    """Raise RequestError if a value is missing, is not among its choices, or would be read as an option."""
+    for field in action.fields:
+        value, problem = values.get(field.name, "").strip(), ""
+        if not value:
+            problem = "is required" if field.is_required else ""
+        elif field.choices and value not in field.choices:
+            problem = f'cannot be "{value}"; reload the page to see the current choices'
+        elif value.startswith("-") or not value.isprintable():
+            problem = 'must not begin with "-" or contain control characters'
+        if problem:
+            raise RequestError(f'the field "{field.label}" {problem}', code="form-field")
+
+
+async def _predict_effects(visit: RequestContext, action: Action) -> PredictedEffects:
+    """Run the action's dry runs. A plan without a JSON form is shown as the node prints it."""
+    if "--json" in action.plan:
+        return await predict_consequences(visit, action.plan, PLAN_S)
+    texts = []
+    for part in (action, *action.followed_by):
+        result = await run_read_only_command(visit, part.plan, node=part.node, within_s=CHECKS_S)
+        if result.status:
+            return PredictedEffects(refusal=result.error or result.errors.strip() or result.output.strip())
+        texts += [result.errors.strip(), result.output.strip()]
+    return PredictedEffects(text="\n".join(filter(None, texts)))
 
 
 def _build_return_url(visit: RequestContext, action: Action) -> str:
@@ -66,6 +135,8 @@ def _build_return_url(visit: RequestContext, action: Action) -> str:
         return service_url(cluster.id, action.name)
     if any(node.name == action.name for node in cluster.nodes):
         return node_url(cluster.id, action.name)
+    if any(one.key == action.key for one in list_storage_actions(cluster)):
+        return cluster_url(cluster.id, "storage")
     return cluster_url(cluster.id, "configuration" if action.key == "rollback" else "")
 
 
@@ -86,13 +157,18 @@ async def show_task(visit: RequestContext) -> Response:
 
 async def show_bulk_confirmation(visit: RequestContext) -> Response:
     """Show the action's predicted effects and ask for confirmation."""
-    query = visit.request.query_params
-    key = query.get("do", "")
+    fields: Mapping[str, str] = visit.request.query_params
+    if "resume" in fields:
+        fields = _build_resume_fields(visit, fields["resume"])
+    key, several = fields.get("do", ""), _plan_requested_action(visit, fields)
     return render_page(
         visit,
         "bulk_action.html",
-        several=_plan_requested_action(visit, query),
+        several=several,
         key=key,
+        selection={name: value for name, value in fields.items() if name != "target"},
+        target=fields.get("target", ""),
+        found=await predict_consequences(visit, several.plan, PLAN_S) if several.plan else None,
         cluster=get_requested_cluster(visit),
         back=cluster_url(visit.cluster, "services" if key in bulk_actions.BULK_SERVICE_ACTIONS else "nodes"),
     )
@@ -103,36 +179,49 @@ async def start_bulk_action(visit: RequestContext) -> Response:
     fields = await visit.read_form()
     several = _plan_requested_action(visit, fields)
     visit.audit_action = several.title
-    turns = [
-        BatchCommand(
-            arguments=action.arguments,
-            about=shorten_service_name(action.name),
-            what=several.way.what,
-            node=action.node,
-            returns=action.key == "reboot",
-        )
-        for action in several.deeds
-    ]
     task = visit.console.series.start(
-        visit.cluster, several.title, turns, visit.requester, is_at_once=several.way.is_at_once
+        visit.cluster,
+        several.title,
+        several.commands,
+        visit.requester,
+        is_at_once=several.way.is_at_once,
+        action="" if fields["do"] == "reboot" else fields["do"],  # a rollout continues without the console
+        target=fields.get("target", ""),
     )
     return visit.redirect(f"/tasks/{task.id}")
+
+
+def _build_resume_fields(visit: RequestContext, task_id: str) -> dict[str, str]:
+    """Return the form fields that repeat a bulk action for the steps that it has not completed."""
+    task = visit.console.tasks.get(task_id)
+    if task.cluster != visit.cluster or not task.action or not visit.can_view_task(task):
+        raise NotFoundError(f'task "{task_id}" does not exist', code="task-unknown")
+    names = (name for step in task.steps if step.state is not TaskState.DONE for name in step.subjects)
+    return {"do": task.action, "target": task.target, "selection": "yes"} | {
+        TICK + name: "yes" for name in names
+    }
 
 
 def _plan_requested_action(visit: RequestContext, fields: Mapping[str, str]) -> bulk_actions.BulkAction:
     """Return the requested bulk action; raises ConflictError if no target is eligible."""
     cluster, key = get_requested_cluster(visit), fields.get("do", "")
     names = {name.removeprefix(TICK) for name in fields if name.startswith(TICK)}
-    found = (
-        bulk_actions.plan_bulk_service_action(cluster, key)
-        if key in bulk_actions.BULK_SERVICE_ACTIONS
-        else bulk_actions.plan_bulk_node_action(cluster, key, names)
-    )
+    if key in bulk_actions.BULK_SERVICE_ACTIONS:
+        kind, is_all = (
+            "service",
+            not (names or "selection" in fields) and key in bulk_actions.ALL_SERVICES_KEYS,
+        )
+        found = bulk_actions.plan_bulk_service_action(
+            cluster, key, None if is_all else names, fields.get("target", "")
+        )
+    else:
+        kind, is_all = "node", False
+        found = bulk_actions.plan_bulk_node_action(cluster, key, names)
     if found is None:
         text = (
             "this action is not available for any of the selected items in their current state"
-            if names or key in bulk_actions.BULK_SERVICE_ACTIONS
-            else "no node is selected; select at least one"
+            if names or is_all
+            else f"no {kind} is selected; select at least one"
         )
         raise ConflictError(text, code="deed-over")
     return found

@@ -3,15 +3,17 @@
 Pure.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from shlex import join
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.problem import Problem
+from standfast.cluster.replication.releases import CLEANUP_SINCE, MAINTENANCE_SINCE
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages.badges import find_node_status
+from standfast.wire.bans import list_bans
 from standfast.wire.command_rights import get_required_permission
 from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.operations import PERMANENT_SINCE, Operation
@@ -29,6 +31,22 @@ PERMANENT_OPERATIONS = {
 }
 PERMANENT_NOTE = "This decision is permanent: it survives a restart of the whole cluster."
 TEMPORARY_NOTE = "A node runs an earlier release, so this decision lasts only until the next cold start."
+_BAN_DURATIONS = {"": "Until cleared", "30m": "30 minutes", "2h": "2 hours", "24h": "24 hours"}
+
+
+Values = Mapping[str, str]
+"""What the user has entered in an action's fields, by field name."""
+NO_VALUES: Values = {}
+
+
+class ActionField(Struct, frozen=True, kw_only=True):
+    """An input of an action: free text, or a list of `choices` that maps values to labels."""
+
+    name: str
+    label: str
+    choices: Mapping[str, str] = {}
+    hint: str = ""
+    is_required: bool = False
 
 
 class Action(Struct, frozen=True, kw_only=True):
@@ -36,6 +54,7 @@ class Action(Struct, frozen=True, kw_only=True):
 
     `plan` is the dry-run command, or empty if `notes` describes all effects. Both commands run on `node`. `targets`
     lists the selectable nodes and `target` is the selected one. `oath` is what the user must confirm having verified.
+    The commands of `followed_by` run afterwards, in the same task.
     """
 
     key: str
@@ -46,6 +65,8 @@ class Action(Struct, frozen=True, kw_only=True):
     replaces: tuple[str, ...] = ()  # the equivalent RHCS command, which problems name as their remedy
     plan: tuple[str, ...] = ()
     node: str = ANYWHERE
+    fields: tuple[ActionField, ...] = ()
+    followed_by: tuple["Action", ...] = ()
     notes: tuple[str, ...] = ()
     targets: tuple[str, ...] = ()
     target: str = ""
@@ -57,16 +78,34 @@ class Action(Struct, frozen=True, kw_only=True):
         """The command as a person types it."""
         return join(self.arguments)
 
+    @property
+    def has_form(self) -> bool:
+        """Whether the fields are entered on a page of their own, before the confirmation."""
+        return any(field.is_required for field in self.fields)
+
     def allowed(self, rights: frozenset[Right]) -> bool:
         """Whether these permissions allow the action."""
         return get_required_permission(self.arguments) in rights
 
 
+def supports_protocol(cluster: ClusterPicture, version: int) -> bool:
+    """Whether all members run a release with at least this protocol version."""
+    return cluster.status is not None and cluster.status.protocol >= version
+
+
 def list_service_actions(
-    cluster: ClusterPicture, service: ServiceStatus, target: str = ""
+    cluster: ClusterPicture, service: ServiceStatus, values: Values = NO_VALUES
 ) -> tuple[Action, ...]:
     """Return what can be done with a service now, the most likely first."""
-    is_supported = cluster.status is not None and cluster.status.protocol >= PERMANENT_SINCE
+    return (
+        *list_state_actions(cluster, service, values.get("target", "")),
+        *_iter_failure_and_ban_actions(cluster, service, values),
+    )
+
+
+def list_state_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> tuple[Action, ...]:
+    """Return the actions that start, stop, move or freeze a service."""
+    is_supported = supports_protocol(cluster, PERMANENT_SINCE)
     return tuple(
         _use_persistent_service_command(action, is_supported=is_supported)
         for action in _iter_service_actions(cluster, service, target)
@@ -95,7 +134,7 @@ def list_node_actions(cluster: ClusterPicture, node: NodePicture) -> tuple[Actio
     return tuple(_iter_node_actions(cluster, node, find_node_status(cluster, node.name)))
 
 
-def list_cluster_actions(cluster: ClusterPicture) -> tuple[Action, ...]:
+def list_cluster_actions(cluster: ClusterPicture, values: Values = NO_VALUES) -> tuple[Action, ...]:
     """Return what can be done with the cluster as a whole."""
     status = cluster.status
     if status is None:
@@ -127,7 +166,85 @@ def list_cluster_actions(cluster: ClusterPicture) -> tuple[Action, ...]:
             notes=("Running services continue. No service is started or failed over until you unlock.",),
             is_grave=True,
         )
-    return check, lock
+    if not supports_protocol(cluster, MAINTENANCE_SINCE):
+        return check, lock
+    if status.maintenance is not None:
+        return _build_maintenance_exit_action(values), check
+    maintenance = Action(
+        key="maintenance-on",
+        name="",
+        verb="Enter maintenance mode",
+        title=f"Put {cluster.name} in maintenance mode",
+        arguments=("standfast", "maintenance", "on"),
+        notes=(
+            "Services keep running, but are not monitored, recovered or moved. No node is fenced.",
+            "The mode lasts until you leave it, even if all nodes restart.",
+        ),
+        is_grave=True,
+    )
+    return check, lock, maintenance, *_iter_cluster_test_action(cluster, values.get("skip", ""))
+
+
+def _build_maintenance_exit_action(values: Values) -> Action:
+    command = ("standfast", "maintenance", "off", *(("--force",) if values.get("force") else ()))
+    choices = {"": "Stay in maintenance mode", "yes": "Fence the node, or stop the duplicate"}
+    return Action(
+        key="maintenance-off",
+        name="",
+        verb="Leave maintenance mode",
+        title="Leave maintenance mode",
+        arguments=(*command, "--yes"),
+        plan=(*command, "-n"),
+        fields=(
+            ActionField(name="force", label="If a node is absent or a service runs twice", choices=choices),
+        ),
+        notes=("Monitoring, recovery and fencing resume.",),
+        is_grave=bool(values.get("force")),
+    )
+
+
+def _iter_cluster_test_action(cluster: ClusterPicture, skipped: str) -> Iterator[Action]:
+    """Yield the cluster test in two parts, so that no node has to fence itself through ssh."""
+    reachable = [node.name for node in cluster.nodes if node.daemon is Daemon.RUNNING]
+    if len(reachable) < 2:
+        return
+    names = [node.name for node in cluster.nodes]
+    first = skipped if skipped in reachable else reachable[0]
+    parts = [(first, [name for name in names if name not in (first, skipped)])]
+    if first != skipped:
+        parts.append((reachable[1], [first]))
+    tests = []
+    for runner, tested in parts:
+        command = (
+            "standfast",
+            "cluster",
+            "test",
+            *(f"--without={one}" for one in names if one not in tested),
+        )
+        tests.append(
+            Action(
+                key="test",
+                name="",
+                verb="Test cluster",
+                title=f"Test failover and fencing in {cluster.name}",
+                arguments=(*command, "--yes"),
+                plan=(*command, "-n"),
+                node=runner,
+            )
+        )
+    yield replace(
+        tests[0],
+        followed_by=tuple(tests[1:]),
+        fields=(
+            ActionField(name="skip", label="Skip node", choices={"": "None"} | {one: one for one in names}),
+        ),
+        notes=(
+            "The test stops at the first failure, and always moves the services back.",
+            "If this console runs on one of the nodes, skip that node.",
+        ),
+        oath="I understand that all services will be interrupted, and nodes powered off without a shutdown",
+        is_grave=True,
+    )
 
 
 def list_fencing_actions(cluster: ClusterPicture) -> tuple[Action, ...]:
@@ -157,28 +274,6 @@ def build_rollback_action(version: int) -> Action:
     )
 
 
-def find_action(cluster: ClusterPicture, key: str, name: str, target: str = "") -> Action | None:
-    """Return the action that a URL identifies, or None if it is unknown or currently unavailable."""
-    if key == "rollback":
-        return (
-            build_rollback_action(int(name))
-            if name.isascii() and name.isdecimal() and len(name) < 12
-            else None
-        )
-    found: list[Action] = [
-        action
-        for action in (*list_cluster_actions(cluster), *list_fencing_actions(cluster))
-        if action.name == name
-    ]
-    for service in cluster.rows:
-        if service.name == name:
-            found += list_service_actions(cluster, service, target)
-    for node in cluster.nodes:
-        if node.name == name:
-            found += list_node_actions(cluster, node)
-    return next((action for action in found if action.key == key), None)
-
-
 def list_remedy_actions(cluster: ClusterPicture, problem: Problem) -> tuple[Action, ...]:
     """Return the available actions whose command matches a problem's remedy."""
     name = problem.place.name
@@ -195,7 +290,8 @@ def list_remedy_actions(cluster: ClusterPicture, problem: Problem) -> tuple[Acti
     return tuple(
         action
         for action in near
-        if problem.cure and _is_equivalent_command(action.replaces or action.arguments, problem.cure)
+        if _is_equivalent_command(action.replaces or action.arguments, problem.cure)
+        or (action.key, problem.about) == ("maintenance-off", "maintenance mode")
     )
 
 
@@ -276,10 +372,11 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
         elsewhere = tuple(node for node in members if node != service.owner)
         if elsewhere:
             to = (target,) if target else ()
+            is_primary = is_clone or (service.role == "primary" and not service.is_copy)
             yield Action(
                 key="move",
                 name=name,
-                verb="Move",
+                verb="Switch over" if is_primary else "Move",
                 title=f"Move {'the primary of ' if is_clone else ''}{label} to another node",
                 arguments=("standfast", "move", name, *to),
                 plan=("standfast", "move", name, *to, *DRY_RUN),
@@ -324,6 +421,59 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
         )
 
 
+def _iter_failure_and_ban_actions(
+    cluster: ClusterPicture, service: ServiceStatus, values: Values
+) -> Iterator[Action]:
+    if cluster.status is None or not supports_protocol(cluster, CLEANUP_SINCE):
+        return
+    name, label = service.name, service.name.removeprefix("service:")
+    if service.fail_count or service.restarts or service.waits_for == "retry" or service.state == "failed":
+        command = ("standfast", "service", "cleanup", name)
+        yield Action(
+            key="cleanup",
+            name=name,
+            verb="Clean up",
+            title=f"Reset the failures of {label}",
+            arguments=command,
+            plan=(*command, *DRY_RUN),
+            notes=("The failure and restart counts are reset. A failed start or stop is retried now.",),
+        )
+    if service.service:  # bans apply to the whole clone
+        return
+    bans = list_bans(cluster.status.attributes)
+    banned = {ban.node for ban in bans if ban.service in (name, f"primary:{label}")}
+    allowed = sorted(
+        (node.name for node in cluster.nodes if node.name not in banned), key=lambda one: one != service.owner
+    )
+    if allowed:
+        duration = (f"--for={values['for']}",) if values.get("for") else ()
+        ban = ("standfast", "service", "ban", name, values.get("node") or allowed[0], *duration)
+        yield Action(
+            key="ban",
+            name=name,
+            verb="Ban from a node",
+            title=f"Keep {label} off a node",
+            arguments=(*ban, "--yes"),
+            plan=(*ban, *DRY_RUN),
+            fields=(
+                ActionField(name="node", label="Node", choices={one: one for one in allowed}),
+                ActionField(name="for", label="Duration", choices=_BAN_DURATIONS),
+            ),
+            notes=("The service does not start there, even if no other node is available.",),
+            is_grave=True,
+        )
+    if banned:
+        clear = ("standfast", "service", "clear", name)
+        yield Action(
+            key="unban",
+            name=name,
+            verb="Clear bans",
+            title=f"Allow {label} on {', '.join(sorted(banned))} again",
+            arguments=(*clear, "--yes"),
+            plan=(*clear, *DRY_RUN),
+        )
+
+
 def _iter_node_actions(
     cluster: ClusterPicture, node: NodePicture, says: NodeStatus | None
 ) -> Iterator[Action]:
@@ -344,6 +494,8 @@ def _iter_node_actions(
             oath=f"I have physically verified that {name} is powered off",
             is_grave=True,
         )
+    in_maintenance = cluster.status is not None and cluster.status.maintenance is not None
+    drain_plan = () if in_maintenance else ("standfast", "drain", name, *DRY_RUN)
     if says is not None and says.manager and says.online:
         if says.drained:
             yield Action(
@@ -371,9 +523,11 @@ def _iter_node_actions(
             verb="Leave cluster",
             title=f"Stop the cluster on {name}",
             arguments=("standfast", "down"),
-            plan=("standfast", "drain", name, *DRY_RUN),
+            plan=drain_plan,
             node=name,
-            notes=(*describe_quorum_impact(cluster.status, says), "The machine stays powered on."),
+            notes=("In maintenance mode, the node's services keep running.",)
+            if in_maintenance
+            else (*describe_quorum_impact(cluster.status, says), "The machine stays powered on."),
             is_grave=True,
         )
         yield Action(
@@ -382,14 +536,26 @@ def _iter_node_actions(
             verb="Reboot",
             title=f"Reboot {name}",
             arguments=("standfast", "reboot"),
-            plan=("standfast", "drain", name, *DRY_RUN),
+            plan=drain_plan,
             node=name,
-            notes=(
+            notes=("In maintenance mode, the node's services stop, and do not start after the boot.",)
+            if in_maintenance
+            else (
                 *describe_quorum_impact(cluster.status, says),
                 "The node leaves the cluster cleanly and rejoins automatically.",
             ),
             is_grave=True,
         )
+        if supports_protocol(cluster, MAINTENANCE_SINCE):
+            yield Action(
+                key="restart-daemon",
+                name=name,
+                verb="Restart daemon",
+                title=f"Restart the daemon on {name}",
+                arguments=("standfast", "daemon", "restart"),
+                node=name,
+                notes=("The daemon restarts with the installed version. Services keep running.",),
+            )
     if node.daemon is Daemon.DOWN:
         yield Action(
             key="startup",

@@ -3,15 +3,17 @@
 Pure.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages import actions
 from standfast.console.pages.badges import find_node_status, shorten_service_name
+from standfast.console.work.batches import BatchCommand, format_names
 
-NAMES_SHOWN = 6
+JOINT_DRAIN_SINCE = 3  # the protocol version of the first release whose `standfast drain` takes several nodes
 
 
 class BulkActionKind(Struct, frozen=True, kw_only=True):
@@ -64,8 +66,32 @@ BULK_NODE_ACTIONS: Mapping[str, BulkActionKind] = {
     ),
 }
 BULK_SERVICE_ACTIONS: Mapping[str, BulkActionKind] = {
+    "start": BulkActionKind(
+        verb="Start", what="start", title="Start", note="The services start one at a time."
+    ),
+    "stop": BulkActionKind(
+        verb="Stop",
+        what="stop",
+        title="Stop and disable",
+        note="The services stop one at a time, and so do the services that depend on them.",
+        is_grave=True,
+    ),
+    "restart": BulkActionKind(
+        verb="Restart",
+        what="restart",
+        title="Restart",
+        note="The services restart one at a time, each on its current node.",
+        is_grave=True,
+    ),
+    "move": BulkActionKind(
+        verb="Move",
+        what="move",
+        title="Move",
+        note="The services move one at a time. Each is interrupted, unless it is a virtual machine that can migrate.",
+        is_grave=True,
+    ),
     "freeze": BulkActionKind(
-        verb="Freeze all",
+        verb="Freeze",
         what="freeze",
         title="Freeze",
         note="The services keep running unmonitored. They are not recovered after a failure until you "
@@ -73,21 +99,24 @@ BULK_SERVICE_ACTIONS: Mapping[str, BulkActionKind] = {
         is_grave=True,
     ),
     "unfreeze": BulkActionKind(
-        verb="Unfreeze all",
+        verb="Unfreeze",
         what="unfreeze",
         title="Unfreeze",
         note="Health checks and failover resume.",
     ),
 }
+ALL_SERVICES_KEYS = ("freeze", "unfreeze")  # without a selection, these apply to all services
 
 
 class BulkAction(Struct, frozen=True, kw_only=True):
-    """A planned bulk action. `notes` describes its effects."""
+    """A planned bulk action. `notes` describes its effects, and `plan` is its dry run, if it has one."""
 
     way: BulkActionKind
     title: str
-    deeds: tuple[actions.Action, ...]
+    commands: tuple[BatchCommand, ...]
     notes: tuple[str, ...]
+    plan: tuple[str, ...] = ()
+    targets: tuple[str, ...] = ()  # the nodes to which services can be moved
 
 
 def plan_bulk_node_action(cluster: ClusterPicture, key: str, names: Collection[str]) -> BulkAction | None:
@@ -99,36 +128,73 @@ def plan_bulk_node_action(cluster: ClusterPicture, key: str, names: Collection[s
     )
     if way is None or not eligible:
         return None
-    meant = [action.name for action in eligible]
+    meant = tuple(action.name for action in eligible)
+    commands = tuple(_build_command(action, way) for action in eligible)
+    plan: tuple[str, ...] = ()
+    impact = _describe_impact(cluster, key, meant)
+    if key in {"drain", "undrain"}:
+        if len(meant) == 1 or actions.supports_protocol(cluster, JOINT_DRAIN_SINCE):
+            words = ("standfast", key, *meant)
+            commands = (BatchCommand(arguments=words, about=", ".join(meant), what=key, subjects=meant),)
+            plan = (*words, *actions.DRY_RUN)
+        else:
+            impact += ("A node runs an earlier release, so a service may move more than once.",)
     return BulkAction(
         way=way,
-        title=f"{way.title} {_format_names(meant)}",
-        deeds=eligible,
-        notes=(
-            *_describe_impact(cluster, key, meant),
-            way.note,
-            *_describe_skipped([node.name for node in chosen], meant),
-        ),
+        title=f"{way.title} {format_names(meant)}",
+        commands=commands,
+        notes=(*impact, way.note, *_describe_skipped([node.name for node in chosen], meant)),
+        plan=plan,
     )
 
 
-def plan_bulk_service_action(cluster: ClusterPicture, key: str) -> BulkAction | None:
-    """Plan a bulk action on all eligible services. Return None if there are none."""
+def plan_bulk_service_action(
+    cluster: ClusterPicture, key: str, names: Collection[str] | None = None, target: str = ""
+) -> BulkAction | None:
+    """Plan a bulk action on the named services, or on all. Return None if none of them is currently eligible."""
     way = BULK_SERVICE_ACTIONS.get(key)
-    eligible = tuple(
-        action
-        for service in cluster.configured_services
-        for action in actions.list_service_actions(cluster, service)
-        if action.key == key
-    )
-    if way is None or not eligible:
+    if way is None or (names is None and key not in ALL_SERVICES_KEYS):
         return None
-    names = [shorten_service_name(action.name) for action in eligible]
+    chosen = [  # a selected clone stands for its instances
+        row
+        for row in cluster.rows
+        if (not row.service if names is None else row.name in names and row.service not in names)
+    ]
+    offered = [
+        action
+        for service in chosen
+        for action in actions.list_state_actions(cluster, service, target)
+        if action.key == key
+    ]
+    eligible = [action for action in offered if not target or target in action.targets]
+    if not eligible:
+        return None
+    commands = tuple(replace(_build_command(action, way), is_independent=True) for action in eligible)
+    meant = [command.about for command in commands]
     lifetime = (
         note for note in eligible[0].notes if note in {actions.PERMANENT_NOTE, actions.TEMPORARY_NOTE}
     )
+    skipped = (
+        () if names is None else _describe_skipped([shorten_service_name(one.name) for one in chosen], meant)
+    )
+    targets = {node for action in offered for node in action.targets} if key == "move" else set()
     return BulkAction(
-        way=way, title=f"{way.title} {_format_names(names)}", deeds=eligible, notes=(way.note, *lifetime)
+        way=way,
+        title=f"{way.title} {format_names(meant)}{f' to {target}' if target else ''}",
+        commands=commands,
+        notes=(way.note, *lifetime, *skipped),
+        targets=tuple(node.name for node in cluster.nodes if node.name in targets),
+    )
+
+
+def _build_command(action: actions.Action, way: BulkActionKind) -> BatchCommand:
+    return BatchCommand(
+        arguments=action.arguments,
+        about=shorten_service_name(action.name),
+        what=way.what,
+        node=action.node,
+        returns=action.key == "reboot",
+        subjects=(action.name,),
     )
 
 
@@ -136,6 +202,8 @@ def _describe_impact(cluster: ClusterPicture, key: str, names: Collection[str]) 
     """Describe the effect on services and quorum of stopping or draining these nodes."""
     if key not in {"shutdown", "drain"}:
         return ()
+    if cluster.status is not None and cluster.status.maintenance is not None:
+        return ("In maintenance mode, the services keep running where they are.",)
     count = sum(service.owner in names for service in cluster.services)
     left = [
         action
@@ -150,11 +218,7 @@ def _describe_impact(cluster: ClusterPicture, key: str, names: Collection[str]) 
     return running, *(actions.describe_quorum_impact(cluster.status, *said) if key == "shutdown" else ())
 
 
-def _describe_skipped(chosen: Collection[str], meant: Collection[str]) -> tuple[str, ...]:
-    rest = [name for name in chosen if name not in meant]
-    return (f"Skipped because the action is not available: {_format_names(rest)}.",) if rest else ()
-
-
-def _format_names(names: Collection[str]) -> str:
-    shown = ", ".join([*names][:NAMES_SHOWN])
-    return f"{shown} and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else shown
+def _describe_skipped(chosen: Iterable[str], meant: Iterable[str]) -> tuple[str, ...]:
+    included = set(meant)
+    rest = [name for name in chosen if name not in included]
+    return (f"Skipped because the action is not available: {format_names(rest)}.",) if rest else ()

@@ -4,8 +4,10 @@ Pure.
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 from msgspec import Struct, json
+from msgspec.structs import replace
 
 from standfast.console.pages.badges import Badge, shorten_service_name
 from standfast.decoding import UnreadableError, from_json
@@ -32,6 +34,7 @@ class PredictedEffects(Struct, frozen=True, kw_only=True):
     notes: tuple[str, ...] = ()
     refusal: str = ""
     unknown: str = ""
+    text: str = ""  # the plan as the command prints it, if it has no JSON form
 
     @property
     def summary(self) -> str:
@@ -46,18 +49,31 @@ class PredictedEffects(Struct, frozen=True, kw_only=True):
         return "1 service is interrupted" if hurt == 1 else f"{hurt} services are interrupted"
 
 
+class _ChangeOutput(Struct, frozen=True):
+    """The JSON output of the commands that change bans or edit cluster.conf."""
+
+    changed: bool
+    moves: tuple[Move, ...] = ()
+    plan: Plan | None = None
+    warnings: tuple[str, ...] = ()
+    error: str = ""
+
+
 def parse_dry_run_output(output: str, errors: str) -> PredictedEffects:
     """Parse the JSON output of a dry run. `errors` is the command's error output."""
     lines = output.strip().splitlines()
     if not lines:
         return PredictedEffects(unknown=errors.strip() or "the node did not respond")
+    with suppress(UnreadableError):
+        return build_plan_effects(from_json(lines[-1].encode(), _decoder, bytes_max=BYTES_MAX))
     try:
-        answer = from_json(lines[-1].encode(), _decoder, bytes_max=BYTES_MAX)
+        change = from_json(lines[-1].encode(), _ChangeOutput, bytes_max=BYTES_MAX)
     except UnreadableError:
         return PredictedEffects(
             unknown=errors.strip() or "cannot parse the response; the node may run a different release"
         )
-    return build_plan_effects(answer)
+    effects = build_plan_effects(change.plan or Moves(change.moves))
+    return replace(effects, notes=(*change.warnings, *effects.notes), refusal=change.error or effects.refusal)
 
 
 def build_plan_effects(answer: Moves | Forecasts | Plan) -> PredictedEffects:

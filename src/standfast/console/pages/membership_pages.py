@@ -123,11 +123,13 @@ async def start_or_stop_cluster(visit: RequestContext) -> Response:
     command = ("standfast", "up" if starts else "down")
     cluster, what = get_requested_cluster(visit), "start" if starts else "stop"
     turns = [
-        BatchCommand(arguments=command, about=name, what=what, node=name)
+        BatchCommand(arguments=command, about=name, what=what, node=name, subjects=(name,))
         for name in _list_nodes_to_start_or_stop(cluster, starts=starts)
     ]
-    title = f"{what} {cluster.name} on all nodes"
-    task = visit.console.series.start(visit.cluster, title, turns, visit.requester, is_at_once=True)
+    title, key = f"{what.capitalize()} {cluster.name} on all nodes", "startup" if starts else "shutdown"
+    task = visit.console.series.start(
+        visit.cluster, title, turns, visit.requester, is_at_once=True, action=key
+    )
     return visit.redirect(f"/tasks/{task.id}")
 
 
@@ -135,6 +137,15 @@ def _is_two_node(cluster: ClusterPicture) -> bool:
     """Whether the cluster is in two-node mode, which cannot be changed while it runs."""
     votes = cluster.status.election if cluster.status else None
     return votes is not None and votes.two_node
+
+
+def _can_switch_to_two_node_mode(cluster: ClusterPicture, removed: str) -> bool:
+    """Whether two nodes with one vote each would remain, and no quorum device adds a vote."""
+    if cluster.status is None or cluster.status.election is None:
+        return False
+    votes = {node.name: node.membership.votes for node in cluster.status.nodes if not node.estranged}
+    has_device = cluster.status.election.expected_votes > sum(votes.values())
+    return not has_device and [count for name, count in votes.items() if name != removed] == [1, 1]
 
 
 def _is_start_request(visit: RequestContext) -> bool:
@@ -152,13 +163,14 @@ async def confirm_remove_node(visit: RequestContext) -> Response:
     cluster, node = get_requested_cluster(visit), get_requested_node(visit)
     effects = await predict_consequences(visit, ("standfast", "drain", node.name, "-n", "--json"))
     status = find_node_status(cluster, node.name)
+    is_offered = _can_switch_to_two_node_mode(cluster, node.name)
     return render_page(
         visit,
         "confirm.html",
         title=f"Remove {node.name} from {cluster.name}",
         found=effects if node.services else None,
         notes=(
-            *(describe_quorum_impact(cluster.status, status) if status else ()),
+            *(describe_quorum_impact(cluster.status, status) if status and not is_offered else ()),
             "The node's daemon is stopped, and its cluster.conf and cluster key are deleted.",
             "The node is removed from cluster.conf on the other nodes.",
             *(
@@ -167,6 +179,7 @@ async def confirm_remove_node(visit: RequestContext) -> Response:
                 else ()
             ),
         ),
+        offers_two_node_mode=is_offered,
         oath=f"Permanently remove {node.name} from {cluster.name}",
         verb=f"Remove {node.name}",
         action=f"{node_url(cluster.id, node.name)}/remove",
@@ -179,9 +192,8 @@ async def remove_node(visit: RequestContext) -> Response:
     name = get_requested_node(visit).name
     visit.audit_action = f"remove the node {name}"
     await _require_confirmation(visit)
-    task = await visit.console.jobs.remove_node(
-        visit.cluster, name, visit.requester, stops=_is_two_node(get_requested_cluster(visit))
-    )
+    stops = _is_two_node(get_requested_cluster(visit)) or (await visit.read_form()).get("stops") == "yes"
+    task = await visit.console.jobs.remove_node(visit.cluster, name, visit.requester, stops=stops)
     return visit.redirect(f"/tasks/{task.id}")
 
 

@@ -19,9 +19,11 @@ from standfast.console.pages.bulk_actions import (
     BULK_SERVICE_ACTIONS,
     plan_bulk_service_action,
 )
+from standfast.console.pages.clone_actions import list_clone_actions
 from standfast.console.pages.consequences import ServiceEffect
 from standfast.console.pages.diagram import truncate_text
 from standfast.console.pages.fence_table import fence_rows, list_recent_fencings
+from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.wire.control import CloneStatus, ServiceStatus
 from standfast.wire.ricci import Daemon, Right
 from standfast.wire.storage import describe_kind
@@ -197,6 +199,8 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "sort_by_urgency": badges.sort_by_urgency,
     "filter_allowed_actions": filter_allowed_actions,
     "clock": format_local_time,
+    "list_clone_actions": list_clone_actions,
+    "list_storage_actions": list_storage_actions,
     "list_cluster_actions": actions.list_cluster_actions,
     "get_cluster_badge": badges.get_cluster_badge,
     "cluster_url": cluster_url,

@@ -13,11 +13,12 @@ from standfast.console.http_errors import NodeError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.work.commands import CommandRunner, Requester, build_command_call
 from standfast.console.work.task import Step, Task, TaskState
-from standfast.console.work.tasks import DONE, RunningTask, TaskManager, TaskOutcome
+from standfast.console.work.tasks import DONE, RESTARTED, RunningTask, TaskManager, TaskOutcome
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
 from standfast.wire import rolling_reboot
 from standfast.wire.control import Status
+from standfast.wire.ricci import Daemon
 from standfast.wire.rollout import RESUME_HINT, Rollout, resolve_rollout_state
 
 RETURN_S_MAX = 1800.0  # timeout for a rebooted node to rejoin; large machines boot slowly
@@ -25,6 +26,8 @@ LOOK_S = 2.0
 STEP_S_MAX = 3600  # a resync, or the boot of a large machine, takes long
 COMMAND_S_MAX = 120.0
 POLL_S = 2.0
+SETTLE_S_MAX = 10.0  # after a restart of the console: for the nodes to report, and for a command to finish
+NAMES_SHOWN = 6
 
 
 class RollingReboot(Struct, eq=False):
@@ -100,6 +103,8 @@ class BatchCommand(Struct, frozen=True, kw_only=True):
     what: str
     node: str = ""
     returns: bool = False
+    subjects: tuple[str, ...] = ()  # as in Step
+    is_independent: bool = False  # its failure does not stop the batch
 
 
 class BatchRunner(Struct, eq=False):
@@ -111,9 +116,17 @@ class BatchRunner(Struct, eq=False):
     _changes: ChangeNotifier  # signals when a node may have rejoined
 
     def start(
-        self, cluster: str, title: str, turns: Sequence[BatchCommand], asker: Requester, *, is_at_once: bool
+        self,
+        cluster: str,
+        title: str,
+        turns: Sequence[BatchCommand],
+        asker: Requester,
+        *,
+        is_at_once: bool,
+        action: str = "",
+        target: str = "",
     ) -> Task:
-        """Start a batch as a task. After a failure, commands that have not started are skipped. Raises ForbiddenError."""
+        """Start a batch as a task; `action` and `target` are as in Task. Raises ForbiddenError."""
         for turn in turns:
             build_command_call(turn.arguments, asker)
 
@@ -140,7 +153,38 @@ class BatchRunner(Struct, eq=False):
             account=asker.account,
             host=asker.host,
             token_id=asker.token_id,
+            steps=tuple(Step(node=turn.about, what=turn.what, subjects=turn.subjects) for turn in turns),
+            action=action,
+            target=target,
         )
+
+    def settle_interrupted_batches(self) -> None:
+        """End the bulk actions that a restart of the console has interrupted. None continues without a user."""
+        for task in self._tasks.all():
+            if task.state is TaskState.RUNNING and task.action:
+                self._tasks.resume(task.id, self._settle_steps)
+
+    async def _settle_steps(self, progress: RunningTask) -> TaskOutcome:
+        """Determine from the cluster's status whether the steps that were running have completed."""
+        task, deadline_s = progress.task, time.monotonic() + SETTLE_S_MAX
+
+        def settle(step: Step) -> Step:
+            if step.state not in (TaskState.RUNNING, TaskState.LOST):
+                return step
+            if task.cluster in self._clusters.ids():
+                cluster = self._clusters.get_status(task.cluster)
+                if all(_is_action_complete(cluster, task.action, name) for name in step.subjects):
+                    return replace(step, state=TaskState.DONE, text="")
+            return replace(step, state=TaskState.LOST, text="interrupted")
+
+        steps = tuple(map(settle, task.steps))
+        with self._changes.listen() as listener:
+            while any(step.state is TaskState.LOST for step in steps) and time.monotonic() < deadline_s:
+                await listener.wait(LOOK_S)
+                steps = tuple(map(settle, task.steps))
+        await progress.update(replace(task, steps=steps))
+        is_done = all(step.state is TaskState.DONE for step in steps)
+        return DONE if is_done else TaskOutcome(TaskState.LOST, RESTARTED)
 
     async def run_command(
         self, cluster: str, turn: BatchCommand, asker: Requester, progress: RunningTask
@@ -189,7 +233,7 @@ class _RunningBatch:
         self._turns = turns
         self._asker = asker
         self._progress = progress
-        self._steps = [Step(node=turn.about, what=turn.what) for turn in turns]
+        self._steps = list(progress.task.steps)
 
     async def run(self, *, is_at_once: bool) -> TaskOutcome:
         if is_at_once:
@@ -197,15 +241,17 @@ class _RunningBatch:
                 for number in range(len(self._turns)):
                     tasks.create_task(self._run_step(number))
         else:
-            for number in range(len(self._turns)):
-                if self._steps[number].state is None and not await self._run_step(number):
+            for number, turn in enumerate(self._turns):
+                if self._steps[number].state is not None or await self._run_step(number):
+                    continue
+                if not turn.is_independent or self._steps[number].state is TaskState.LOST:
                     break
         failed = [step.node for step in self._steps if step.state is not TaskState.DONE and step.state]
         left = [step.node for step in self._steps if step.state is None]
         if not failed:
             return DONE
-        rest = f"; skipped: {', '.join(left)}" if left else ""
-        return TaskOutcome(TaskState.FAILED, f"failed: {', '.join(failed)}{rest}")
+        rest = f"; skipped: {format_names(left)}" if left else ""
+        return TaskOutcome(TaskState.FAILED, f"failed: {format_names(failed)}{rest}")
 
     async def follow_rollout(self, reboot: RollingReboot) -> str:
         """Show a rollout's progress in the task. Return why it did not complete, or ""."""
@@ -238,6 +284,33 @@ class _RunningBatch:
     async def _update_step_state(self, number: int, state: TaskState, text: str = "") -> None:
         self._steps[number] = replace(self._steps[number], state=state, text=text)
         await self._progress.update(replace(self._progress.task, steps=tuple(self._steps)))
+
+
+def format_names(names: Sequence[str]) -> str:
+    """Return the first few names, and the number of the others."""
+    shown = ", ".join(names[:NAMES_SHOWN])
+    return f"{shown} and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else shown
+
+
+def _is_action_complete(cluster: ClusterPicture, action: str, name: str) -> bool:
+    """Whether a node or service is in the state that a bulk action leads to. A restart or move has no such state."""
+    for node in cluster.nodes:
+        if node.name == name:
+            return {
+                "drain": node.state == "drained" and not node.services,
+                "undrain": node.state == "member",
+                "startup": node.state in ("member", "drained"),
+                "shutdown": node.daemon is Daemon.DOWN,
+            }.get(action, False)
+    for service in cluster.rows:
+        if service.name == name:
+            return {
+                "start": service.state == "started",
+                "stop": service.state == "disabled",
+                "freeze": service.frozen,
+                "unfreeze": not service.frozen,
+            }.get(action, False)
+    return False
 
 
 def get_join_time_s(cluster: ClusterPicture, name: str) -> int:

@@ -9,11 +9,8 @@ from enum import StrEnum
 from msgspec import Struct
 
 from standfast.conf.document import Document
-from standfast.conf.edit.ccs_tool_edits import (
-    Draft,
-    remove_node,
-)
-from standfast.conf.edit.node_edits import append_node, render_initial_conf
+from standfast.conf.edit.ccs_tool_edits import Draft
+from standfast.conf.edit.node_edits import append_node, delete_node, render_initial_conf
 from standfast.conf.findings import Finding
 from standfast.conf.parse import parse_or_report
 from standfast.console.http_errors import ConflictError, RequestError
@@ -125,10 +122,10 @@ def add_node_to_conf(conf: str, node: str) -> str:
         raise ConflictError(str(refusal), code=refusal.code) from refusal
 
 
-def remove_node_from_conf(conf: str, node: str) -> str:
-    """Return a cluster.conf without a node; raises ConflictError."""
+def remove_node_from_conf(conf: str, node: str, *, stops: bool = False) -> str:
+    """Return a cluster.conf without a node. If the cluster `stops`, a remaining pair gets two_node. Raises ConflictError."""
     try:
-        return remove_node(_parse_draft(conf), node)
+        return delete_node(_parse_draft(conf).document, node, allows_two_node=stops)
     except ConfError as refusal:
         raise ConflictError(str(refusal), code=refusal.code) from refusal
 

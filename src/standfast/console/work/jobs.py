@@ -182,7 +182,7 @@ class JobRunner:
             key=b64encode(secrets.token_bytes(KEY_BYTES)).decode(),
             stages=plan_cluster_creation(found),
         )
-        return self._start(f"create the cluster {name} with {', '.join(names)}", asker, job)
+        return self._start(f"Create the cluster {name} with {', '.join(names)}", asker, job)
 
     async def add_node(
         self, cluster: str, address: AgentAddress, code: str, asker: Requester, *, stops: bool = False
@@ -203,7 +203,7 @@ class JobRunner:
             key=files.key,
             stages=plan_node_addition(member, node, stopped),
         )
-        return self._start(f"add {node.name}", asker, job)
+        return self._start(f"Add the node {node.name}", asker, job)
 
     async def remove_node(self, cluster: str, name: str, asker: Requester, *, stops: bool = False) -> Task:
         """Remove a node from a cluster for good; `stops` as for `add_node`. Raises NodeError, ConflictError."""
@@ -219,10 +219,10 @@ class JobRunner:
             host=asker.host,
             name=kept.name,
             cluster=cluster,
-            conf=remove_node_from_conf(files.cluster_conf, name),
+            conf=remove_node_from_conf(files.cluster_conf, name, stops=stops),
             stages=plan_node_removal(member, node, stopped, is_heard=is_heard),
         )
-        return self._start(f"remove {name}", asker, job)
+        return self._start(f"Remove the node {name}", asker, job)
 
     async def delete_cluster(self, cluster: str, asker: Requester) -> Task:
         """Stop all nodes of a cluster, and take its files from them; raises ConflictError where one is not paired."""
@@ -234,7 +234,7 @@ class JobRunner:
             cluster=cluster,
             stages=plan_cluster_removal(nodes),
         )
-        return self._start(f"delete the cluster {kept.name}", asker, job)
+        return self._start(f"Delete the cluster {kept.name}", asker, job)
 
     def _require_all_nodes_paired(self, cluster: str) -> tuple[PairedNode, ...]:
         """Return all nodes of a cluster; raises ConflictError where the console is not paired with one."""

@@ -23,6 +23,7 @@ class Step(Struct, frozen=True, kw_only=True):
     what: str
     state: TaskState | None = None  # None: it has not begun
     text: str = ""  # what went wrong, or what came of it
+    subjects: tuple[str, ...] = ()  # in a bulk action: the full names of the step's nodes or services
 
 
 class Task(Struct, frozen=True, kw_only=True):
@@ -41,6 +42,8 @@ class Task(Struct, frozen=True, kw_only=True):
     text: str = ""  # why it failed
     steps: tuple[Step, ...] = ()
     token_id: str = ""  # of the API token that started it; "": a browser session
+    action: str = ""  # the key of a bulk action that can be resumed, such as "drain"
+    target: str = ""  # the node that this action starts services on
 
 
 @pin_released_name("Printed")

@@ -13,13 +13,14 @@ from standfast.console.http_errors import NodeError, NotFoundError, TooManyReque
 from standfast.console.store.audit import AuditLine, AuditLog
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
-from standfast.console.work.task import OutputChunk, Task, TaskState
+from standfast.console.work.task import OutputChunk, Step, Task, TaskState
 from standfast.decoding import collapse_to_line, from_json
 
 RUNNING_MAX = 64
 TITLE_CHARS_MAX = 300
 KEPT_MAX = 1000  # tasks that are over; then the oldest go
 PRINTED_CHARS_MAX = 1024 * 1024  # of one task; the rest is left out
+RESTARTED = "the console was restarted"
 _FLUSH_S = 1.0  # how long a piece may be in memory only
 
 
@@ -116,8 +117,14 @@ class TaskManager:
         """Mark the interrupted tasks that were not resumed as lost."""
         for task in self._records.all().values():
             if task.state is TaskState.RUNNING and task.id not in self._running:
-                text = "the console was restarted; the task may have continued on the node"
-                self._save_task(replace(task, state=TaskState.LOST, text=text, ended_ms=self._clock_ms()))
+                text = f"{RESTARTED}; the command may have continued on the node"
+                steps = tuple(
+                    replace(step, state=TaskState.LOST) if step.state is TaskState.RUNNING else step
+                    for step in task.steps
+                )
+                self._save_task(
+                    replace(task, state=TaskState.LOST, text=text, steps=steps, ended_ms=self._clock_ms())
+                )
 
     def start(
         self,
@@ -129,6 +136,9 @@ class TaskManager:
         host: str,
         node: str = "",
         token_id: str = "",
+        steps: tuple[Step, ...] = (),
+        action: str = "",
+        target: str = "",
     ) -> Task:
         """Start `work` as a new task; raises TooManyRequestsError."""
         if len(self._running) >= RUNNING_MAX:
@@ -144,6 +154,9 @@ class TaskManager:
             token_id=token_id,
             node=node,
             began_ms=self._clock_ms(),
+            steps=steps,
+            action=action,
+            target=target,
         )
         self._save_task(task)
         self._delete_old_tasks()

@@ -5,9 +5,12 @@ export function followTask(task) {
   const output = task.querySelector(".output");
   const looks = JSON.parse(task.dataset.looks);
   const source = new EventSource(consoleUrl(`/api/tasks/${task.dataset.task}/events?since=${task.dataset.since}`));
+  let next = Number(task.dataset.since);
   source.addEventListener("printed", (event) => {
     if (!task.isConnected) return source.close(); // its dialog was closed
     const piece = JSON.parse(event.data);
+    if (piece.place < next) return; // a stream that reconnects repeats the output
+    next = piece.place + 1;
     const isAtEnd = output.scrollHeight - output.scrollTop - output.clientHeight < 40;
     const span = document.createElement("span");
     span.textContent = piece.text;
@@ -24,6 +27,7 @@ export function followTask(task) {
     verdict.className = `verdict tone-${tone}`;
     verdict.querySelector("use").setAttribute("href", `#s-${tone}`);
     verdict.querySelector("span").textContent = word + why;
+    task.querySelector("[data-resume]")?.toggleAttribute("hidden", ["running", "done"].includes(now.state));
     if (now.state !== "running") source.close();
   });
 }

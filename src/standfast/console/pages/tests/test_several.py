@@ -19,7 +19,7 @@ def visitor(tmp_path: Path) -> Visitor:
 def test_nodes_with_which_it_cannot_be_done_are_left_out_and_named() -> None:
     found = plan_bulk_node_action(IN_TROUBLE, "drain", {"vapp1", "vapp3"})
     assert found is not None
-    assert [deed.command for deed in found.deeds] == ["standfast drain vapp1"]
+    assert [one.arguments for one in found.commands] == [("standfast", "drain", "vapp1")]
     assert found.notes[-1] == "Skipped because the action is not available: vapp3."
 
 
@@ -39,8 +39,16 @@ def test_all_services_that_run_are_frozen_at_once() -> None:
     found = plan_bulk_service_action(WELL, "freeze")
     assert found is not None
     running = [service.name for service in WELL.services if service.state == "started" and not service.frozen]
-    assert [deed.arguments for deed in found.deeds] == [("clusvcadm", "-Z", name) for name in running]
+    assert [one.arguments for one in found.commands] == [("clusvcadm", "-Z", name) for name in running]
     assert plan_bulk_service_action(WELL, "restart") is None
+
+
+def test_only_the_selected_services_are_moved_and_those_on_the_target_are_skipped() -> None:
+    one = plan_bulk_service_action(WELL, "restart", {"service:ledger", "service:gone"})
+    assert [command.subjects for command in one.commands] == [("service:ledger",)]
+    found = plan_bulk_service_action(WELL, "move", {"service:ledger", "service:invoices"}, "bill-b")
+    assert [one.arguments for one in found.commands] == [("standfast", "move", "service:ledger", "bill-b")]
+    assert found.notes[-1] == "Skipped because the action is not available: invoices."
 
 
 def test_ticked_nodes_are_asked_about_first(visitor: Visitor) -> None:
@@ -50,7 +58,13 @@ def test_ticked_nodes_are_asked_about_first(visitor: Visitor) -> None:
 
 
 @pytest.mark.parametrize(
-    ("query", "why"), [("do=drain", "no node is selected"), ("do=startup&on:vapp1=yes", "is not available")]
+    ("query", "why"),
+    [
+        ("do=drain", "no node is selected"),
+        ("do=freeze&selection=yes", "no service is selected"),
+        ("do=stop", "no service is selected"),
+        ("do=startup&on:vapp1=yes", "is not available"),
+    ],
 )
 def test_page_says_why_there_is_nothing_to_do(visitor: Visitor, query: str, why: str) -> None:
     status, text = visitor.get(f"{ONE}/several?{query}")

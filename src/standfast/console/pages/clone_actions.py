@@ -1,0 +1,95 @@
+"""The actions that clone a service, or recover the copies of a replicated clone.
+
+Pure.
+"""
+
+from collections.abc import Iterator
+
+from standfast.cluster.replication.releases import CLONES_SINCE
+from standfast.console.cluster_picture import ClusterPicture
+from standfast.console.pages.actions import DRY_RUN, NO_VALUES, Action, ActionField, Values, supports_protocol
+from standfast.wire.control import CloneStatus, ServiceStatus
+from standfast.wire.replicas import ReplicaStatus
+
+_PRIMARIES = {"": "None: all copies are equal", "1": "1", "2": "2"}
+
+
+def list_clone_actions(
+    cluster: ClusterPicture, service: ServiceStatus, values: Values = NO_VALUES
+) -> tuple[Action, ...]:
+    """Return the available actions of a service or a whole clone."""
+    if cluster.status is None or not supports_protocol(cluster, CLONES_SINCE):
+        return ()
+    name, label = service.name, service.name.removeprefix("service:")
+    if replica := next((one for one in cluster.status.replicas if one.service == name), None):
+        return tuple(_iter_replica_actions(replica, values.get("node", "")))
+    if isinstance(service, CloneStatus):
+        unclone = ("standfast", "service", "unclone", label)
+        action = Action(
+            key="unclone",
+            name=name,
+            verb="Unclone",
+            title=f"Run {label} on only one node",
+            arguments=(*unclone, "--yes", "--wait"),
+            plan=(*unclone, *DRY_RUN),
+            notes=("This activates a new version of cluster.conf.",),
+            is_grave=True,
+        )
+        return (action,)
+    if service.service or not name.startswith("service:"):
+        return ()
+    settings = (f"{key}={values[key]}" for key in ("copies", "primaries") if values.get(key))
+    clone = ("standfast", "service", "clone", label, *settings)
+    counts = {"": "One on every node"} | {str(n): str(n) for n in range(1, len(cluster.nodes))}
+    action = Action(
+        key="clone",
+        name=name,
+        verb="Clone",
+        title=f"Run {label} on several nodes",
+        arguments=(*clone, "--yes", "--wait"),
+        plan=(*clone, *DRY_RUN),
+        fields=(
+            ActionField(name="copies", label="Copies", choices=counts),
+            ActionField(name="primaries", label="Primaries", choices=_PRIMARIES),
+        ),
+        notes=("This activates a new version of cluster.conf.",),
+        is_grave=True,
+    )
+    return (action,)
+
+
+def _iter_replica_actions(replica: ReplicaStatus, node: str) -> Iterator[Action]:
+    """Yield a reseed if the clone has a primary, and otherwise a forced promotion."""
+    name, label = replica.service, replica.service.removeprefix("service:")
+    standbys = {copy.node: copy.node for copy in replica.copies if copy.node != replica.primary}
+    if not standbys:
+        return
+    fields = (ActionField(name="node", label="Node", choices=standbys, is_required=True),)
+    if replica.primary:
+        yield Action(
+            key="reseed",
+            name=name,
+            verb="Reseed a standby",
+            title=f"Reseed a standby of {label}",
+            arguments=("standfast", "replica", "reseed", name, node, "--yes"),
+            fields=fields,
+            notes=(f"The standby's data is replaced with a copy of the primary's on {replica.primary}.",),
+            oath=f"I understand that the data of {label} on {node} will be deleted",
+            is_grave=True,
+        )
+    else:
+        yield Action(
+            key="promote",
+            name=name,
+            verb="Force promotion",
+            title=f"Force the promotion of a copy of {label}",
+            arguments=("standfast", "replica", "promote", name, node, "--force", "--yes"),
+            plan=("standfast", "replica", "status", name),
+            fields=fields,
+            notes=(
+                "Use this only if the data that the cluster is waiting for will not return.",
+                "The other copies are rewound to match, including those that return later.",
+            ),
+            oath=f"I accept the loss of every write that {node} lacks, even if it was acknowledged",
+            is_grave=True,
+        )
