@@ -4,12 +4,15 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from tests.console.browser import Browser, running_console, signed_in
+from lxml import html
+from tests.console.browser import Answer, Browser, running_console, signed_in
 from tests.plugs import Plugs
 from tests.processes.daemon.town import Town, town
 from tests.processes.ricci.test_ricci_agent import agent, new_code
 
 pytestmark = pytest.mark.lab
+
+CONFIGURATION = "/clusters/town/configuration"
 
 
 @pytest.fixture(scope="module")
@@ -31,7 +34,7 @@ def admin(cluster: Town, tmp_path_factory: pytest.TempPathFactory) -> Iterator[B
         yield browser
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def kim(admin: Browser) -> Browser:
     """Somebody else who may change the configuration."""
     rights = {"clusters": {"town": ["view", "config"]}}
@@ -85,7 +88,7 @@ def apply_draft(browser: Browser) -> str:
     name = re.search(r'name="plan" value="([^"]+)"', plan.text)
     assert name, plan.text
     answer = browser.send("/clusters/town/configuration/apply", plan=name[1])
-    return ended(browser, answer.headers["location"].removeprefix("/tasks/"))
+    return ended(browser, answer.headers["location"].rpartition("/result/")[2])
 
 
 def test_two_who_edit_by_forms_at_once_lose_nothing(admin: Browser, cluster: Town, kim: Browser) -> None:
@@ -101,7 +104,7 @@ def test_two_who_edit_by_forms_at_once_lose_nothing(admin: Browser, cluster: Tow
     late = kim.get("/clusters/town/configuration/plan")
     assert (late.status, late.headers["location"]) == (303, f"{here}/merge")
     page = kim.get(f"{here}/merge").text
-    assert "rm/service web: priority (not set) becomes &#34;7&#34;" in page
+    assert "<li>service web: priority (not set) becomes &#34;7&#34;" in page
     version = re.search(r'name="version" value="(\d+)"', page)
     assert version
     assert kim.send(f"{here}/merge", version=version[1], way="together").status == 303
@@ -109,6 +112,51 @@ def test_two_who_edit_by_forms_at_once_lose_nothing(admin: Browser, cluster: Tow
     text = cluster.nodes[0].conf.read_text()
     assert 'priority="7"' in text
     assert '<service name="a b\'&quot;&amp;&lt;;$(x)" autostart="0"/>' in text
+
+
+def submit(browser: Browser, page: str, action: str, **fields: str) -> Answer:
+    """Submit a page's form with its hidden fields."""
+    form = html.fromstring(page).find(f'.//form[@action="{CONFIGURATION}/{action}"]')
+    hidden = {one.name: one.value for one in form.findall('.//input[@type="hidden"]')}
+    return browser.send(f"{CONFIGURATION}/{action}", **{**hidden, **fields})
+
+
+def edit_text(browser: Browser, page: str, old: str, new: str) -> Answer:
+    text = html.fromstring(page).findtext(".//textarea").removeprefix("\n")
+    assert old in text
+    return submit(browser, page, "text", text=text.replace(old, new))
+
+
+def test_failed_start_is_reported_and_rolled_back_and_a_stale_editor_merges(
+    admin: Browser, cluster: Town, kim: Browser
+) -> None:
+    before, stale_editor = cluster.nodes[0].conf.read_text(), kim.get(f"{CONFIGURATION}/text").text
+    version = admin.get("/api/clusters/town/config").json["version"]
+    typo = (
+        '<service name="typo" recovery="disable"><process name="typo" command="/usr/bin/pyhton3"/></service>'
+    )
+    edit_text(admin, admin.get(f"{CONFIGURATION}/text").text, "</rm>", f"{typo}</rm>")
+    review = admin.get(f"{CONFIGURATION}/plan").text
+    result = submit(admin, review, "apply", comment="ticket <42>").headers["location"]
+    assert "/usr/bin/pyhton3" in ended(admin, result.rpartition("/")[2])
+    assert f"Version {version + 1} is active, but not all services started" in admin.get(result).text
+    assert "pending-draft" not in admin.get("/tasks").text
+    row = html.fromstring(admin.get(CONFIGURATION).text).find(f'.//tr[@data-key="{version + 1}"]')
+    assert (row.find_class("author")[0].text, row.find_class("comment")[0].text_content()) == (
+        "admin",
+        "ticket <42>",
+    )
+
+    edit_text(kim, stale_editor, "</rm>", "<!-- kim --></rm>")
+    assert kim.get(f"{CONFIGURATION}/plan").headers["location"].endswith("/merge")
+    assert "service typo is added" in kim.get("/clusters/town/compose/merge").text
+    kim.send(f"{CONFIGURATION}/discard")
+
+    assert admin.send(f"{CONFIGURATION}/{version}/rollback").status == 303
+    assert "service typo is removed" in admin.get(f"{CONFIGURATION}/plan").text
+    assert "is active on every member" in apply_draft(admin)
+    renumbered = before.replace(f'config_version="{version}"', f'config_version="{version + 2}"')
+    assert cluster.nodes[0].conf.read_text() == renumbered
 
 
 def test_fence_devices_of_a_node_are_checked_from_the_forms(admin: Browser) -> None:

@@ -34,6 +34,15 @@ def finish(page: Chromium) -> None:
     page.press("Close")
 
 
+def activate(page: Chromium) -> None:
+    """Accept the review, and wait until the new version and its services are running."""
+    page.until("document.querySelector('form.approval')")
+    page.run("document.querySelector('[name=accept]')?.click()")
+    page.press("Activate")
+    page.until("document.querySelector('.activation:not([data-state=running])')", TASK_S_MAX)
+    assert page.run("document.querySelector('.activation').dataset.state") == "done"
+
+
 @contextmanager
 def visitor(tmp_path: Path, machine: BootedMachine) -> Iterator[Chromium]:
     """A browser at the console of a machine; where the test fails, it says what was on the page."""
@@ -93,8 +102,7 @@ def compose(page: Chromium, machines: list[BootedMachine], power: Path) -> None:
     page.type_in({"a:address": ADDRESS})
     page.press("Add")
     page.press("Review and activate")
-    page.press("Activate")
-    finish(page)
+    activate(page)
 
 
 def test_new_user_makes_a_cluster_whose_service_outlives_its_node(tmp_path: Path) -> None:
@@ -130,8 +138,7 @@ def test_new_user_makes_a_cluster_whose_service_outlives_its_node(tmp_path: Path
             page.until("document.querySelectorAll('table.nodes tr.tone-good').length === 3", TASK_S_MAX)
             page.press("Configuration")
             page.press("Roll back", "tr[data-key='1']")
-            page.press("Roll back", ".deed")
-            finish(page)
+            activate(page)
             page.press("Services", ".tabs")
             page.until("!document.querySelector('table.services')")
             # What the page asks of a node while that dies may fail, and is asked anew; no script may.

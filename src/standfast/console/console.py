@@ -12,6 +12,7 @@ from standfast.console.accounts.two_factor import TwoFactor
 from standfast.console.accounts.users import Users
 from standfast.console.changes import ChangeNotifier
 from standfast.console.cluster_picture import ClusterPicture
+from standfast.console.config.activations import ActivationRunner
 from standfast.console.config.configurations import ConfigurationManager
 from standfast.console.config.drafts import DraftStore
 from standfast.console.nodes.clusters import ClusterRegistry
@@ -62,6 +63,14 @@ class Console:
         self.jobs = JobRunner(database, self.clusters, self.tasks, self.users)
         self.drafts = DraftStore(database, clock_ms)
         self.configurations = ConfigurationManager(self.clusters, self.commands)
+        self.activations = ActivationRunner(
+            database,
+            clusters=self.clusters,
+            commands=self.commands,
+            tasks=self.tasks,
+            changes=self.changes,
+            drafts=self.drafts,
+        )
         self.logins = Authenticator(self.accounts, self.sessions, self.two_factor, clock_ms)
 
     def list_cluster_statuses(self) -> tuple[ClusterPicture, ...]:

@@ -93,7 +93,8 @@ def collect_machine_facts(
     installed = index_agent_files(Path(AGENT_DIRECTORY))
     known_agents = describe_resource_agents(of_rm, text, asker)
     interfaces = _list_interfaces(build_search_path(environ))
-    return MachineFacts(
+    return replace(
+        derive_agent_facts(known_agents),
         hostname=find_node_name(environ),
         agents=frozenset((*BUILTIN_AGENTS, *installed, *_list_ocf_agents(Path(OCF_ROOT)))),
         fence_agents=frozenset(
@@ -135,6 +136,21 @@ def collect_machine_facts(
             build_search_path(environ),
             environ.get(PREFIX_VARIABLE, ""),
         ),
+        refused=_find_unsupported_agents(Path(OCF_ROOT), text),
+        lacks_drbdadm=any(element.name.lower() == "drbd" for element in of_rm)
+        and shutil.which("drbdadm", path=build_search_path(environ)) is None,
+        without_status=frozenset(_find_scripts_without_status(of_rm)),
+        invalid_values=collect_invalid_values(document, of_rm, known_agents)
+        if isinstance(document, Document)
+        else {},
+        shadowed=_find_shadowed_agents(installed),
+        disks=_read_device_numbers(of_rm),
+    )
+
+
+def derive_agent_facts(known_agents: Mapping[str, AgentMetadata]) -> MachineFacts:
+    """Return the facts that follow from the metadata of resource agents, on any machine."""
+    return MachineFacts(
         parameters={
             kind: frozenset(parameter.name for parameter in agent.parameters)
             for kind, agent in known_agents.items()
@@ -151,14 +167,6 @@ def collect_machine_facts(
             kind: frozenset(child.type.lower() for child in agent.children if child.forbid)
             for kind, agent in known_agents.items()
         },
-        refused=_find_unsupported_agents(Path(OCF_ROOT), text),
-        lacks_drbdadm=any(element.name.lower() == "drbd" for element in of_rm)
-        and shutil.which("drbdadm", path=build_search_path(environ)) is None,
-        without_status=frozenset(_find_scripts_without_status(of_rm)),
-        invalid_values=collect_invalid_values(document, of_rm, known_agents)
-        if isinstance(document, Document)
-        else {},
-        shadowed=_find_shadowed_agents(installed),
         instances={kind: agent.maxinstances for kind, agent in known_agents.items()},
         unique={
             kind: frozenset(
@@ -170,7 +178,6 @@ def collect_machine_facts(
         },
         unpromotable=frozenset(kind for kind, agent in known_agents.items() if not agent.is_promotable),
         hints=frozenset(kind for kind, agent in known_agents.items() if agent.hints),
-        disks=_read_device_numbers(of_rm),
     )
 
 

@@ -86,32 +86,55 @@ def wait_until_settled(
     """Wait up to --timeout for `services` (such as "service:web"; None means all). Progress goes to standard error."""
     ask = ask or make_daemon_client(args.environ)
     deadline = monotonic() + args.values.get("timeout", DEFAULT_TIMEOUT_S)
-    previous: object = None
-    quiet_since = monotonic()
+    tracker = SettleTracker(services, needs_all_nodes=needs_all_nodes)
     shown: set[str] = set()
-    lowest_restarts: dict[str, int] = {}
     while True:
         try:
             status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
         except UnreachableError as error:
             if isinstance(error.__cause__, PermissionError):
                 raise
-            outcome, states = WaitOutcome(settled=False, healthy=False, pending=(str(error),)), None
+            tracker.note_unavailable(str(error))
         else:
             require_services(status, must_exist)
-            outcome = assess_status(status, services, needs_all_nodes=needs_all_nodes)
-            if loops := tuple(_detect_crash_loops(select_services(status, services), lowest_restarts)):
-                return WaitOutcome(settled=False, healthy=False, problems=outcome.problems + loops)
-            states = [(one.state, one.owner, one.transition_s) for one in select_services(status, services)]
-        if states != previous or not outcome.settled:
-            previous, quiet_since = states, monotonic()
-        if monotonic() >= deadline or (outcome.settled and monotonic() - quiet_since >= QUIET_S):
+            tracker.note_status(status)
+        outcome = tracker.outcome
+        if tracker.is_final or monotonic() >= deadline:
             return outcome
         for line in outcome.pending:
             if line not in shown and not is_quiet and not args.values.get("json"):
                 print(f"Waiting: {replace_unprintable(line)}", file=args.err, flush=True)
         shown.update(outcome.pending)
         sleep(PAUSE_S)
+
+
+class SettleTracker:
+    """Decides from successive statuses when services have settled. `is_final` is set when `outcome` is the result."""
+
+    def __init__(self, services: Collection[str] | None, *, needs_all_nodes: bool = False) -> None:
+        """Track `services`, or all if that is None."""
+        self.outcome = WaitOutcome(settled=False, healthy=False)
+        self.is_final = False
+        self._services = services
+        self._needs_all_nodes = needs_all_nodes
+        self._states: object = None
+        self._quiet_since = monotonic()
+        self._lowest_restarts: dict[str, int] = {}
+
+    def note_unavailable(self, reason: str) -> None:
+        """Record that there is no status at the moment."""
+        self.outcome, self._states = WaitOutcome(settled=False, healthy=False, pending=(reason,)), None
+
+    def note_status(self, status: Status) -> None:
+        """Assess the current status."""
+        selected = select_services(status, self._services)
+        self.outcome = assess_status(status, self._services, needs_all_nodes=self._needs_all_nodes)
+        if loops := tuple(_detect_crash_loops(selected, self._lowest_restarts)):
+            self.outcome = WaitOutcome(settled=False, healthy=False, problems=self.outcome.problems + loops)
+        states = [(one.state, one.owner, one.transition_s) for one in selected]
+        if states != self._states or not self.outcome.settled:
+            self._states, self._quiet_since = states, monotonic()
+        self.is_final = bool(loops) or (self.outcome.settled and monotonic() - self._quiet_since >= QUIET_S)
 
 
 def _detect_crash_loops(services: list[ServiceStatus], lowest_restarts: dict[str, int]) -> Iterator[str]:

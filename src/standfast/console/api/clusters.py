@@ -5,14 +5,13 @@ from msgspec import Struct
 from standfast.alerting.problem import Problem
 from standfast.console.api.calls import EndpointRegistry
 from standfast.console.cluster_picture import ClusterPicture
-from standfast.console.config.configurations import Configuration, EditedConfiguration
+from standfast.console.config.configurations import Configuration, EditedConfiguration, PlanWithWarnings
 from standfast.console.http_errors import NodeError
 from standfast.console.nodes.pairing import PairedNode, parse_address
 from standfast.console.permissions import AccessRequirement
 from standfast.console.store.records import pin_released_name
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.task import Task
-from standfast.wire.config_plan import Plan
 from standfast.wire.ricci import Right
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
@@ -142,11 +141,12 @@ async def _run_command(visit: RequestContext, command: CommandToRun) -> Task:
 
 @pin_released_name("Approved")
 class ApprovedChange(Struct, frozen=True, kw_only=True):
-    """An edited cluster.conf based on `version`, with the id of its reviewed plan."""
+    """An edited cluster.conf based on `version`, with the id of its reviewed plan and a comment for the version list."""
 
     version: int
     text: str
     plan: str
+    comment: str = ""
 
 
 @ENDPOINTS.route("GET", "/clusters/{cluster}/config", Right.CONFIG)
@@ -156,7 +156,7 @@ async def _get_configuration(visit: RequestContext) -> Configuration:
 
 
 @ENDPOINTS.route("POST", "/clusters/{cluster}/config/plan", Right.CONFIG)
-async def _plan_change(visit: RequestContext, edited: EditedConfiguration) -> Plan:
+async def _plan_change(visit: RequestContext, edited: EditedConfiguration) -> PlanWithWarnings:
     """Preview the effects of an edited cluster.conf.
 
     After a concurrent change, status 409 returns the active version and the differences.
@@ -170,7 +170,8 @@ async def _apply_change(visit: RequestContext, approved: ApprovedChange) -> Task
     """Activate an edited cluster.conf as planned. Status 409 is as for the plan."""
     visit.audit_action = f"apply plan {approved.plan} to version {approved.version} of cluster.conf"
     edited = EditedConfiguration(version=approved.version, text=approved.text)
-    return await visit.console.configurations.apply(visit.cluster, edited, approved.plan, visit.requester)
+    change = await visit.console.configurations.prepare(visit.cluster, edited, visit.requester)
+    return visit.console.activations.start(change, approved.plan, visit.requester, comment=approved.comment)
 
 
 class NewCluster(Struct, frozen=True, kw_only=True):

@@ -1,22 +1,23 @@
-"""Reads (with passwords masked), plans and activates cluster.conf without overwriting concurrent changes."""
+"""Reads cluster.conf, and validates and plans changes to it without overwriting concurrent ones."""
 
 from msgspec import Struct
+from msgspec.structs import asdict
 
+from standfast.cli.admin.change import get_config_version
 from standfast.conf.document import Document
 from standfast.conf.edit.amend import set_config_version
 from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.edit.diff import diff_configurations
-from standfast.conf.findings import Finding, render_finding
-from standfast.conf.nodes import read_config_version
+from standfast.conf.findings import Finding, Level, render_finding
 from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import redact_document
 from standfast.console.config.drafts import parse_draft_text
 from standfast.console.config.masks import mask_secrets, restore_secrets
+from standfast.console.config.review import parse_findings, split_new_findings
 from standfast.console.http_errors import ConflictError, NodeError, RequestError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.store.records import pin_released_name
 from standfast.console.work.commands import CommandRunner, Requester
-from standfast.console.work.task import Task
 from standfast.decoding import UnreadableError, from_json
 from standfast.wire.config_plan import Plan
 from standfast.wire.ricci import ClusterFiles, ReadFiles
@@ -41,6 +42,40 @@ class EditedConfiguration(Struct, frozen=True, kw_only=True):
     text: str
 
 
+class PreparedChange(Struct, frozen=True):
+    """The `text` that replaces version `old` as version `new`, with its passwords. `differences` omits them."""
+
+    cluster: str
+    old: int
+    new: int
+    text: str
+    differences: tuple[str, ...]
+
+
+@pin_released_name("Plan")
+class PlanWithWarnings(Plan, frozen=True, tag="plan", kw_only=True):
+    """All effects of a new cluster.conf, as from `standfast plan --json`, and the `warnings` that it prints.
+
+    `id` identifies the cluster state that the plan assumes. `refusals` explains why the file cannot be activated.
+    """
+
+    warnings: tuple[str, ...] = ()
+
+
+class Review(Struct, frozen=True, kw_only=True):
+    """A node's assessment of a change. If there is no plan, `errors` or `error` give the reason.
+
+    `warnings` are caused by the change; the active version has the `known_warnings` too.
+    """
+
+    change: PreparedChange | None = None
+    plan: Plan | None = None
+    errors: tuple[Finding, ...] = ()
+    warnings: tuple[Finding, ...] = ()
+    known_warnings: tuple[Finding, ...] = ()
+    error: str = ""
+
+
 class ConcurrentUpdateError(ConflictError):
     """Another version was activated concurrently. `current` is that version; `differences` compares it to the edit."""
 
@@ -51,7 +86,7 @@ class ConcurrentUpdateError(ConflictError):
 
 
 class ConfigurationManager:
-    """Reads and changes the configurations of all clusters."""
+    """Reads the configurations of all clusters, and plans changes to them."""
 
     def __init__(self, clusters: ClusterRegistry, commands: CommandRunner) -> None:
         """Manage the configurations of `clusters` by running `commands` on their nodes."""
@@ -61,14 +96,14 @@ class ConfigurationManager:
     async def get(self, cluster: str, asker: Requester) -> Configuration:
         """Return the active cluster.conf with passwords masked; raises NodeError, RequestError."""
         document = await self._fetch_document(cluster, asker)
-        return Configuration(version=_get_config_version(document), text=mask_secrets(document))
+        return Configuration(version=get_config_version(document), text=mask_secrets(document))
 
     async def fetch_unmasked(
         self, cluster: str, asker: Requester, version: int | None = None
     ) -> EditedConfiguration:
         """Return a version (by default the active one) with passwords, for a draft; raises NodeError, RequestError."""
         document = await self._fetch_document(cluster, asker, version)
-        if version not in {None, _get_config_version(document)}:
+        if version not in {None, get_config_version(document)}:
             # A node of an earlier release provides old versions only with masked passwords, which then keep their
             # active values. The command also explains why a version is missing.
             command = ("standfast", "config", "show", str(version))
@@ -76,31 +111,56 @@ class ConfigurationManager:
             if status:
                 raise ConflictError(err.strip(), code="config-changed")
             document = parse_draft_text(out)
-        return EditedConfiguration(version=_get_config_version(document), text=document.text)
+        return EditedConfiguration(version=get_config_version(document), text=document.text)
 
-    async def plan(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> Plan:
-        """Return what an edited file would do; raises RequestError where it cannot be used, and ConcurrentUpdateError."""
-        text = await self._prepare_for_activation(cluster, edited, asker)
-        command = ("standfast", "plan", "--json", "-")
-        out, err, _ = await self._commands.run(cluster, command, asker, within_s=ANSWER_S, stdin=text)
-        if not out.strip():
-            raise RequestError(f"cluster.conf was rejected: {err.strip()}", code="config-refused")
+    async def prepare(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> PreparedChange:
+        """Restore an edited file's passwords and number it; raises RequestError, ConcurrentUpdateError."""
+        return _prepare_change(cluster, await self._fetch_document(cluster, asker), edited)
+
+    async def review(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> Review:
+        """Validate and plan an edited file on a node; raises RequestError, ConcurrentUpdateError."""
+        current = await self._fetch_document(cluster, asker)
+        change = _prepare_change(cluster, current, edited)
+        plan, output = await self._request_plan(cluster, change.text, asker)
+        findings, rest = parse_findings(output)
+        warnings = [one for one in findings if one.level is Level.WARNING]
+        earlier: tuple[Finding, ...] = ()
+        if warnings:  # many depend on the node, so only the node can tell which ones the active file has too
+            _, output, _ = await self._run_plan_command(cluster, current.text, asker)
+            earlier, _ = parse_findings(output)
+        new, known = split_new_findings(warnings, earlier)
+        errors = tuple(one for one in findings if one.level is not Level.WARNING)
+        return Review(
+            change=change,
+            plan=plan,
+            errors=errors,
+            warnings=new,
+            known_warnings=known,
+            error="" if plan or errors else rest or "the node returned no plan",
+        )
+
+    async def plan(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> PlanWithWarnings:
+        """Return what an edited file would do; raises RequestError if it is invalid, and ConcurrentUpdateError."""
+        change = await self.prepare(cluster, edited, asker)
+        plan, output = await self._request_plan(cluster, change.text, asker)
+        if plan is None:
+            raise RequestError(f"cluster.conf was rejected: {output.strip()}", code="config-refused")
+        return PlanWithWarnings(**asdict(plan), warnings=tuple(output.splitlines()))
+
+    async def _request_plan(self, cluster: str, text: str, asker: Requester) -> tuple[Plan | None, str]:
+        """Return a node's plan, or None if it rejects the file, and its error output, which includes the warnings."""
+        out, err, _ = await self._run_plan_command(cluster, text, asker)
         try:
-            return from_json(out, Plan, bytes_max=_PLAN_BYTES_MAX)
+            return from_json(out, Plan, bytes_max=_PLAN_BYTES_MAX) if out.strip() else None, err
         except UnreadableError as failure:
             raise NodeError(
                 f"the node's plan cannot be read ({failure}); install the same release on node and console",
                 code="node-unreadable",
             ) from failure
 
-    async def apply(self, cluster: str, edited: EditedConfiguration, plan: str, asker: Requester) -> Task:
-        """Activate an edited file by the plan that was seen; raises RequestError, ConcurrentUpdateError."""
-        text = await self._prepare_for_activation(cluster, edited, asker)
-        changes = _list_differences(await self._fetch_document(cluster, asker), text)
-        title = f"Change cluster.conf version {edited.version}: {'; '.join(changes) or 'comments, layout or passwords'}"
-        return self._commands.start_task(
-            cluster, ("standfast", "apply", "--plan", plan, "-"), asker, stdin=text, title=title
-        )
+    async def _run_plan_command(self, cluster: str, text: str, asker: Requester) -> tuple[str, str, int]:
+        command = ("standfast", "plan", "--json", "-")
+        return await self._commands.run(cluster, command, asker, within_s=ANSWER_S, stdin=text)
 
     async def _fetch_document(self, cluster: str, asker: Requester, version: int | None = None) -> Document:
         connection = await self._clusters.connect_to_node(cluster)
@@ -118,29 +178,30 @@ class ConfigurationManager:
             )
         return document
 
-    async def _prepare_for_activation(
-        self, cluster: str, edited: EditedConfiguration, asker: Requester
-    ) -> str:
-        """Return an edited text with its passwords and with the next version."""
-        current = await self._fetch_document(cluster, asker)
-        version = _get_config_version(current)
-        if version != edited.version:
-            raise ConcurrentUpdateError(
-                f"version {version} is now active, but this edit is based on version {edited.version}; "
-                "review the differences and resubmit it based on the active version",
-                code="config-changed",
-                current=Configuration(version=version, text=mask_secrets(current)),
-                differences=_list_differences(current, edited.text),
-            )
-        text = restore_secrets(edited.text, current)
-        document = parse_or_report(text.encode())
-        if isinstance(document, Document) and _get_config_version(document) == version:
-            return set_config_version(Draft(FILE, document), version + 1)
-        return text
+
+def _prepare_change(cluster: str, current: Document, edited: EditedConfiguration) -> PreparedChange:
+    version = get_config_version(current)
+    if version != edited.version:
+        raise ConcurrentUpdateError(
+            f"version {version} is now active, but this edit is based on version {edited.version}; "
+            "review the differences and resubmit it based on the active version",
+            code="config-changed",
+            current=Configuration(version=version, text=mask_secrets(current)),
+            differences=_list_differences(current, edited.text),
+        )
+    text, new = restore_secrets(edited.text, current), version + 1
+    document = parse_or_report(text.encode())
+    if isinstance(document, Document):
+        if get_config_version(document) == version:
+            text = renumber_text(document, new)
+        else:
+            new = get_config_version(document)
+    return PreparedChange(cluster, version, new, text, _list_differences(current, text))
 
 
-def _get_config_version(document: Document) -> int:
-    return read_config_version(document.root.get("config_version") or "") or 0
+def renumber_text(document: Document, version: int) -> str:
+    """Return the document's text with this config_version."""
+    return set_config_version(Draft(FILE, document), version)
 
 
 def _list_differences(current: Document, text: str) -> tuple[str, ...]:

@@ -4,7 +4,7 @@ A draft may contain a newly entered password. It stays in the console's database
 can read. Browsers receive only masked text.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -29,6 +29,7 @@ class Draft(Struct, frozen=True, kw_only=True):
     """An edited copy of configuration `version`. `steps` describes the changes.
 
     `past` holds the texts before the most recent steps, and `base` the text of the original version.
+    `comment` is what the user last entered in the review.
     """
 
     version: int
@@ -36,6 +37,7 @@ class Draft(Struct, frozen=True, kw_only=True):
     steps: tuple[str, ...] = ()
     past: tuple[str, ...] = ()
     base: str = ""
+    comment: str = ""
 
     def add_edit(self, text: str, step: str) -> "Draft":
         """Return the draft after one more step."""
@@ -83,6 +85,11 @@ class DraftStore:
         """Return a user's draft for a cluster, or None."""
         kept = self._records.get(_build_record_key(cluster, account))
         return None if kept is None or self._is_expired(kept) else kept.draft
+
+    def list_pending(self, account: str, clusters: Iterable[str]) -> list[tuple[str, int]]:
+        """Return each of the clusters for which the user's draft has changes, with their number."""
+        drafts = ((cluster, self.get(cluster, account)) for cluster in clusters)
+        return [(cluster, len(draft.steps)) for cluster, draft in drafts if draft and draft.steps]
 
     def put(self, cluster: str, account: str, draft: Draft) -> None:
         """Keep a draft in place of the last one; raises StoreError."""

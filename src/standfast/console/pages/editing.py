@@ -15,7 +15,7 @@ from standfast.cli.config.ccs_agents import render_agents_json
 from standfast.console.config.drafts import OFFLINE, Draft
 from standfast.console.http_errors import ConflictError, NotFoundError
 from standfast.console.pages.node_queries import run_json_query
-from standfast.console.pages.page_rendering import render_cluster_tab, render_page
+from standfast.console.pages.page_rendering import WHOLE, render_cluster_tab, render_page
 from standfast.console.pages.template_functions import cluster_url
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.endpoint import Endpoint, RequestHandler
@@ -125,7 +125,7 @@ def render_editor_page(
         **values,
     }
     if is_offline(visit):
-        return render_page(visit, template, here="offline", cluster=None, **values)
+        return render_page(visit, template, layout=WHOLE, here="offline", cluster=None, **values)
     return render_cluster_tab(visit, template, "Configuration", **values)
 
 

@@ -1,11 +1,8 @@
 """Pages that query a node: explanations, forecasts, history and configuration versions."""
 
-from difflib import unified_diff
-
 from starlette.responses import Response
 
 from standfast.boot.server.boot_overview import BootStatus, list_recommended_actions
-from standfast.cli.config.config import StoredVersionInfo
 from standfast.cli.doctor.findings import Finding
 from standfast.cli.ledger.why import ServiceExplanation
 from standfast.console.composer.tree import build_resource_tree, list_resource_groups
@@ -107,50 +104,4 @@ async def show_timeline(visit: RequestContext) -> Response:
         error=error,
         chart=build_chart(report) if report else None,
         events=list_events(report) if report else (),
-    )
-
-
-async def show_config_history(visit: RequestContext) -> Response:
-    """Show the versions of cluster.conf."""
-    words = ("standfast", "config", "history", "--json")
-    found, error = await run_json_query(visit, words, tuple[StoredVersionInfo, ...])
-    return render_cluster_tab(visit, "configuration.html", "Configuration", versions=found or (), error=error)
-
-
-async def show_config_version(visit: RequestContext) -> Response:
-    """Show the text of one version, without passwords."""
-    version = _get_requested_version(visit)
-    said = await run_read_only_command(visit, ("standfast", "config", "show", version))
-    lines = [("", line) for line in said.output.splitlines()]
-    return _render_config_text_page(
-        visit, f"cluster.conf, version {version}", lines, said.error or said.errors
-    )
-
-
-async def show_config_diff(visit: RequestContext) -> Response:
-    """Show the differences between a configuration version and the active one."""
-    version, now = _get_requested_version(visit), str(get_requested_cluster(visit).config_version)
-    old = await run_read_only_command(visit, ("standfast", "config", "show", version))
-    new = await run_read_only_command(visit, ("standfast", "config", "show", now))
-    error = old.error or old.errors or new.error or new.errors
-    found = unified_diff(old.output.splitlines(), new.output.splitlines(), lineterm="", n=2)
-    kinds = {"+": "new", "-": "gone", "@": "place"}
-    lines = [(kinds.get(line[0], ""), line) for line in list(found)[2:]]
-    return _render_config_text_page(
-        visit, f"Changes from version {version} to the active version {now}", lines, error
-    )
-
-
-def _get_requested_version(visit: RequestContext) -> str:
-    text = visit.path_params["version"]
-    if not text.isascii() or not text.isdecimal() or len(text) > 12:
-        raise RequestError(f'"{text}" is not a version number', code="version-number")
-    return text
-
-
-def _render_config_text_page(
-    visit: RequestContext, heading: str, lines: list[tuple[str, str]], error: str
-) -> Response:
-    return render_cluster_tab(
-        visit, "document.html", "Configuration", heading=heading, lines=lines, error=error
     )

@@ -13,12 +13,13 @@ from standfast.console.pages import (
     cluster_pages,
     composer_forms,
     composer_pages,
-    edit_pages,
+    editor_routes,
     login_pages,
     membership_pages,
     node_query_pages,
     two_factor_pages,
 )
+from standfast.console.pages.editing import build_editor_endpoints
 from standfast.console.pages.page_rendering import (
     make_full_page_handler,
     make_live_update_handler,
@@ -58,24 +59,17 @@ _FOLLOWED = (  # pages with live updates
 )
 
 
-_EDITOR = "/clusters/{cluster}/compose"
-
 _COMPOSER = (
-    Endpoint("GET", f"{_EDITOR}/services", Right.CONFIG, composer_pages.show_services),
-    Endpoint("GET", f"{_EDITOR}/service", Right.CONFIG, composer_pages.show_service),
-    Endpoint("GET", f"{_EDITOR}/kinds", Right.CONFIG, composer_pages.show_resource_types),
-    Endpoint("GET", f"{_EDITOR}/fencing", Right.CONFIG, composer_pages.show_fencing),
-    Endpoint("POST", f"{_EDITOR}/check", Right.NODE_CMD, composer_pages.check_node_fencing),
-    Endpoint("GET", f"{_EDITOR}/domains", Right.CONFIG, composer_pages.show_domains),
-    Endpoint("GET", f"{_EDITOR}/settings", Right.CONFIG, composer_pages.show_settings),
-    Endpoint("GET", f"{_EDITOR}/other", Right.CONFIG, composer_pages.show_other_elements),
-    Endpoint("GET", f"{_EDITOR}/part", Right.CONFIG, composer_forms.show_element_form),
-    Endpoint("POST", f"{_EDITOR}/part", Right.CONFIG, composer_forms.submit_element_form),
-    Endpoint("POST", f"{_EDITOR}/move", Right.CONFIG, composer_pages.move_part),
-    Endpoint("POST", f"{_EDITOR}/remove", Right.CONFIG, composer_pages.remove_part),
-    Endpoint("GET", f"{_EDITOR}/merge", Right.CONFIG, edit_pages.show_concurrent_changes),
-    Endpoint("POST", f"{_EDITOR}/merge", Right.CONFIG, edit_pages.rebase_draft),
-    Endpoint("POST", f"{_EDITOR}/undo", Right.CONFIG, composer_pages.undo),
+    *build_editor_endpoints(
+        ("GET", "compose/services", composer_pages.show_services),
+        ("GET", "compose/kinds", composer_pages.show_resource_types),
+        ("GET", "compose/fencing", composer_pages.show_fencing),
+        ("GET", "compose/domains", composer_pages.show_domains),
+        ("GET", "compose/part", composer_forms.show_element_form),
+        ("POST", "compose/part", composer_forms.submit_element_form),
+    ),
+    Endpoint("POST", f"{ONE}/compose/check", Right.NODE_CMD, composer_pages.check_node_fencing),
+    *editor_routes.ENDPOINTS,
 )
 
 
@@ -106,16 +100,6 @@ _CLUSTER = (
     Endpoint("GET", f"{ONE}/nodes/{{node}}/boots", Right.VIEW, node_query_pages.show_boot_status),
     Endpoint("GET", f"{ONE}/nodes/{{node}}/fenced", Right.VIEW, node_query_pages.explain_fencing),
     Endpoint("GET", f"{ONE}/story", Right.VIEW, node_query_pages.show_timeline),
-    Endpoint("GET", f"{ONE}/configuration", Right.VIEW, node_query_pages.show_config_history),
-    Endpoint("GET", f"{ONE}/configuration/text", Right.CONFIG, edit_pages.show_text_editor),
-    Endpoint("POST", f"{ONE}/configuration/text", Right.CONFIG, edit_pages.change_text),
-    Endpoint("GET", f"{ONE}/configuration/plan", Right.CONFIG, edit_pages.show_plan),
-    Endpoint("POST", f"{ONE}/configuration/apply", Right.CONFIG, edit_pages.activate_draft),
-    Endpoint("POST", f"{ONE}/configuration/discard", Right.CONFIG, edit_pages.discard_draft),
-    Endpoint("GET", f"{ONE}/configuration/{{version}}", Right.VIEW, node_query_pages.show_config_version),
-    Endpoint(
-        "GET", f"{ONE}/configuration/{{version}}/difference", Right.VIEW, node_query_pages.show_config_diff
-    ),
     Endpoint("GET", f"{ONE}/do/{{deed}}", Right.VIEW, action_pages.show_confirmation),
     Endpoint("POST", f"{ONE}/do/{{deed}}", Right.VIEW, action_pages.start_action),
 )

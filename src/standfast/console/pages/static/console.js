@@ -7,6 +7,7 @@ import { follow } from "./live.js";
 import { loadParts } from "./loads.js";
 import { submitFormsInPlace } from "./refusals.js";
 import { followTask } from "./tasks.js";
+import { guardForms } from "./unsaved.js";
 
 const main = document.getElementById("main");
 updateRelativeTimes(main);
@@ -15,6 +16,7 @@ openDialogs(document.getElementById("dialog"));
 filterRows(main);
 loadParts(main);
 submitFormsInPlace(main);
+guardForms();
 for (const task of main.querySelectorAll("[data-task]")) followTask(task);
 if (main.hasAttribute("data-live")) follow(main, document.getElementById("lost"));
 

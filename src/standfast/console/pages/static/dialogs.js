@@ -1,14 +1,16 @@
 // Shows an action's confirmation page and its result in a dialog.
-import { reason, showFormError } from "./refusals.js";
+import { NO_RESPONSE, postForm, reason, showFormError } from "./refusals.js";
 import { followTask } from "./tasks.js";
-import { consoleUrl } from "./urls.js";
+import { hasUnsavedInput } from "./unsaved.js";
 
 export function openDialogs(dialog) {
   let asked = 0;
-  const show = async (address, options = {}, form = null) => {
+  let isChanged = false; // the user has entered something that is not submitted yet
+  let isPressedOutside = false;
+  const show = async (address, body = null, form = null) => {
     const number = ++asked;
     dialog.setAttribute("aria-busy", "true");
-    const answer = await fetch(address, { ...options, headers: { accept: "text/html" } });
+    const answer = await (body ? postForm(address, body) : fetch(address, { headers: { accept: "text/html" } }));
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     if (number !== asked) return; // superseded by a later request
     dialog.removeAttribute("aria-busy");
@@ -18,11 +20,14 @@ export function openDialogs(dialog) {
     if (form && reason(page)) return showFormError(form, reason(page));
     dialog.replaceChildren(document.importNode(content, true));
     dialog.querySelector("h1").id = "dialog-title";
-    if (!dialog.open) dialog.showModal();
     const task = dialog.querySelector("[data-task]");
+    if (task || !dialog.open) isChanged = false;
+    if (!dialog.open) dialog.showModal();
     if (task) followTask(task);
     const first = ["[autofocus]", "input:not([type=hidden]), select", "[data-close]"];
     (first.map((one) => dialog.querySelector(one)).find(Boolean) ?? dialog).focus();
+    for (const script of content.querySelectorAll("script[type=module][src]")) await import(script.getAttribute("src"));
+    dialog.dispatchEvent(new Event("dialog-shown", { bubbles: true }));
   };
   const fields = (form) => new URLSearchParams(new FormData(form));
 
@@ -42,10 +47,32 @@ export function openDialogs(dialog) {
     show(address).catch(() => location.assign(address));
   });
 
+  // Escape and a click beside the dialog may be accidents, so they ask before input is lost. Cancel does not.
+  const requestClose = () => (isChanged ? askToDiscard(dialog) : dialog.close());
+  dialog.addEventListener("input", (event) => {
+    if (event.target.closest("form[method=post]") && !event.target.matches("[data-transient]")) isChanged = true;
+  });
+  dialog.addEventListener("pointerdown", (event) => {
+    isPressedOutside = event.target === dialog; // a text selection that ends outside also causes a click there
+  });
   dialog.addEventListener("click", (event) => {
-    if (event.target !== dialog && !event.target.closest("[data-close]")) return;
+    if (event.target === dialog && isPressedOutside) requestClose();
+    if (!event.target.closest("[data-close]")) return;
     event.preventDefault();
     dialog.close();
+  });
+  // Browsers let a script prevent only one "cancel" event in a row, so the key is intercepted as well.
+  for (const name of ["keydown", "cancel"]) {
+    (name === "keydown" ? document : dialog).addEventListener(name, (event) => {
+      if (!dialog.open || !isChanged || event.defaultPrevented || (name === "keydown" && event.key !== "Escape")) return;
+      event.preventDefault();
+      requestClose();
+    });
+  }
+  // A page without live updates is out of date after a task.
+  dialog.addEventListener("close", () => {
+    const isStale = dialog.querySelector("[data-task]") && !document.querySelector("main[data-live]");
+    if (isStale && !hasUnsavedInput()) location.reload();
   });
 
   // Reload the predicted effects when the selection changes.
@@ -62,7 +89,24 @@ export function openDialogs(dialog) {
     for (const button of form.querySelectorAll("button")) button.disabled = true;
     const body = fields(form);
     if (chosen) body.append(...chosen);
-    if (form.method === "post") show(form.action, { method: "POST", body }, form).catch(() => location.assign(consoleUrl("/tasks"))); // the task may have started, so do not retry
-    else show(`${form.action}?${body}`);
+    if (form.method === "post") show(form.action, body, form).catch(() => showFormError(form, NO_RESPONSE));
+    else show(`${form.action}?${body}`).catch(() => showFormError(form, NO_RESPONSE));
   });
+}
+
+function askToDiscard(dialog) {
+  if (dialog.querySelector(".discard-question")) return dialog.querySelector(".discard-question .first").focus();
+  const focused = document.activeElement;
+  const create = (tag, properties) => Object.assign(document.createElement(tag), properties);
+  const question = create("div", { className: "discard-question wrong more", role: "alert" });
+  const keep = create("button", { type: "button", className: "first", textContent: "Keep editing" });
+  const discard = create("button", { type: "button", textContent: "Discard" });
+  question.append(create("b", { textContent: "Discard your input?" }), keep, discard);
+  keep.addEventListener("click", () => {
+    question.remove();
+    focused.focus();
+  });
+  discard.addEventListener("click", () => dialog.close());
+  dialog.querySelector("h1").after(question);
+  keep.focus();
 }

@@ -44,7 +44,7 @@ def shown(answer: tuple[int, str]) -> str:
                 "clusvcadm -d mail",
             ),
         ),
-        ("/configuration", ("rm/service web is added", "Roll back")),
+        ("/configuration", ("service web is added", "Roll back")),
         ("/configuration/2", ('<service name="web" domain="first">',)),
         ("/configuration/2/difference", ("-", "/bin/sleep 99998", "+", "/bin/sleep 99988")),
     ],

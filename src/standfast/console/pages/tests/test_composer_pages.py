@@ -74,7 +74,8 @@ def test_page_of_a_service_leads_to_its_form(visitor: Visitor) -> None:
 def test_plan_tells_what_is_doubtful(visitor: Visitor) -> None:
     visitor.send(f"{HERE}/remove", at="clusternodes:/clusternode:vapp1/fence:/method:single")
     plan = words(html.fromstring(visitor.get("/clusters/votus/configuration/plan")[1]))
-    assert "Warnings node vapp1 cannot be fenced: no method" in plan
+    assert "1 new warning Line" in plan
+    assert "node vapp1 cannot be fenced: no method" in plan
 
 
 def test_odd_name_travels_unharmed(visitor: Visitor) -> None:

@@ -17,7 +17,7 @@ def test_changes_are_collected_planned_and_thrown_away(tmp_path: Path) -> None:
     text = html.fromstring(visitor.get(f"{HERE}/text")[1]).findtext(".//textarea")
     assert '<service name="shop" domain="first"/>' in text
     assert visitor.send(f"{HERE}/text", text=text.replace('"shop"', '"store"')) == (303, f"{HERE}/plan")
-    assert "rm/service store is added" in visitor.get(f"{HERE}/plan")[1]
+    assert "<li>service store is added" in visitor.get(f"{HERE}/plan")[1]
     assert visitor.send(f"{HERE}/discard") == (303, HERE)
     assert "store" not in visitor.get(f"{FORMS}/services")[1]
 

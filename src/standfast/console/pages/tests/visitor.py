@@ -11,12 +11,14 @@ from urllib.parse import unquote, urlencode
 from msgspec import json
 from msgspec.structs import replace
 
+from standfast.conf.document import Document
 from standfast.conf.edit.diff import diff_configurations
+from standfast.conf.load import load
 from standfast.console import pages
 from standfast.console.accounts.account import Account
 from standfast.console.certificate import make_certificate
 from standfast.console.cluster_picture import ClusterPicture
-from standfast.console.config.configurations import Configuration, ConfigurationManager, EditedConfiguration
+from standfast.console.config.configurations import ConfigurationManager
 from standfast.console.config.drafts import parse_draft_text
 from standfast.console.console import Console
 from standfast.console.http_errors import NodeError
@@ -29,7 +31,6 @@ from standfast.console.web.endpoint import Endpoint
 from standfast.console.web.request_context import get_cookie_name
 from standfast.console.web.server import build_application
 from standfast.console.work.commands import CommandRunner, Requester
-from standfast.decoding import from_json
 from standfast.wire.config_plan import Plan
 
 RECORDED = {
@@ -95,21 +96,20 @@ class RecordedCommands(CommandRunner):
 class RecordedConfigurations(ConfigurationManager):
     """The file that a real cluster had."""
 
-    async def get(self, cluster: str, asker: Requester) -> Configuration:
-        text = (Path(__file__).parent / "recorded/config-show-2.txt").read_text(encoding="utf-8")
-        return Configuration(version=2, text=text)
+    version = 2  # the active one; version 3 is recorded too
 
-    async def fetch_unmasked(
-        self, cluster: str, asker: Requester, version: int | None = None
-    ) -> EditedConfiguration:
-        found = await self.get(cluster, asker)
-        return EditedConfiguration(version=found.version, text=found.text)
+    async def _fetch_document(self, cluster: str, asker: Requester, version: int | None = None) -> Document:
+        path = Path(__file__).parent / f"recorded/config-show-{version or self.version}.txt"
+        return parse_draft_text(path.read_text(encoding="utf-8"))
 
-    async def plan(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> Plan:
-        text = (Path(__file__).parent / "recorded/rollback.json").read_text(encoding="utf-8")
-        found = from_json(text.encode(), Plan, bytes_max=len(text.encode()))
-        before = parse_draft_text((await self.get(cluster, asker)).text)
-        return replace(found, changes=diff_configurations(before, parse_draft_text(edited.text)))
+    async def _run_plan_command(self, cluster: str, text: str, asker: Requester) -> tuple[str, str, int]:
+        recorded = (Path(__file__).parent / "recorded/rollback.json").read_bytes()
+        loaded = load("cluster.conf", text.encode())
+        errors = "".join(f"{line}\n" for line in loaded.lines)
+        if loaded.cluster is None:
+            return "", errors, 1
+        changes = diff_configurations(await self._fetch_document(cluster, asker), loaded.document)
+        return json.encode(replace(json.decode(recorded, type=Plan), changes=changes)).decode(), errors, 0
 
 
 class Visitor:

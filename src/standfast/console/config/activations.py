@@ -1,0 +1,161 @@
+"""Activates a new cluster.conf as a task, waits for the affected services, and records the author and comment."""
+
+from collections.abc import Collection
+from contextlib import suppress
+from time import monotonic
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.cli.services.wait import DEFAULT_TIMEOUT_S, SettleTracker, WaitOutcome
+from standfast.console.changes import ChangeNotifier
+from standfast.console.config.configurations import PreparedChange
+from standfast.console.config.drafts import DraftStore
+from standfast.console.config.review import shorten_change
+from standfast.console.http_errors import RequestError, TooLargeError
+from standfast.console.nodes.clusters import ClusterRegistry
+from standfast.console.store.database import Database, StoreError
+from standfast.console.store.records import Records
+from standfast.console.work.commands import CommandRunner, Requester, build_command_call
+from standfast.console.work.task import Task, TaskState
+from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
+from standfast.decoding import collapse_to_line
+
+COMMENT_CHARS_MAX = 200
+KEPT_MAX = 200  # per cluster; nodes archive fewer versions
+_RECHECK_S = 0.5  # a quiet cluster sends no notification
+
+
+class Activation(Struct, frozen=True, kw_only=True):
+    """An attempt to activate `version`. `services` are those that it affects; `is_active` is set on success."""
+
+    task: str
+    cluster: str
+    old: int
+    version: int
+    account: str
+    comment: str
+    at_ms: int
+    services: tuple[str, ...] = ()
+    is_active: bool = False
+
+
+class ActivationRunner:
+    """Starts activations and stores them by task id."""
+
+    def __init__(
+        self,
+        database: Database,
+        *,
+        clusters: ClusterRegistry,
+        commands: CommandRunner,
+        tasks: TaskManager,
+        changes: ChangeNotifier,
+        drafts: DraftStore,
+    ) -> None:
+        """Store activations in `database`."""
+        self._records = Records(database, Activation)
+        self._clusters = clusters
+        self._commands = commands
+        self._tasks = tasks
+        self._changes = changes
+        self._drafts = drafts
+
+    def get(self, task: str) -> Activation | None:
+        """Return the activation that a task runs, or None."""
+        return self._records.get(task)
+
+    def list_activations(self, cluster: str) -> list[Activation]:
+        """Return a cluster's activations, oldest first."""
+        found = (one for one in self._records.all().values() if one.cluster == cluster)
+        return sorted(found, key=lambda one: one.at_ms)
+
+    def start(
+        self,
+        change: PreparedChange,
+        plan: str,
+        asker: Requester,
+        *,
+        comment: str = "",
+        services: Collection[str] = (),
+        draft_text: str = "",
+    ) -> Task:
+        """Activate a change according to a plan; raises RequestError.
+
+        The task fails if one of `services` does not run afterwards. The user's draft is deleted once the change is
+        active, provided that its text is still `draft_text`.
+        """
+        if len(comment) > COMMENT_CHARS_MAX:
+            raise TooLargeError(
+                f"the comment exceeds {COMMENT_CHARS_MAX} characters; shorten it", code="too-large"
+            )
+        cluster, comment = change.cluster, collapse_to_line(comment, COMMENT_CHARS_MAX).strip()
+        call = build_command_call(("standfast", "apply", "--plan", plan, "-"), asker, change.text)
+
+        async def work(progress: RunningTask) -> TaskOutcome:
+            outcome = await self._commands.run_streaming(cluster, call, progress)
+            if outcome.state is not TaskState.DONE:
+                return outcome
+            with suppress(StoreError):  # the cluster has changed, whether or not the console can record it
+                self._records.put(activation.task, replace(activation, is_active=True))
+                draft = self._drafts.get(cluster, asker.account)
+                if draft and draft.text == draft_text:
+                    self._drafts.discard(cluster, asker.account)
+            self._changes.notify(f"task {activation.task}")
+            if not services:
+                return outcome
+            return await _report_services(progress, change.new, await self._wait_for_services(activation))
+
+        summary = "; ".join(map(shorten_change, change.differences)) or "comments, layout or passwords"
+        task = self._tasks.start(
+            work,
+            cluster=cluster,
+            title=f"Activate cluster.conf version {change.new}{f' ({comment})' if comment else ''}: {summary}",
+            account=asker.account,
+            host=asker.host,
+            token_id=asker.token_id,
+        )
+        activation = Activation(
+            task=task.id,
+            cluster=cluster,
+            old=change.old,
+            version=change.new,
+            account=asker.account,
+            comment=comment,
+            at_ms=task.began_ms,
+            services=tuple(services),
+        )
+        self._records.put(task.id, activation)
+        for old in self.list_activations(cluster)[:-KEPT_MAX]:
+            self._records.remove(old.task)
+        return task
+
+    async def _wait_for_services(self, activation: Activation) -> WaitOutcome:
+        """Wait as `standfast wait` does, using the status that the nodes report to the console."""
+        tracker, deadline = SettleTracker(frozenset(activation.services)), monotonic() + DEFAULT_TIMEOUT_S
+        with self._changes.listen() as listener:
+            while True:
+                status = None
+                with suppress(RequestError):
+                    status = self._clusters.get_status(activation.cluster).status
+                if status is None or status.config_version < activation.version:
+                    tracker.note_unavailable("no node reports the new version")
+                else:
+                    tracker.note_status(status)
+                if tracker.is_final or monotonic() >= deadline:
+                    return tracker.outcome
+                await listener.wait(_RECHECK_S)
+
+
+async def _report_services(progress: RunningTask, version: int, outcome: WaitOutcome) -> TaskOutcome:
+    """Print the state of the services after an activation, and return the task's outcome."""
+    failures = (*outcome.problems, *(f"timed out: {one}" for one in outcome.pending))
+    if outcome.running:
+        await progress.print(
+            "".join(f"{name} is running on {node}\n" for name, node in outcome.running.items())
+        )
+    if not failures:
+        return TaskOutcome(TaskState.DONE, "", 0)
+    await progress.print("".join(f"{line}\n" for line in failures), is_error=True)
+    more = f" (and {len(failures) - 1} more)" if len(failures) > 1 else ""
+    return TaskOutcome(TaskState.FAILED, f"version {version} is active, but {failures[0]}{more}")

@@ -1,0 +1,167 @@
+"""The data of the review page: validation findings, the services that they affect, and a line diff.
+
+Pure.
+"""
+
+import re
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from difflib import SequenceMatcher
+from itertools import islice
+
+from msgspec import Struct
+
+from standfast.conf.document import Document, Element, walk
+from standfast.conf.findings import NOWHERE, Finding, Level, SourcePosition, strip_line_citations
+from standfast.conf.service_elements import iter_services_with_clones, service_name
+
+CONTEXT_LINES = 3
+DIFF_ROWS_MAX = 2000
+COMPARED_LINES_MAX = 20_000  # comparing is quadratic at worst, so a longer change is shown as one replacement
+PREVENT_START = frozenset({"I100", "I101", "I102", "I140"})  # warnings about a service that starts on no node
+
+_FINDING = re.compile(r"[^:\s]+(?::(\d+))?(?::(\d+))?: (warning|error): (.*) \[(\w+)\]")
+_SECTIONS = re.compile(r"^(?:rm/(?:failoverdomains/|resources/)?|clusternodes/|fencedevices/)")
+
+
+def parse_findings(output: str) -> tuple[tuple[Finding, ...], str]:
+    """Split a command's error output into the validator's findings and the remaining text."""
+    findings, rest = [], []
+    for line in output.splitlines():
+        if found := _FINDING.fullmatch(line):
+            level = Level.WARNING if found[3] == "warning" else Level.ERROR
+            spot = SourcePosition(int(found[1] or 0), int(found[2] or 0))
+            findings.append(Finding(level, spot, found[5], found[4]))
+        else:
+            rest.append(line)
+    return tuple(findings), "\n".join(rest).strip()
+
+
+def split_new_findings(
+    findings: Iterable[Finding], earlier: Iterable[Finding]
+) -> tuple[tuple[Finding, ...], tuple[Finding, ...]]:
+    """Return the findings that an edit introduced, and those that the earlier file had too."""
+    known = Counter(strip_line_citations(one.text) for one in earlier)
+    new: list[Finding] = []
+    old: list[Finding] = []
+    for one in findings:
+        key = strip_line_citations(one.text)
+        known[key] -= 1
+        (new if known[key] < 0 else old).append(one)
+    return tuple(new), tuple(old)
+
+
+def assign_findings(document: Document, findings: Iterable[Finding]) -> dict[str, list[Finding]]:
+    """Return the findings within each service, such as "service:web", and within the shared resources that it uses."""
+    elements = walk(document.root)
+    starts = [one.spot for one in elements]
+    located: dict[SourcePosition, list[Finding]] = {}
+    for finding in findings:
+        if finding.spot != NOWHERE:
+            located.setdefault(starts[bisect_right(starts, finding.spot) - 1], []).append(finding)
+    return {
+        name: found
+        for name, parts in _index_services(document).items()
+        if (found := [finding for part in parts for finding in located.get(part.spot, ())])
+    }
+
+
+def list_edited_services(old: Document, new: Document) -> list[str]:
+    """Return the services that are new, or whose resources or attributes differ."""
+    before = _index_services(old)
+    return [
+        name
+        for name, parts in _index_services(new).items()
+        if [(one.name, one.attributes) for one in parts]
+        != [(one.name, one.attributes) for one in before.get(name, ())]
+    ]
+
+
+def _index_services(document: Document) -> dict[str, list[Element]]:
+    """Return the elements of each service, followed by the shared resources that it refers to."""
+    rm = document.root.get_section("rm")
+    shared = {
+        (one.name, one.get("name") or one.get("address")): one
+        for one in rm.get_section("resources").elements()
+    }
+    services = {}
+    for service, _ in iter_services_with_clones(rm):
+        own = walk(service)
+        used = [shared[key] for one in own if (key := (one.name, one.get("ref") or "")) in shared]
+        services[f"{service.name}:{service_name(service)}"] = own + used
+    return services
+
+
+def shorten_change(text: str) -> str:
+    """Remove the section from a line of `diff_configurations`, since "rm/service" reads like a removal."""
+    return _SECTIONS.sub("", text)
+
+
+class DiffRow(Struct, frozen=True):
+    """One line of a diff. `kind` is "added", "removed", "same" or "gap"; a line number is 0 on the side without it.
+
+    `parts` is the line's text: the unchanged start, the part that differs from its counterpart, and the unchanged end.
+    """
+
+    kind: str
+    old: int = 0
+    new: int = 0
+    parts: tuple[str, str, str] = ("", "", "")
+
+
+class Diff(Struct, frozen=True):
+    """The changed lines with their context. `is_truncated` is set if there are more than DIFF_ROWS_MAX rows."""
+
+    rows: tuple[DiffRow, ...]
+    is_truncated: bool
+
+
+def compare_texts(old: str, new: str) -> Diff:
+    """Return the line diff of two texts. Line endings are ignored."""
+    rows = tuple(islice(_iter_diff_rows(split_lines(old), split_lines(new)), DIFF_ROWS_MAX + 1))
+    return Diff(rows[:DIFF_ROWS_MAX], len(rows) > DIFF_ROWS_MAX)
+
+
+def split_lines(text: str) -> list[str]:
+    """Split a text into lines as the validator and browsers count them."""
+    return re.split(r"\r\n?|\n", text.rstrip("\r\n")) if text else []
+
+
+def _iter_diff_rows(old: Sequence[str], new: Sequence[str]) -> Iterator[DiffRow]:
+    head = _count_common(old, new)
+    tail = _count_common(old[head:][::-1], new[head:][::-1])
+    before, after = old[head : len(old) - tail], new[head : len(new) - tail]
+    if len(before) + len(after) > COMPARED_LINES_MAX:
+        changes = [(0, len(before), 0, len(after))]
+    else:
+        opcodes = SequenceMatcher(None, before, after).get_opcodes()
+        changes = [(one[1], one[2], one[3], one[4]) for one in opcodes if one[0] != "equal"]
+    shown = 0  # the number of old lines up to the last row
+    for index, change in enumerate(changes):
+        old_start, old_end, new_start, new_end = (head + one for one in change)
+        if index and old_start - CONTEXT_LINES > shown:
+            yield DiffRow("gap")
+        for at in range(max(shown, old_start - CONTEXT_LINES), old_start):
+            yield DiffRow("same", at + 1, at + 1 + new_start - old_start, (old[at], "", ""))
+        removed, added = old[old_start:old_end], new[new_start:new_end]
+        is_paired = len(removed) == len(added)
+        for at, line in enumerate(removed):
+            yield DiffRow("removed", old_start + at + 1, 0, _mark(line, added[at] if is_paired else line))
+        for at, line in enumerate(added):
+            yield DiffRow("added", 0, new_start + at + 1, _mark(line, removed[at] if is_paired else line))
+        following = head + changes[index + 1][0] if index + 1 < len(changes) else len(old)
+        shown = min(old_end + CONTEXT_LINES, following)
+        for at in range(old_end, shown):
+            yield DiffRow("same", at + 1, at + 1 + new_end - old_end, (old[at], "", ""))
+
+
+def _count_common(one: Sequence[str], other: Sequence[str]) -> int:
+    pairs = enumerate(zip(one, other, strict=False))
+    return next((at for at, (a, b) in pairs if a != b), min(len(one), len(other)))
+
+
+def _mark(line: str, counterpart: str) -> tuple[str, str, str]:
+    start = _count_common(line, counterpart)
+    end = len(line) - _count_common(line[start:][::-1], counterpart[start:][::-1])
+    return line[:start], line[start:end], line[end:]

@@ -1,0 +1,54 @@
+"""The routes of the cluster.conf editor, for clusters and for offline files."""
+
+from standfast.console.pages import (
+    composer_pages,
+    edit_pages,
+    offline_pages,
+    review_pages,
+    version_pages,
+)
+from standfast.console.pages.editing import OFFLINE_URL, build_editor_endpoints
+from standfast.console.pages.page_rendering import make_full_page_handler, make_live_update_handler
+from standfast.console.permissions import AccessRequirement
+from standfast.console.web.endpoint import Endpoint
+from standfast.wire.ricci import Right
+
+_COMPOSE = "/clusters/{cluster}/compose"
+_CONFIGURATION = "/clusters/{cluster}/configuration"
+_RESULT = f"{_CONFIGURATION}/result/{{task}}"
+_ADD = AccessRequirement.ADD
+
+ENDPOINTS = (
+    *build_editor_endpoints(
+        ("GET", "compose/service", composer_pages.show_service),
+        ("GET", "compose/settings", composer_pages.show_settings),
+        ("GET", "compose/other", composer_pages.show_other_elements),
+        ("POST", "compose/move", composer_pages.move_part),
+        ("POST", "compose/remove", composer_pages.remove_part),
+        ("POST", "compose/undo", composer_pages.undo),
+        ("GET", "configuration/text", edit_pages.show_text_editor),
+        ("POST", "configuration/text", edit_pages.change_text),
+        ("GET", "configuration/discard", edit_pages.confirm_discard),
+        ("POST", "configuration/discard", edit_pages.discard_draft),
+    ),
+    Endpoint("GET", f"{_COMPOSE}/merge", Right.CONFIG, edit_pages.show_concurrent_changes),
+    Endpoint("POST", f"{_COMPOSE}/merge", Right.CONFIG, edit_pages.rebase_draft),
+    Endpoint("GET", f"{_CONFIGURATION}/plan", Right.CONFIG, review_pages.show_review),
+    Endpoint("POST", f"{_CONFIGURATION}/apply", Right.CONFIG, review_pages.activate_draft),
+    Endpoint("GET", _RESULT, Right.CONFIG, make_full_page_handler(review_pages.show_result)),
+    Endpoint(
+        "GET",
+        f"/live{_RESULT}",
+        Right.CONFIG,
+        make_live_update_handler(review_pages.show_result, Right.CONFIG),
+    ),
+    Endpoint("GET", _CONFIGURATION, Right.VIEW, version_pages.show_versions),
+    Endpoint("GET", f"{_CONFIGURATION}/{{version}}", Right.VIEW, version_pages.show_version),
+    Endpoint("GET", f"{_CONFIGURATION}/{{version}}/difference", Right.VIEW, version_pages.show_version_diff),
+    Endpoint("POST", f"{_CONFIGURATION}/{{version}}/rollback", Right.CONFIG, version_pages.prepare_rollback),
+    Endpoint("GET", OFFLINE_URL, _ADD, offline_pages.show_start_page),
+    Endpoint("POST", f"{OFFLINE_URL}/open", _ADD, offline_pages.open_file),
+    Endpoint("POST", f"{OFFLINE_URL}/create", _ADD, offline_pages.create_file),
+    Endpoint("GET", f"{OFFLINE_URL}/configuration/plan", _ADD, offline_pages.show_validation),
+    Endpoint("POST", f"{OFFLINE_URL}/download", _ADD, offline_pages.download_file),
+)

@@ -1,0 +1,170 @@
+"""Pages to review a draft, activate it, and show whether the affected services started."""
+
+from asyncio import to_thread
+from collections.abc import Sequence
+from hashlib import sha256
+
+from msgspec import json
+from msgspec.structs import replace
+from starlette.responses import Response
+
+from standfast.cli.services.wait import select_services
+from standfast.conf.findings import Finding
+from standfast.conf.instances import get_configured_name
+from standfast.console.config.activations import COMMENT_CHARS_MAX
+from standfast.console.config.configurations import ConcurrentUpdateError, EditedConfiguration, Review
+from standfast.console.config.drafts import Draft, parse_draft_text
+from standfast.console.config.masks import mask_secrets
+from standfast.console.config.review import (
+    PREVENT_START,
+    assign_findings,
+    compare_texts,
+    list_edited_services,
+    shorten_change,
+)
+from standfast.console.http_errors import NotFoundError, RequestError
+from standfast.console.pages.badges import Badge, get_service_badge
+from standfast.console.pages.consequences import ServiceEffect, build_plan_effects
+from standfast.console.pages.editing import editor_url, load_draft, render_editor_page, review_url
+from standfast.console.pages.page_rendering import get_requested_cluster, render_page
+from standfast.console.web.request_context import RequestContext
+from standfast.ids import ServiceName
+from standfast.wire.config_plan import Plan
+
+_URGENCY = {"bad": 0, "warn": 1, "unknown": 2, "busy": 3}  # failures are listed first
+_WILL_NOT_START = Badge("bad", "will not start")
+
+
+async def show_review(visit: RequestContext) -> Response:
+    """Show the draft's warnings, its effects on services and its diff."""
+    draft = await load_draft(visit)
+    try:
+        review = await _request_review(visit, draft)
+    except ConcurrentUpdateError:
+        return visit.redirect(editor_url(visit, "compose/merge"))
+    return await _render_review(visit, draft, review)
+
+
+async def activate_draft(visit: RequestContext) -> Response:
+    """Activate the draft if its warnings and effects are still those that the user reviewed."""
+    visit.audit_action = "activate the draft of cluster.conf"
+    draft, fields = await load_draft(visit), await visit.read_form()
+    if not draft.steps:  # for example after a second click, or an activation in another tab
+        visit.audit_outcome = "config-changed"
+        return visit.redirect(review_url(visit))
+    comment = fields.get("comment", "")
+    draft = replace(draft, comment=comment[:COMMENT_CHARS_MAX])
+    visit.console.drafts.put(visit.cluster, visit.account, draft)
+    try:
+        review = await _request_review(visit, draft)
+    except ConcurrentUpdateError as failure:
+        visit.audit_outcome = failure.code
+        return visit.redirect(editor_url(visit, "compose/merge"))
+    plan, change = review.plan, review.change
+    if plan is None or change is None or plan.refusals:
+        visit.audit_outcome = "config-refused"
+        return await _render_review(visit, draft, review)
+    if fields.get("plan") != plan.id and fields.get("reviewed") != _hash_review(draft, review, plan):
+        visit.audit_outcome = "config-changed"
+        return await _render_review(visit, draft, review, is_outdated=True)
+    visit.audit_action = (
+        f"activate version {plan.new} of cluster.conf{f' ({draft.comment})' if comment else ''}"
+    )
+    services = {
+        *(get_configured_name(ServiceName(one.service)) for one in plan.services),
+        *list_edited_services(parse_draft_text(draft.base), draft.document),
+    }
+    task = visit.console.activations.start(
+        change, plan.id, visit.requester, comment=comment, services=sorted(services), draft_text=draft.text
+    )
+    return visit.redirect(editor_url(visit, f"configuration/result/{task.id}"))
+
+
+async def _request_review(visit: RequestContext, draft: Draft) -> Review:
+    """Ask a node for the draft's findings and plan. Raises ConcurrentUpdateError; other errors are in the review."""
+    if not draft.steps:
+        return Review()
+    edited = EditedConfiguration(version=draft.version, text=draft.text)
+    try:
+        return await visit.console.configurations.review(visit.cluster, edited, visit.requester)
+    except ConcurrentUpdateError:
+        raise
+    except RequestError as failure:
+        return Review(error=str(failure))
+
+
+def _hash_review(draft: Draft, review: Review, plan: Plan) -> str:
+    """Return a digest of what the user approves. Unlike the plan's id, it ignores unrelated activity in the cluster."""
+    steps = [(one.service, one.what, one.before, one.after, one.stops) for one in plan.services]
+    warnings = [one.text for one in review.warnings]
+    return sha256(json.encode([draft.shown, plan.changes, plan.needs, steps, warnings])).hexdigest()[:16]
+
+
+async def _render_review(
+    visit: RequestContext, draft: Draft, review: Review, *, is_outdated: bool = False
+) -> Response:
+    document = parse_draft_text(review.change.text) if review.change else draft.document
+    plan, effects = review.plan, []
+    if plan:
+        findings = assign_findings(document, (*review.warnings, *review.known_warnings))
+        effects = [
+            _apply_findings(
+                effect, step.what, findings.get(get_configured_name(ServiceName(step.service)), ())
+            )
+            if step.after or step.what != "start"
+            else replace(effect, badge=_WILL_NOT_START)
+            for step, effect in zip(plan.services, build_plan_effects(plan).effects, strict=True)
+        ]
+    return render_editor_page(
+        visit,
+        "plan.html",
+        "",
+        draft,
+        review=review,
+        plan=plan,
+        effects=sorted(effects, key=lambda one: _URGENCY.get(one.badge.tone, len(_URGENCY))),
+        not_starting=sum(one.badge == _WILL_NOT_START for one in effects),
+        interrupted=sum(
+            step.what != "start" and effect.badge.tone in {"warn", "bad"}
+            for step, effect in zip(plan.services if plan else (), effects, strict=True)
+        ),
+        changes=[*map(shorten_change, plan.changes)] if plan else (),
+        diff=await to_thread(
+            compare_texts, mask_secrets(parse_draft_text(draft.base)), mask_secrets(document)
+        ),
+        reviewed=_hash_review(draft, review, plan) if plan else "",
+        is_outdated=is_outdated,
+        comment_max=COMMENT_CHARS_MAX,
+    )
+
+
+def _apply_findings(effect: ServiceEffect, what: str, findings: Sequence[Finding]) -> ServiceEffect:
+    """Correct a predicted start with the validator's warnings, which the scheduler's plan does not consider."""
+    if what in {"stop", "release"} or not findings:
+        return effect
+    if fatal := [one for one in findings if one.code in PREVENT_START]:
+        return replace(effect, badge=_WILL_NOT_START, place="", because=fatal[0].text)
+    if what == "start":
+        return replace(effect, badge=Badge("warn", "starts, with a warning"), because=findings[0].text)
+    return effect
+
+
+def show_result(visit: RequestContext, layout: str) -> Response:
+    """Show whether an activation succeeded, and the current state of the services that it affected."""
+    task = visit.get_requested_task()
+    activation, cluster = visit.console.activations.get(task.id), get_requested_cluster(visit)
+    if activation is None or activation.cluster != visit.cluster:
+        raise NotFoundError(f'task "{task.id}" does not exist', code="task-unknown")
+    is_reported = activation.is_active and cluster.config_version >= activation.version
+    rows = select_services(cluster.status, set(activation.services)) if cluster.status and is_reported else []
+    return render_page(
+        visit,
+        "activation.html",
+        layout=layout,
+        cluster=cluster,
+        tab="Configuration",
+        activation=activation,
+        task=task,
+        printed=visit.console.tasks.get_output(task.id),
+        services=sorted(rows, key=lambda one: _URGENCY.get(get_service_badge(one).tone, len(_URGENCY))),
+    )
