@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from tests.fuzz import reading
 from tests.fuzz.attribute_readers import ATTRIBUTE_READERS
 from tests.fuzz.boot_readers import BOOT_READERS
+from tests.fuzz.console_readers import CONSOLE_READERS
 from tests.fuzz.daemon_file_readers import DAEMON_FILE_READERS
 from tests.fuzz.dlm_readers import DLM_READERS
 from tests.fuzz.gfs2_readers import GFS2_READERS
@@ -433,6 +434,7 @@ READERS = (
     *SETTING_READERS,
     *PACEMAKER_READERS,
     *RICCI_READERS,
+    *CONSOLE_READERS,
     *BOOT_READERS,
     *GFS2_READERS,
     *MONITORING_READERS,

@@ -1,5 +1,6 @@
 """Backs up the console's data directory while it runs, and restores it. A backup is a ZIP archive."""
 
+import lzma
 import os
 import shutil
 import sqlite3
@@ -18,6 +19,9 @@ from standfast.console.store.database import Database
 from standfast.console.store.records import Records
 from standfast.console.work.job import Job
 from standfast.errors import StandfastError
+
+DATABASE_BYTES_MAX = 8 * 1024**3
+FILE_BYTES_MAX = 1024**2  # of every other member
 
 # Restoring these would revive ended sessions, or resume the removal of a node long afterwards.
 _NOT_RESTORED = (Session, OneTimeLogin, PendingLogin, Job)
@@ -92,17 +96,25 @@ def _extract_backup(source: Path, staged: DataDirectory, now_ms: int) -> None:
                 staged.address,
                 staged.server_certificate,
             ):
-                if path != staged.server_certificate or path.name in archive.namelist():
-                    with archive.open(path.name) as member, path.open("wb") as file:
-                        shutil.copyfileobj(member, file)
+                if path == staged.server_certificate and path.name not in archive.namelist():
+                    continue
+                limit = DATABASE_BYTES_MAX if path == staged.database else FILE_BYTES_MAX
+                if archive.getinfo(path.name).file_size > limit:  # zipfile extracts no more than this size
+                    raise StandfastError(f"{path.name} exceeds {limit >> 20} MiB", code="console-restore")
+                with archive.open(path.name) as member, path.open("wb") as file:
+                    shutil.copyfileobj(member, file)
         check_key_pair(staged.client_certificate, staged.client_certificate)
+        staged.read_address()
         with closing(Database(staged.database)) as database:
+            if database.rows("PRAGMA quick_check(1)") != [("ok",)]:
+                raise sqlite3.DatabaseError
             for kind in _NOT_RESTORED:
                 Records(database, kind).clear()
             AuditLog(database).note_host_command(f"restore the console from {source.absolute()}", now_ms)
     except (
         zipfile.BadZipFile,
         zlib.error,
+        lzma.LZMAError,
         EOFError,
         KeyError,
         RuntimeError,
