@@ -153,12 +153,12 @@ def test_console_groups_instances_and_offers_only_secondaries_for_a_switchover(t
     status = get_status(Scene(CLONE))
     visitor = Visitor(tmp_path, (replace(WELL, status=status, services=status.services),), NOW_MS)
     page = html.fromstring(visitor.get(f"/clusters/{WELL.id}/services")[1])
-    assert [words.split()[0] for words in page.xpath("//tr/@data-words")] == [
+    assert page.xpath("//tr/@data-key") == [
         "service:web",
         "primary:web",
         *(f"copy:web@node{n}" for n in (1, 2, 3)),
     ]
-    assert page.xpath("//tr[@class!='tone-good']/@data-words") == ["copy:web@node3 idle "]
+    assert page.xpath("//tr[@class!='tone-good']/@data-key") == ["copy:web@node3"]
     for name in ("service:web", "primary:web", "copy:web@node3"):
         assert visitor.get(f"/clusters/{WELL.id}/services/{name}")[0] == 200
     dialog = html.fromstring(visitor.get(f"/clusters/{WELL.id}/do/move?name=service:web")[1])

@@ -90,7 +90,7 @@ def page(
             browser.run(f"document.querySelector('[name={field}]').value = {json.dumps(value)}")
         browser.click("form.deed button")
         browser.until("document.querySelector('h1')?.textContent === 'votus'")
-        browser.until("document.querySelectorAll('.drawing.wide .card').length === 3")
+        browser.until("document.querySelectorAll('.map .node-card').length === 3")
         yield browser
 
 
@@ -102,7 +102,7 @@ def test_page_follows_the_cluster_at_once(page: Chromium, nodes: StandIns) -> No
         began_s = monotonic()
         nodes.tell(first, replace(first.report, status=status_of("votus", NAMES, "vapp1", down=down)))
         count = len(down)
-        page.until(f"document.querySelectorAll('.drawing.wide .unheard .card').length === {count}")
+        page.until(f"document.querySelectorAll('.map .unheard .node-card').length === {count}")
         took_s.append(monotonic() - began_s)
     assert min(took_s) < SHOWN_S_MAX
     assert page.run("document.querySelector('details.menu').open"), "what a person has opened stays open"

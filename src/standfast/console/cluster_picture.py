@@ -8,6 +8,7 @@ from msgspec import Struct
 from standfast.alerting.problem import Problem
 from standfast.wire.control import ServiceStatus, Status
 from standfast.wire.fencing import FenceReport
+from standfast.wire.machine_load import MachineLoad
 from standfast.wire.ricci import Daemon
 from standfast.wire.status_rows import list_all_rows
 
@@ -26,6 +27,7 @@ class NodePicture(Struct, frozen=True, kw_only=True):
     decides: bool = False
     hears: tuple[str, ...] = ()  # the nodes that are online in its own status, itself included
     heard_ms: int = 0  # Unix time of its last report, 0: never
+    load: MachineLoad | None = None  # None unless the node is reporting it
 
 
 class ClusterPicture(Struct, frozen=True, kw_only=True):
@@ -47,6 +49,11 @@ class ClusterPicture(Struct, frozen=True, kw_only=True):
     def rows(self) -> tuple[ServiceStatus, ...]:
         """The services and instances, followed by the clones."""
         return list_all_rows(self.status) if self.status and self.status.clones else self.services
+
+    @property
+    def lost_nodes(self) -> frozenset[str]:
+        """The nodes that await fencing. Their services keep their last state, although they may be down."""
+        return frozenset(node.name for node in (self.status.nodes if self.status else ()) if node.victim)
 
     @property
     def configured_services(self) -> list[ServiceStatus]:

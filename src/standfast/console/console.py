@@ -29,6 +29,7 @@ from standfast.console.work.fence_device_watch import FenceReportPoller
 from standfast.console.work.hooks import WebhookManager
 from standfast.console.work.jobs import JobRunner
 from standfast.console.work.mail import EmailNotifier
+from standfast.console.work.query_cache import QueryCache
 from standfast.console.work.tasks import TaskManager
 
 
@@ -53,6 +54,7 @@ class Console:
         self.commands = CommandRunner(self.clusters, self.tasks)
         self.series = BatchRunner(self.clusters, self.commands, self.tasks, self.changes)
         self._fencing = FenceReportPoller(self.clusters, self.commands, clock_ms)
+        self.queries = QueryCache(self.changes, clock_ms)
         self.boot_servers = BootServerRegistry(database, self.clusters, self.changes, clock_ms)
         self.hooks = WebhookManager(database)
         self.mail = EmailNotifier(database, clock_ms, address)
@@ -86,5 +88,6 @@ class Console:
         self.series.settle_interrupted_batches()
         self.tasks.mark_interrupted_as_lost()
         tasks.create_task(self._fencing.run())
+        tasks.create_task(self.queries.run())
         tasks.create_task(self.boot_servers.run())
         tasks.create_task(self._alerts.run())

@@ -1,5 +1,7 @@
 """The health model: warnings about lost redundancy, each labelled with the check that produced it."""
 
+import re
+from collections.abc import Iterable, Iterator
 from enum import StrEnum
 
 from msgspec import Struct
@@ -46,6 +48,13 @@ class HealthWarning(Struct, frozen=True, kw_only=True):
     def line(self) -> str:
         """The warning as `standfast status` prints it."""
         return f"{self.node}: {self.text}"
+
+
+def list_down_links(warnings: Iterable[HealthWarning]) -> Iterator[tuple[str, int, str]]:
+    """Yield the node, the link number and the unreachable peer for each link that these warnings report as down."""
+    for warning in warnings:
+        if found := re.match(r"link ([0-7]) to (.+?) is down", warning.text):
+            yield from ((warning.node, int(found[1]), peer) for peer in found[2].split(", "))
 
 
 def join_remedy(problem: str, remedy: str) -> str:

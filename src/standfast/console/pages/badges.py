@@ -3,7 +3,8 @@
 Pure.
 """
 
-from collections.abc import Iterable
+import re
+from collections.abc import Collection, Iterable
 
 from msgspec import Struct
 
@@ -17,7 +18,6 @@ from standfast.console.work.task import TaskState
 from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus
 from standfast.wire.fencing import Proof
 from standfast.wire.ricci import Daemon
-from standfast.wire.status_rows import sort_by_service
 from standfast.wire.storage import Condition
 
 SILENT_MS = 6_000  # older data is shown as stale
@@ -58,7 +58,7 @@ TASKS = {
     TaskState.RUNNING: Badge("busy", "Running"),
     TaskState.DONE: Badge("good", "Done"),
     TaskState.FAILED: Badge("bad", "Failed"),
-    TaskState.LOST: Badge("unknown", "Connection lost"),
+    TaskState.LOST: Badge("unknown", "Interrupted"),
 }
 
 STAGES = {  # of a machine's boot; "" has none yet
@@ -86,14 +86,16 @@ _STORAGE: dict[str, str] = {
     Condition.BLOCKED: "bad",
     Condition.FAILED: "bad",
 }
-_TONES = ("bad", "warn", "busy", "unknown", "good", "off")  # in which order counts are shown
+TONES = ("bad", "warn", "busy", "unknown", "good", "off")  # the most urgent first
 
 
-def get_service_badge(service: ServiceStatus) -> Badge:
+def get_service_badge(service: ServiceStatus, lost_nodes: Collection[str] = ()) -> Badge:
     """Return a service's badge. The label of a frozen service shows both its state and that it is frozen."""
     tone = _SERVICES.get(service.state, "unknown")
     word = service.state
-    if service.partial and service.state == "started":
+    if service.owner in lost_nodes and service.state != "failed":
+        tone, word = "bad", "node lost"
+    elif service.partial and service.state == "started":
         tone, word = "warn", "partially started"
     elif service.idle:
         tone, word = "off", "idle"
@@ -140,14 +142,28 @@ def get_cluster_badge(cluster: ClusterPicture, now_ms: int) -> Badge:
     """Return a cluster's badge, which reflects its worst problem."""
     if cluster.status is None:
         is_heard = any(node.daemon is not None for node in cluster.nodes)
-        return Badge("bad", "not running") if is_heard else Badge("unknown", "unreachable")
+        return Badge("bad", "Not running") if is_heard else Badge("unknown", "Unreachable")
     if now_ms - cluster.seen_ms > SILENT_MS:
-        return Badge("unknown", "stale")
+        return Badge("unknown", "Stale")
     if not cluster.quorate:
-        return Badge("bad", "no quorum")
+        return Badge("bad", "No quorum")
     if not cluster.problems:
-        return Badge("good", "healthy")
-    return SEVERITIES[cluster.problems[0].severity]
+        return Badge("good", "Healthy")
+    running, enabled = count_running_services(cluster)
+    if cluster.problems[0].severity is not Severity.DOWN or (enabled and not running):
+        return SEVERITIES[cluster.problems[0].severity]
+    return Badge("bad", f"Degraded: {running} of {enabled} running" if running < enabled else "Degraded")
+
+
+def count_running_services(cluster: ClusterPicture) -> tuple[int, int]:
+    """Return how many services run, and how many are enabled. A clone that lacks its primary does not count as running."""
+    lost = cluster.lost_nodes
+    enabled = [one for one in cluster.configured_services if one.state != "disabled" and not one.idle]
+    running = sum(
+        one.state in ("started", "migrating") and get_service_badge(one, lost).tone != "bad"
+        for one in enabled
+    )
+    return running, len(enabled)
 
 
 def count_badges(badges: Iterable[Badge]) -> tuple[BadgeCount, ...]:
@@ -157,9 +173,7 @@ def count_badges(badges: Iterable[Badge]) -> tuple[BadgeCount, ...]:
         found[badge] = found.get(badge, 0) + 1
     return tuple(
         BadgeCount(badge, number)
-        for badge, number in sorted(
-            found.items(), key=lambda pair: (_TONES.index(pair[0].tone), pair[0].word)
-        )
+        for badge, number in sorted(found.items(), key=lambda pair: (TONES.index(pair[0].tone), pair[0].word))
     )
 
 
@@ -177,14 +191,10 @@ def get_boot_server_badge(server: BootServerPicture) -> Badge:
     return Badge("warn", "unknown clients") if server.status.unknown else Badge("good", "healthy")
 
 
-def sort_by_urgency(services: Iterable[ServiceStatus]) -> list[ServiceStatus]:
-    """Sort services by how urgently they need attention, then by name. The rows of a clone stay together."""
-    rows = sort_by_service(services)
-    urgency: dict[str, int] = {}
-    for row in rows:
-        name, own = row.service or row.name, _TONES.index(get_service_badge(row).tone)
-        urgency[name] = min(own, urgency.get(name, own))
-    return sorted(rows, key=lambda row: urgency[row.service or row.name])
+def make_natural_key(text: str) -> list[tuple[int, str]]:
+    """Return a sort key that ignores case and orders numbers by value, so that app2 precedes app100."""
+    parts = re.split(r"0*([0-9]+)", text.casefold())
+    return [(len(part) if index % 2 else 0, part) for index, part in enumerate(parts)]
 
 
 def shorten_service_name(service: str) -> str:

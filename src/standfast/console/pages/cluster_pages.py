@@ -1,28 +1,51 @@
 """The dashboard and the status pages of each cluster."""
 
+from collections.abc import Mapping
+from itertools import islice
+
+from msgspec.structs import replace
 from starlette.responses import Response
 
+from standfast.alerting.problem_causes import find_agent_failure
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.http_errors import NodeError, NotFoundError
-from standfast.console.pages.diagram import lay_out_diagram
+from standfast.console.pages.badges import count_badges
+from standfast.console.pages.cached_queries import get_config_outline, get_node_forecast
+from standfast.console.pages.config_outline import ConfigOutline
+from standfast.console.pages.consequences import build_plan_effects
+from standfast.console.pages.constraint_graph import GRAPHS_PER_PAGE, group_related_services, lay_out_graph
+from standfast.console.pages.diagram import build_diagram
 from standfast.console.pages.page_rendering import get_requested_cluster, list_visible_clusters, render_page
+from standfast.console.pages.paging import select_page
+from standfast.console.pages.service_table import (
+    DEFAULT_SORT,
+    PAGE_SIZE,
+    ServiceEntry,
+    filter_services,
+    list_service_entries,
+    read_service_filter,
+    read_sort_order,
+    sort_services,
+)
 from standfast.console.pages.template_functions import summarize_cluster_sizes, summarize_health
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.request_context import RequestContext
+from standfast.console.work.query_cache import CachedResult
 from standfast.wire.capacity import describe_capacity
 from standfast.wire.control import ServiceStatus
+from standfast.wire.forecast import FailureKind
 from standfast.wire.status_rows import collect_node_attributes
 from standfast.wire.storage import DISK_KINDS, StorageKind
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
 _DRAWN_KINDS = DISK_KINDS | {StorageKind.VOLUME_GROUP, StorageKind.GFS2}
-WIDE, NARROW = 4, 2  # nodes side by side in the drawing, on a screen and on a phone
+OVERVIEW_SERVICES = 10  # the most urgent ones, on the overview and on a node's page
+OVERVIEW_TASKS = 5
 
 
 def show_dashboard(visit: RequestContext, layout: str) -> Response:
     """Show the problems of all visible clusters, worst first, and a summary of each cluster."""
     clusters = list_visible_clusters(visit)
-    problems = [(cluster, problem) for cluster in clusters for problem in cluster.problems]
     return render_page(
         visit,
         "dashboard.html",
@@ -32,24 +55,90 @@ def show_dashboard(visit: RequestContext, layout: str) -> Response:
         mail_fault=visit.console.mail.state.fault
         if visit.has_permission(AccessRequirement.ADMINISTRATOR)
         else "",
-        problems=sorted(problems, key=lambda pair: pair[1].severity),
         worst=summarize_health(clusters),
         summary=summarize_cluster_sizes(clusters),
     )
 
 
 def show_overview(visit: RequestContext, layout: str) -> Response:
-    """Show the cluster overview with its problems and diagram."""
-    return _render_cluster_page(visit, "cluster.html", layout, "Overview")
+    """Show the cluster overview. The parameter `fail` names a node whose failure is forecast on the diagram."""
+    cluster, failing = get_requested_cluster(visit), visit.request.query_params.get("fail", "")
+    outline = get_config_outline(visit, cluster).value or ConfigOutline()
+    if all(node.name != failing for node in cluster.nodes):
+        failing = ""
+    result = get_node_forecast(visit, cluster, failing) if failing else CachedResult()
+    failures = result.value.failures if result.value else ()
+    forecast = next((one for one in failures if one.kind is FailureKind.NODE), None)
+    tasks = (task for task in visit.console.tasks.all() if task.cluster == cluster.id)
+    return _render_cluster_page(
+        visit,
+        "cluster.html",
+        layout,
+        "Overview",
+        diagram=build_diagram(cluster, outline.link_count, forecast),
+        failing=failing,
+        forecast=forecast,
+        forecast_result=result,
+        forecast_notes=build_plan_effects(result.value).notes if result.value else (),
+        services=select_page(sort_services(list_service_entries(cluster, outline)), "", OVERVIEW_SERVICES),
+        tasks=[*islice(tasks, OVERVIEW_TASKS)],
+    )
 
 
 def show_services(visit: RequestContext, layout: str) -> Response:
-    """All services."""
-    return _render_cluster_page(visit, "services.html", layout, "Services")
+    """Show one page of the services that match the filter."""
+    cluster, query = get_requested_cluster(visit), visit.request.query_params
+    entries = _list_services(visit, cluster)
+    wanted, order = read_service_filter(query), read_sort_order(query.get("sort", ""))
+    matching = sort_services(filter_services(cluster, entries, wanted), order)
+    return _render_cluster_page(
+        visit,
+        "services.html",
+        layout,
+        "Services",
+        page=select_page(matching, query.get("page", ""), PAGE_SIZE),
+        total=len(entries),
+        wanted=wanted,
+        order=order,
+        parameters={**wanted.parameters, "sort": "" if order == DEFAULT_SORT else order},
+        states=count_badges(entry.badge for entry in entries),
+    )
+
+
+def resolve_selected_services(visit: RequestContext, fields: Mapping[str, str]) -> set[str]:
+    """Return the services that the table's form selects: the ticked ones, or with `all`, those that match its filter."""
+    if not fields.get("all"):
+        return {name.removeprefix("on:") for name in fields if name.startswith("on:")}
+    cluster = get_requested_cluster(visit)
+    matching = filter_services(cluster, _list_services(visit, cluster), read_service_filter(fields))
+    return {entry.service.name for entry in matching}
+
+
+def _list_services(visit: RequestContext, cluster: ClusterPicture) -> list[ServiceEntry]:
+    return list_service_entries(cluster, get_config_outline(visit, cluster).value or ConfigOutline())
+
+
+def show_constraints(visit: RequestContext, layout: str) -> Response:
+    """Show the constraints as one graph for each group of related services."""
+    cluster, query = get_requested_cluster(visit), visit.request.query_params
+    result = get_config_outline(visit, cluster)
+    outline, search = result.value or ConfigOutline(), query.get("q", "")
+    page = select_page(group_related_services(outline, search), query.get("page", ""), GRAPHS_PER_PAGE)
+    return _render_cluster_page(
+        visit,
+        "constraints.html",
+        layout,
+        "Constraints",
+        result=result,
+        search=search,
+        page=page,
+        graphs=[lay_out_graph(outline, names) for names in page.items],
+        entries={entry.service.name: entry for entry in list_service_entries(cluster, outline)},
+    )
 
 
 def show_nodes(visit: RequestContext, layout: str) -> Response:
-    """All nodes."""
+    """Show the table of nodes."""
     return _render_cluster_page(visit, "nodes.html", layout, "Nodes")
 
 
@@ -73,20 +162,47 @@ def show_storage(visit: RequestContext, layout: str) -> Response:
 
 
 def show_service(visit: RequestContext, layout: str) -> Response:
-    """One service."""
+    """Show one service, clone or instance."""
+    service = get_requested_service(visit)
+    entries = _list_services(visit, get_requested_cluster(visit))
+    entry = next((one for one in entries if one.service.name == (service.service or service.name)), None)
     return _render_cluster_page(
-        visit, "service.html", layout, "Services", service=get_requested_service(visit)
+        visit,
+        "service.html",
+        layout,
+        "Services",
+        service=service,
+        entry=entry,
+        failure=find_agent_failure(service.because)
+        if service.state != "started" or service.partial
+        else None,
     )
 
 
 def show_node(visit: RequestContext, layout: str) -> Response:
-    """One node."""
-    node, status = get_requested_node(visit), get_requested_cluster(visit).status
-    attributes = {} if status is None else collect_node_attributes(status, node.name)
-    capacity = "" if status is None else describe_capacity(status.capacity, node.name)
+    """Show one node and its most urgent services."""
+    node, cluster = get_requested_node(visit), get_requested_cluster(visit)
+    status = cluster.status
+    local = [
+        replace(entry, instances=tuple(one for one in entry.instances if one.owner == node.name))
+        for entry in _list_services(visit, cluster)
+        if node.name in entry.nodes
+    ]
     return _render_cluster_page(
-        visit, "node.html", layout, "Nodes", node=node, attributes=attributes, capacity=capacity
+        visit,
+        "node.html",
+        layout,
+        "Nodes",
+        node=node,
+        attributes={} if status is None else collect_node_attributes(status, node.name),
+        capacity="" if status is None else describe_capacity(status.capacity, node.name),
+        services=select_page(sort_services(local), "", OVERVIEW_SERVICES),
     )
+
+
+async def show_help(visit: RequestContext) -> Response:
+    """Explain the states and terms that the console uses."""
+    return render_page(visit, "help.html", here="help")
 
 
 def get_requested_service(visit: RequestContext) -> ServiceStatus:
@@ -123,15 +239,5 @@ def _render_cluster_page(
         here="clusters",
         cluster=cluster,
         tab=tab,
-        **lay_out_diagrams(visit, cluster),
         **values,
     )
-
-
-def lay_out_diagrams(visit: RequestContext, cluster: ClusterPicture) -> dict[str, object]:
-    """Return the drawing for wide and for narrow screens."""
-    now_ms = visit.console.clock_ms()
-    return {
-        "wide": lay_out_diagram(cluster, WIDE, now_ms),
-        "narrow": lay_out_diagram(cluster, NARROW, now_ms),
-    }

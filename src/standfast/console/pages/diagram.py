@@ -1,97 +1,207 @@
-"""Lays out the cluster diagram: node connectivity, services and fence devices.
+"""Builds the overview's diagram: partitions of connected nodes, each node with its links, services and fence devices.
 
-Connected nodes share a line. Pure; the template `drawing.html` renders the layout as SVG.
+With a forecast, the diagram also shows where the services would go. Pure; `drawing.html` renders it.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import badges
+from standfast.wire.control import ServiceStatus
 from standfast.wire.fencing import FenceReport, Proof
+from standfast.wire.forecast import FailureForecast, ServiceForecast
+from standfast.wire.health import list_down_links
+from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.replicas import CopyStatus
 
-CARD_WIDTH = 164
-CARD_GAP = 12
-HEAD = 46  # of a card: its name and state
-LINE = 22  # of a service, and of a fence device
-MARGIN = 12  # of an island, around its cards
-LABEL = 26  # of an island: who that is
-STEM = 16  # from the line on which they hear each other to a card
-SERVICES_MAX = 6  # in a card; of more, the number
-SERVICES_MAX_OF_MANY = 3  # where there are more nodes than a screen has
+SERVICES_MAX = 7  # in each list of a card; the rest are counted
+SERVICES_MAX_OF_MANY = 3
 NODES_MANY = 8
-LETTERS_MAX = 17  # that fit beside a symbol
 
 
-class CardLine(Struct, frozen=True):
-    """A service or a device in a card: `y` from the top of the drawing, `text` cut to fit, `name` whole."""
+class CardService(Struct, frozen=True, kw_only=True):
+    """A service on a card. `note` is its state, replication lag or forecast; `name` is that of its page."""
 
-    y: int
-    text: str
     name: str
+    label: str
     badge: badges.Badge
+    role: str = ""
+    note: str = ""
+    is_leaving: bool = False
+
+
+class ServiceList(Struct, frozen=True):
+    """The most urgent services of a list, and the length of the whole list."""
+
+    shown: tuple[CardService, ...] = ()
+    total: int = 0
+
+
+class CardLink(Struct, frozen=True):
+    """One network link of a node, and the nodes that it does not reach."""
+
+    number: int
+    unreachable: tuple[str, ...]
 
 
 class NodeCard(Struct, frozen=True, kw_only=True):
-    """One node, with its services in it and its fence devices below it."""
+    """One node. `arriving` are the services that the forecast moves to it."""
 
-    x: int
-    y: int
-    height: int
-    text: str
     node: NodePicture
     badge: badges.Badge
-    services: tuple[CardLine, ...]
-    rest: str  # below them: how many more, or that there are none
-    rest_y: int
-    devices: tuple[CardLine, ...]
-    is_old: bool
+    links: tuple[CardLink, ...]
+    services: ServiceList
+    arriving: ServiceList
+    devices: tuple[tuple[str, badges.Badge], ...]
 
 
 class Partition(Struct, frozen=True, kw_only=True):
     """A partition of connected nodes or, if `is_heard` is false, the unreachable nodes."""
 
-    x: int
-    y: int
-    width: int
-    height: int
     label: str
     tone: str
     is_heard: bool
     cards: tuple[NodeCard, ...]
-    rows_y: tuple[int, ...]  # of the lines on which they hear each other
 
 
-class DiagramLayout(Struct, frozen=True, kw_only=True):
-    """The complete layout of a cluster diagram."""
+class Diagram(Struct, frozen=True, kw_only=True):
+    """The whole diagram. `unplaced` run on no node, and `stranded` would stop according to the forecast."""
 
-    card_width: int = CARD_WIDTH
-    width: int
-    height: int
-    islands: tuple[Partition, ...]
-
-
-def lay_out_diagram(cluster: ClusterPicture, columns: int, now_ms: int) -> DiagramLayout:
-    """Lay out the diagram with at most `columns` cards per row."""
-    islands: list[Partition] = []
-    x = y = height = width = free = (
-        0  # where the next island goes, and how many cards fit beside the last one
-    )
-    for names in _group_into_partitions(cluster):
-        if len(names) > free:
-            x, y, height, free = 0, y + height + (CARD_GAP if islands else 0), 0, columns
-        island = _lay_out_partition(cluster, names, min(columns, free), (x, y), now_ms)
-        islands.append(island)
-        x += island.width + CARD_GAP
-        free -= len(names) + 1  # an island has margins: what is beside it costs a place
-        height, width = max(height, island.height), max(width, x - CARD_GAP)
-    return DiagramLayout(width=width + 2, height=y + height + 2, islands=tuple(islands))
+    partitions: tuple[Partition, ...]
+    unplaced: ServiceList
+    stranded: ServiceList
 
 
-def _group_into_partitions(cluster: ClusterPicture) -> list[tuple[str, ...]]:
-    """Group the nodes into partitions, with that of the status source first and unreachable nodes last."""
+def build_diagram(
+    cluster: ClusterPicture, link_count: int, forecast: FailureForecast | None = None
+) -> Diagram:
+    """Build the diagram of a cluster whose nodes have `link_count` links."""
+    limit = SERVICES_MAX if len(cluster.nodes) <= NODES_MANY else SERVICES_MAX_OF_MANY
+    by_node = _place_services(cluster, forecast.fates if forecast else ())
+    by_target: dict[str | None, list[CardService]] = {}
+    rows = {row.name: row for row in cluster.services}
+    for fate in forecast.fates if forecast else ():
+        if fate.target or not fate.is_redundant:
+            by_target.setdefault(fate.target, []).append(_describe_outcome(fate, rows.get(fate.service)))
+    down = [*list_down_links(cluster.status.health if cluster.status else ())]
+    link_count = max([link_count, *(number + 1 for _, number, _ in down)])
+
+    def build_card(node: NodePicture, *, is_heard: bool) -> NodeCard:
+        links = (
+            CardLink(number, tuple(peer for name, link, peer in down if (name, link) == (node.name, number)))
+            for number in range(link_count if is_heard and len(cluster.nodes) > 1 else 0)
+        )
+        return NodeCard(
+            node=node,
+            badge=badges.get_node_badge(node, badges.find_node_status(cluster, node.name)),
+            links=tuple(links),
+            services=_shorten_list(by_node.get(node.name, ()), limit),
+            arriving=_shorten_list(by_target.get(node.name, ()), limit),
+            devices=_list_fence_device_badges(cluster.fencing, node),
+        )
+
     online = {node.name for node in cluster.status.nodes if node.online} if cluster.status else set()
+    partitions = []
+    for names in _group_into_partitions(cluster, online):
+        nodes = sorted((node for node in cluster.nodes if node.name in names), key=lambda node: node.nodeid)
+        is_heard = any(node.hears for node in nodes) or not online.isdisjoint(names)
+        label, tone = _label_partition(cluster, names, is_heard=is_heard)
+        cards = tuple(build_card(node, is_heard=is_heard) for node in nodes)
+        partitions.append(Partition(label=label, tone=tone, is_heard=is_heard, cards=cards))
+    return Diagram(
+        partitions=tuple(partitions),
+        unplaced=_shorten_list(by_node.get(None, ()), limit),
+        stranded=_shorten_list(by_target.get(None, ()), limit),
+    )
+
+
+def _place_services(
+    cluster: ClusterPicture, fates: Sequence[ServiceForecast]
+) -> dict[str | None, list[CardService]]:
+    """Return the services of each node. A clone appears once on a node, and under None if it has no copy."""
+    lost, leaving = cluster.lost_nodes, {fate.service: fate for fate in fates}
+    replicas = cluster.status.replicas if cluster.status else ()
+    copies = {(replica.service, copy.node): copy for replica in replicas for copy in replica.copies}
+    promoted = {(row.service, row.owner) for row in cluster.services if row.service and not row.is_copy}
+    running = {row.service for row in cluster.services if row.owner}
+    placed: dict[str | None, list[CardService]] = {}
+    for row in cluster.rows:
+        if row.owner is None:
+            if row.service or row.name in running:
+                continue
+        elif row.name in running or (row.is_copy and (row.service, row.owner) in promoted):
+            continue
+        badge = badges.get_service_badge(row, lost)
+        item = _describe_service(row, badge, "" if badge.tone == "good" else badge.word)
+        if badge.tone == "good" and (copy := copies.get((row.service, row.owner or ""))):
+            item = _add_replication_state(item, copy)
+        if fate := leaving.get(row.name):
+            outcome = _describe_outcome(fate, row).badge
+            item = replace(item, badge=outcome, note=outcome.word, is_leaving=True)
+        placed.setdefault(row.owner, []).append(item)
+    return placed
+
+
+def _describe_service(row: ServiceStatus, badge: badges.Badge, note: str) -> CardService:
+    name = row.service or row.name
+    return CardService(
+        name=name, label=badges.shorten_service_name(name), badge=badge, role=row.role, note=note
+    )
+
+
+def _add_replication_state(item: CardService, copy: CopyStatus) -> CardService:
+    if copy.is_primary:
+        return item
+    note = _describe_replication(copy)
+    is_streaming = copy.report is not None and copy.report.state is ReplicaState.STREAMING
+    return replace(item, note=note, badge=item.badge if is_streaming else badges.Badge("warn", note))
+
+
+def _describe_replication(copy: CopyStatus) -> str:
+    """Describe the replication to a standby, such as "sync, lag 0 B" or "seeding, 40%"."""
+    report = copy.report
+    if report is None:
+        return "not replicating"
+    if report.state is not ReplicaState.STREAMING:
+        state = "not replicating" if report.state is ReplicaState.STANDBY else report.state.value
+        return state if report.progress is None else f"{state}, {report.progress}%"
+    lag = "unknown" if copy.lag is None else format_bytes(copy.lag)
+    return f"{'sync' if copy.is_synchronous else 'async'}, lag {lag}"
+
+
+def _describe_outcome(fate: ServiceForecast, row: ServiceStatus | None) -> CardService:
+    """Describe a service at its destination in the forecast. The badge's word describes it at its source."""
+    if fate.target is None:
+        badge = badges.Badge("warn", "stops") if fate.is_redundant else badges.Badge("bad", "stays down")
+        note = fate.because
+    else:
+        seconds = max(1, -(-fate.after_ms // 1000))
+        badge = badges.Badge("busy", "restarts" if fate.target == fate.source else f"→ {fate.target}")
+        note = f"after {seconds} s or more" if fate.is_bound else f"after about {seconds} s"
+    if row is None:
+        label = badges.shorten_service_name(fate.service)
+        return CardService(name="", label=label, badge=badge, note=note)
+    return _describe_service(row, badge, note)
+
+
+def _shorten_list(services: Sequence[CardService], limit: int) -> ServiceList:
+    """Keep the services that need attention, then those with a role, in the order of their names."""
+    ordered = sorted(
+        services,
+        key=lambda one: (
+            badges.TONES.index(one.badge.tone),
+            not one.role,
+            badges.make_natural_key(one.label),
+        ),
+    )
+    return ServiceList(tuple(ordered if len(ordered) <= limit + 1 else ordered[:limit]), len(ordered))
+
+
+def _group_into_partitions(cluster: ClusterPicture, online: set[str]) -> list[tuple[str, ...]]:
+    """Group the nodes into partitions, with that of the status source first and unreachable nodes last."""
     ears = {node.name: frozenset(node.hears) for node in cluster.nodes}
     groups: list[list[str]] = []
     for node in sorted(cluster.nodes, key=lambda node: (node.name != cluster.spokesman, node.nodeid)):
@@ -117,83 +227,6 @@ def _are_connected(one: str, other: str, ears: dict[str, frozenset[str]], online
     return silent in ears[speaker] and silent in online
 
 
-def _lay_out_partition(
-    cluster: ClusterPicture, names: Sequence[str], columns: int, place: tuple[int, int], now_ms: int
-) -> Partition:
-    left, top = place
-    nodes = sorted((node for node in cluster.nodes if node.name in names), key=lambda node: node.nodeid)
-    online = {node.name for node in cluster.status.nodes if node.online} if cluster.status else set()
-    is_heard = any(node.hears for node in nodes) or bool(online & set(names))
-    cards: list[NodeCard] = []
-    rows_y = []
-    y = top + LABEL
-    for start in range(0, len(nodes), columns):
-        row = nodes[start : start + columns]
-        rows_y.append(y)
-        lines = max(1, *(min(len(node.services), _get_max_services_per_card(cluster) + 1) for node in row))
-        plugs = [_list_fence_device_badges(cluster.fencing, node) for node in row]
-        height = HEAD + lines * LINE + 6
-        for number, node in enumerate(row):
-            x = left + 1 + MARGIN + number * (CARD_WIDTH + CARD_GAP)
-            cards.append(_lay_out_node_card(cluster, node, (x, y + STEM, height), plugs[number], now_ms))
-        y += STEM + height + 10 + max(map(len, plugs)) * LINE + 4
-    label, tone = _label_partition(cluster, names, is_heard=is_heard)
-    width = 2 * MARGIN + min(columns, len(nodes)) * (CARD_WIDTH + CARD_GAP) - CARD_GAP
-    return Partition(
-        x=left + 1,
-        y=top + 1,
-        width=width,
-        height=y - top,
-        label=label,
-        tone=tone,
-        is_heard=is_heard,
-        cards=tuple(cards),
-        rows_y=tuple(rows_y),
-    )
-
-
-def _lay_out_node_card(
-    cluster: ClusterPicture,
-    node: NodePicture,
-    place: tuple[int, int, int],
-    plugs: Iterable[tuple[str, badges.Badge]],
-    now_ms: int,
-) -> NodeCard:
-    x, y, height = place
-    here = badges.sort_by_urgency(service for service in cluster.services if service.name in node.services)
-    most = _get_max_services_per_card(cluster)
-    shown = here if len(here) <= most + 1 else here[:most]
-    hidden = len(here) - len(shown)
-    return NodeCard(
-        x=x,
-        y=y,
-        height=height,
-        text=truncate_text(node.name, LETTERS_MAX - 3),
-        node=node,
-        badge=badges.get_node_badge(node, badges.find_node_status(cluster, node.name)),
-        services=tuple(
-            CardLine(
-                y + HEAD + number * LINE,
-                truncate_text(badges.shorten_service_name(one.name)),
-                one.name,
-                badges.get_service_badge(one),
-            )
-            for number, one in enumerate(shown)
-        ),
-        rest=f"and {hidden} more" if hidden else "" if shown else "no services",
-        rest_y=y + HEAD + len(shown) * LINE,
-        devices=tuple(
-            CardLine(y + height + 10 + number * LINE, truncate_text(name, LETTERS_MAX), name, badge)
-            for number, (name, badge) in enumerate(plugs)
-        ),
-        is_old=badges.is_silent(node, now_ms),
-    )
-
-
-def _get_max_services_per_card(cluster: ClusterPicture) -> int:
-    return SERVICES_MAX if len(cluster.nodes) <= NODES_MANY else SERVICES_MAX_OF_MANY
-
-
 def _list_fence_device_badges(
     fencing: FenceReport | None, node: NodePicture
 ) -> tuple[tuple[str, badges.Badge], ...]:
@@ -217,17 +250,18 @@ def _label_partition(cluster: ClusterPicture, names: Sequence[str], *, is_heard:
     if not is_heard:
         return "Unreachable", "off"
     if cluster.status is not None and cluster.spokesman in names:
-        return _label_quorum(cluster)
+        return ("Partition with quorum", "good") if cluster.quorate else ("Partition without quorum", "bad")
     return "Separate partition", "bad"
 
 
-def _label_quorum(cluster: ClusterPicture) -> tuple[str, str]:
-    vote = cluster.status.election if cluster.status else None
-    if not cluster.quorate:
-        return (f"No quorum: {vote.total_votes} of {vote.quorum} votes" if vote else "No quorum"), "bad"
-    return (f"Quorum: {vote.total_votes} votes, {vote.quorum} needed" if vote else "Quorum"), "good"
+def format_bytes(count: int) -> str:
+    """Format a size with a binary unit, such as "1.5 MiB"."""
+    for unit, bits in (("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)):
+        if count >> bits:
+            return f"{count / (1 << bits):.1f} {unit}"
+    return f"{count} B"
 
 
-def truncate_text(text: str, letters: int = LETTERS_MAX) -> str:
+def truncate_text(text: str, letters: int) -> str:
     """Return the text, or as much of its beginning as fits."""
     return text if len(text) <= letters else f"{text[: letters - 1]}…"

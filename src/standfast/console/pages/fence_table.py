@@ -6,7 +6,7 @@ Pure.
 from msgspec import Struct
 
 from standfast.console.cluster_picture import ClusterPicture
-from standfast.console.pages.badges import PROOFS, Badge
+from standfast.console.pages.badges import PROOFS, TONES, Badge
 from standfast.wire.fencing import FenceRecord, FenceReport, PathReport
 
 LATELY_S = 24 * 3600
@@ -38,6 +38,21 @@ def fence_rows(report: FenceReport) -> tuple[FenceDeviceStatusRow, ...]:
         *(FenceDeviceStatusRow(node=name, badge=Badge("unknown", "not checked yet")) for name in unasked),
         *(_build_device_row(node, device, paths) for (node, device), paths in sorted(found.items())),
     )
+
+
+def summarize_fencing(cluster: ClusterPicture) -> Badge:
+    """Return the state of fencing in the whole cluster, which is that of its worst node or device."""
+    if cluster.lost_nodes:
+        return Badge("bad", f"{len(cluster.lost_nodes)} pending")
+    rows = fence_rows(cluster.fencing) if cluster.fencing else ()
+    if len(cluster.nodes) == 1:
+        return Badge("off", "Not needed")
+    if not rows:
+        return Badge("unknown", "Not checked yet")
+    worst = min((row.badge for row in rows), key=lambda badge: TONES.index(badge.tone))
+    if worst.tone == "good":
+        return Badge("good", "Ready")
+    return Badge(worst.tone, f"{sum(row.badge == worst for row in rows)} {worst.word}")
 
 
 def list_recent_fencings(cluster: ClusterPicture, now_ms: int) -> list[FenceRecord]:

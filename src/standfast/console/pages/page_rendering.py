@@ -26,6 +26,7 @@ PageRenderer = Callable[[RequestContext, str], Response]
 """Renders a page from the current state in the given layout."""
 PAUSE_S = 0.05  # minimum interval between updates
 SHARE_MAX = 0.1  # CPU share that one open page may use
+QUERY_WAIT_S = 2.0  # the result of a slower query arrives as a live update
 BEAT_S = 2.0  # heartbeat interval; without heartbeats the page turns grey
 
 
@@ -33,7 +34,10 @@ def make_full_page_handler(page: PageRenderer) -> RequestHandler:
     """Return a request handler that renders the page with the full layout."""
 
     async def answer(visit: RequestContext) -> Response:
-        return page(visit, FOLLOWED)
+        response = page(visit, FOLLOWED)  # schedules the node queries that the page needs
+        if await visit.console.queries.fetch_now(visit.cluster, QUERY_WAIT_S):
+            response = page(visit, FOLLOWED)
+        return response
 
     return answer
 

@@ -10,29 +10,30 @@ from urllib.parse import quote, urlencode
 
 from msgspec import json
 
-from standfast.alerting.problem import Place, Problem, Severity
+from standfast.alerting.problem import Place, Severity
+from standfast.alerting.problem_causes import find_root_cause
 from standfast.cli.fencing.fence_text import HOW
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import actions, badges
 from standfast.console.pages.bulk_actions import (
     BULK_NODE_ACTIONS,
     BULK_SERVICE_ACTIONS,
-    plan_bulk_service_action,
 )
 from standfast.console.pages.clone_actions import list_clone_actions
 from standfast.console.pages.consequences import ServiceEffect
-from standfast.console.pages.diagram import truncate_text
-from standfast.console.pages.fence_table import fence_rows, list_recent_fencings
+from standfast.console.pages.diagram import format_bytes, truncate_text
+from standfast.console.pages.fence_table import fence_rows, list_recent_fencings, summarize_fencing
+from standfast.console.pages.paging import build_query_url
+from standfast.console.pages.problem_groups import group_problems
 from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.wire.control import CloneStatus, ServiceStatus
 from standfast.wire.ricci import Daemon, Right
 from standfast.wire.storage import describe_kind
 from standfast.wire.storage_overview import describe_locks, describe_properties
 
-PROBLEMS_MAX = 8  # at once; the others can be unfolded
-SERVICES_MAX = 25  # on the overview page, most urgent first
-_TABS = ("Overview", "Services", "Nodes", "Fencing", "Storage", "Configuration", "Timeline")
-_TAB_PATHS = {"Overview": "", "Timeline": "story"}
+PROBLEMS_MAX = 4  # groups at once on the overview; the others can be unfolded
+_TABS = ("Overview", "Services", "Nodes", "Constraints", "Fencing", "Storage", "Configuration", "History")
+_TAB_PATHS = {"Overview": "", "History": "story"}
 
 
 def quote_path_segment(name: str) -> str:
@@ -79,8 +80,10 @@ def action_url(cluster: str, action: actions.Action) -> str:
 
 
 def list_tabs(cluster: ClusterPicture, current: str) -> list[tuple[str, str]]:
-    """Return the pages of a cluster with their addresses. The storage page is listed only if it has content or is open."""
-    has_storage = cluster.status is not None and (cluster.status.storage or cluster.status.locks)
+    """Return the pages of a cluster with their addresses. The storage page is listed only if it has content or actions, or is open."""
+    has_storage = cluster.status is not None and (
+        cluster.status.storage or cluster.status.locks or list_storage_actions(cluster)
+    )
     names = (name for name in _TABS if name != "Storage" or has_storage or name == current)
     return [(name, cluster_url(cluster.id, _TAB_PATHS.get(name, name.lower()))) for name in names]
 
@@ -122,7 +125,8 @@ def explain_missing_services(cluster: ClusterPicture) -> str:
 
 def list_service_badges(cluster: ClusterPicture) -> tuple[badges.Badge, ...]:
     """Return the badge of each service."""
-    return tuple(map(badges.get_service_badge, cluster.configured_services))
+    lost = cluster.lost_nodes
+    return tuple(badges.get_service_badge(service, lost) for service in cluster.configured_services)
 
 
 def filter_allowed_actions(
@@ -130,11 +134,6 @@ def filter_allowed_actions(
 ) -> list[actions.Action]:
     """Return the actions that these permissions allow."""
     return [action for action in offered if action.allowed(rights)]
-
-
-def list_cluster_problems(cluster: ClusterPicture) -> list[tuple[ClusterPicture, Problem]]:
-    """Return the problems of one cluster, as they are listed."""
-    return [(cluster, problem) for problem in cluster.problems]
 
 
 def summarize_health(clusters: Iterable[ClusterPicture]) -> str:
@@ -154,7 +153,7 @@ def summarize_health(clusters: Iterable[ClusterPicture]) -> str:
 def summarize_cluster_sizes(clusters: Iterable[ClusterPicture]) -> str:
     """Summarize the number and size of the clusters."""
     known = list(clusters)
-    nodes, services = sum(len(c.nodes) for c in known), sum(len(c.services) for c in known)
+    nodes, services = sum(len(c.nodes) for c in known), sum(len(c.configured_services) for c in known)
     return (
         f"{_pluralize(len(known), 'cluster')}, {_pluralize(nodes, 'node')}, {_pluralize(services, 'service')}"
     )
@@ -167,11 +166,6 @@ def _pluralize(number: int, word: str) -> str:
 def format_local_time(at_ms: int) -> str:
     """Return a time of the console's own clock; `ages.js` puts the reader's in its place."""
     return strftime("%d %b %H:%M:%S", localtime(at_ms // 1000))
-
-
-def services_on(cluster: ClusterPicture, node: str) -> list[ServiceStatus]:
-    """Return the services that run on a node."""
-    return [service for service in cluster.services if service.owner == node]
 
 
 def describe_daemon_state(node: NodePicture) -> str:
@@ -196,7 +190,11 @@ def worst_tone(effects: Iterable[ServiceEffect]) -> str:
 TEMPLATE_GLOBALS: Mapping[str, object] = {
     "ago": format_age,
     "get_boot_server_badge": badges.get_boot_server_badge,
-    "sort_by_urgency": badges.sort_by_urgency,
+    "build_query_url": build_query_url,
+    "count_running_services": badges.count_running_services,
+    "find_root_cause": find_root_cause,
+    "summarize_fencing": summarize_fencing,
+    "format_bytes": format_bytes,
     "filter_allowed_actions": filter_allowed_actions,
     "clock": format_local_time,
     "list_clone_actions": list_clone_actions,
@@ -218,7 +216,7 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "list_recent_fencings": list_recent_fencings,
     "list_fencing_actions": actions.list_fencing_actions,
     "grades": badges.GRADES,
-    "list_cluster_problems": list_cluster_problems,
+    "group_problems": group_problems,
     "headline": summarize_health,
     "is_silent": badges.is_silent,
     "iso": format_iso_time,
@@ -242,9 +240,7 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "list_service_badges": list_service_badges,
     "service_url": service_url,
     "bulk_service_actions": BULK_SERVICE_ACTIONS,
-    "services_on": services_on,
     "severities": badges.SEVERITIES,
-    "services_max": SERVICES_MAX,
     "silent_ms": badges.SILENT_MS,
     "shell": join,
     "short": badges.shorten_service_name,
@@ -254,6 +250,5 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "task_words": json.encode(badges.TASKS).decode(),
     "waiting": badges.Badge("off", "pending"),
     "well": badges.Badge("good", "healthy"),
-    "plan_bulk_service_action": plan_bulk_service_action,
     "worst_tone": worst_tone,
 }

@@ -2,10 +2,12 @@
 import { updateRelativeTimes } from "./ages.js";
 import { enableCopyButtons } from "./copies.js";
 import { openDialogs } from "./dialogs.js";
-import { filterRows } from "./filter.js";
+import { enableFilters } from "./filter.js";
+import { restoreFocusAfterDialogs } from "./focus.js";
 import { follow } from "./live.js";
 import { loadParts } from "./loads.js";
 import { submitFormsInPlace } from "./refusals.js";
+import { enableSelection } from "./selection.js";
 import { followTask } from "./tasks.js";
 import { guardForms } from "./unsaved.js";
 
@@ -13,7 +15,9 @@ const main = document.getElementById("main");
 updateRelativeTimes(main);
 enableCopyButtons();
 openDialogs(document.getElementById("dialog"));
-filterRows(main);
+enableFilters(main);
+enableSelection(main);
+restoreFocusAfterDialogs(main, document.getElementById("dialog"));
 loadParts(main);
 submitFormsInPlace(main);
 guardForms();

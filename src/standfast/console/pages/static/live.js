@@ -21,7 +21,9 @@ export function follow(main, lost) {
       title.remove();
     }
     const content = fresh.getElementById("main");
+    const focused = document.activeElement;
     morphChildren(main, content);
+    if (document.activeElement === document.body) focused.focus({ preventScroll: true }); // moving a row drops its focus
     main.dispatchEvent(new CustomEvent("standfast:changed"));
   };
   const showBeat = (event) => {
@@ -42,6 +44,10 @@ export function follow(main, lost) {
     });
   };
   listen();
+  main.addEventListener("standfast:view", () => {
+    source.close();
+    listen();
+  });
   // A browser opens six connections to one host at most, so hidden tabs release theirs.
   document.addEventListener("visibilitychange", () => {
     source.close();

@@ -1,5 +1,7 @@
 // Patches the DOM in place, preserving focus, open menus, input and colour transitions.
-const KEPT = new Set(["open", "value", "hidden"]); // what the person at the page has changed
+const KEPT = new Set(["open", "value", "hidden"]); // changed by the user
+
+const isKept = (element, name) => KEPT.has(name) && element.type !== "hidden";
 
 const keyOf = (node) => (node.nodeType === Node.ELEMENT_NODE ? node.dataset?.key || node.id || "" : "");
 
@@ -14,10 +16,10 @@ function morph(old, fresh) {
   if (old.hasAttribute("data-kept")) return; // it is filled by scripts
   if (old.matches("time.age") && (fresh.dataset.beat || fresh.dataset.at === old.dataset.at)) return; // ages.js updates it
   for (const { name, value } of fresh.attributes) {
-    if (!KEPT.has(name) && old.getAttribute(name) !== value) old.setAttribute(name, value);
+    if (!isKept(old, name) && old.getAttribute(name) !== value) old.setAttribute(name, value);
   }
   for (const { name } of [...old.attributes]) {
-    if (!KEPT.has(name) && !fresh.hasAttribute(name)) old.removeAttribute(name);
+    if (!isKept(old, name) && !fresh.hasAttribute(name)) old.removeAttribute(name);
   }
   morphChildren(old, fresh);
 }

@@ -43,14 +43,6 @@ def test_first_page_tells_what_is_wrong_in_all_clusters_worst_first(visitor: Vis
     assert [text.split()[0] for text in texts(page, "tile")] == ["billing", "harbour", "votus"]
 
 
-def test_of_many_problems_the_worst_are_seen_and_the_others_can_be_unfolded(tmp_path: Path) -> None:
-    many = replace(IN_TROUBLE, problems=IN_TROUBLE.problems * 5)
-    page = look(Visitor(tmp_path, (many,), NOW_MS), "/clusters/votus")
-    assert len(page.xpath("//li[contains(@class, 'problem')]")) == 20
-    assert len(page.xpath("//details//li[contains(@class, 'problem')]")) == 12
-    assert "12 more" in texts(page, "others")[0]
-
-
 def test_problem_leads_to_where_it_is_mended_and_offers_the_cure(visitor: Visitor) -> None:
     page = look(visitor, "/clusters/votus")
     failed = next(one for one in page.xpath("//li[@data-key]") if "reports failed" in one.text_content())
@@ -72,7 +64,7 @@ def test_who_may_only_look_is_offered_nothing_else(tmp_path: Path) -> None:
     assert visitor.get("/clusters/billing")[0] == 403
 
 
-@pytest.mark.parametrize("path", ["", "/services", "/nodes", f"/services/{quote(NASTY)}", "/nodes/vapp2"])
+@pytest.mark.parametrize("path", ["", "/services", f"/services/{quote(NASTY)}", "/nodes/vapp2"])
 def test_names_of_users_stay_text(visitor: Visitor, path: str) -> None:
     status, text = visitor.get(f"/clusters/votus{path}")
     assert status == 200
@@ -89,8 +81,7 @@ def test_no_page_has_scripts_or_styles_of_its_own(visitor: Visitor) -> None:
 
 def test_drawing_shows_who_hears_whom(visitor: Visitor) -> None:
     page = look(visitor, "/clusters/votus")
-    wide = page.xpath("//svg[contains(@class, 'wide')]")[0]
-    islands = [" ".join(one.itertext()) for one in wide.xpath(".//g[contains(@class, 'island')]")]
+    islands = texts(page, "partition")[:2]
     assert ["vapp1" in one and "vapp2" in one for one in islands] == [True, False]
     assert "Unreachable" in islands[1]
     assert "vapp3" in islands[1]
@@ -132,7 +123,7 @@ def test_cluster_that_is_stopped_offers_to_start_its_nodes(tmp_path: Path) -> No
     )
     stopped = replace(SILENT, nodes=nodes, problems=(), seen_ms=0)
     page = look(Visitor(tmp_path, (stopped,), NOW_MS), "/clusters/harbour")
-    assert texts(page, "state")[0] == "not running"
+    assert texts(page, "state")[0] == "Not running"
     assert page.xpath("//a[contains(@href, '/do/startup')]/@href") == [
         "/clusters/harbour/do/startup?name=a",
         "/clusters/harbour/do/startup?name=b",
@@ -149,7 +140,7 @@ def test_cluster_of_which_nobody_tells_any_more_is_shown_as_it_was(tmp_path: Pat
     visitor = Visitor(tmp_path, ALL, NOW_MS + 600_000)
     page = look(visitor, "/clusters/billing")
     assert "This status was received 10 min ago." in page.find(".//main").text_content()
-    assert page.xpath("//div[contains(@class, 'past')]//svg[contains(@class, 'drawing')]")
+    assert page.xpath("//div[contains(@class, 'past')]//div[@class='map']")
 
 
 @pytest.mark.parametrize(

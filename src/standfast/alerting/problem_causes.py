@@ -1,0 +1,50 @@
+"""Separates the root cause of a problem from its subject, so that it can be shown first.
+
+The texts come from nodes of any release. One in an unknown form is kept whole.
+
+Pure.
+"""
+
+import re
+
+from msgspec import Struct
+
+_AGENT_FAILURE = re.compile(  # the texts of resources.agent_call.describe_exit
+    r'\b(?P<action>\w+) on (?P<type>[\w.:-]{1,100}?)(?: "(?P<name>[^"]{0,255})"|:(?P<unquoted>[^ :]{1,255})) '
+    r"(?P<result>returned \d+ \([^)]*\)|was ended by a signal|timed out after \d+ seconds)(?:: (?P<message>.*))?"
+)
+_ADVICE = re.compile(
+    r"; it will be retried|; fix the cause|\) and will not be retried|\), is no longer running"
+    r"|\); (?:start it|stop it|repeat the stop|if this persists)"
+)
+
+
+class AgentFailure(Struct, frozen=True, kw_only=True):
+    """The failure of a resource's agent. `cause` is the agent's message, or else its result."""
+
+    type: str
+    name: str
+    cause: str
+
+
+def find_agent_failure(text: str) -> AgentFailure | None:
+    """Return the agent failure that a problem or a service's reason quotes, if any."""
+    found = _AGENT_FAILURE.search(text)
+    if found is None:
+        return None
+    name = found["name"] or found["unquoted"] or ""
+    message = _ADVICE.split(found["message"] or "")[0].removeprefix(f"{found['type']}:{name}: ").strip()
+    cause = message or f"{found['action']} of the {found['type']} resource {found['result']}"
+    return AgentFailure(type=found["type"], name=name, cause=cause)
+
+
+def find_root_cause(text: str) -> str:
+    """Return the cause of the agent failure that a text quotes, or else the whole text."""
+    failure = find_agent_failure(text)
+    return text if failure is None else failure.cause
+
+
+def shorten_to_cause(text: str) -> str:
+    """Return a problem's text without the steps between its first clause and the agent failure behind it."""
+    failure = find_agent_failure(text)
+    return text if failure is None else f"{text.partition(': ')[0]}: {failure.cause}"
