@@ -80,7 +80,7 @@ def action_url(cluster: str, action: actions.Action) -> str:
 
 
 def list_tabs(cluster: ClusterPicture, current: str) -> list[tuple[str, str]]:
-    """Return the pages of a cluster with their addresses. The storage page is listed only if it has content or actions, or is open."""
+    """Return the tabs of a cluster with their URLs. Storage is listed only if it has content or actions, or is open."""
     has_storage = cluster.status is not None and (
         cluster.status.storage or cluster.status.locks or list_storage_actions(cluster)
     )
