@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from standfast.cli.cluster.preflight import assess_nodes
 from standfast.cli.migration.takeover_session import TakeoverSession, refuse_problems
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
-from standfast.conf.load import load_cluster
+from standfast.conf.load import load, load_cluster
 from standfast.conf.model import Cluster
 from standfast.errors import StandfastError
 from standfast.pacemaker import handover
@@ -16,6 +16,7 @@ from standfast.pacemaker.cib import Cib
 from standfast.pacemaker.corosync import parse_corosync_conf
 from standfast.pacemaker.findings import Finding, Verdict
 from standfast.pacemaker.translate import Translation, translate
+from standfast.resources.drbd_config import HANDLER_SUBCOMMAND
 from standfast.wire.node_steps import KEY_BYTES
 from standfast.wire.takeover_steps import Journal, PacemakerFacts, Stage, TakeoverFacts
 
@@ -36,10 +37,7 @@ def run_preflight(session: TakeoverSession) -> Journal:
     facts, cib = session.inspect_pacemaker()
     refuse_problems(REFUSAL, list(handover.list_cluster_problems(cib)))
     translation = translate_running_cluster(facts, cib)
-    unsupported = [
-        _describe_finding(one) for one in translation.findings if one.verdict is Verdict.UNSUPPORTED
-    ]
-    refuse_problems(REFUSAL, [f"not supported: {line}" for line in unsupported])
+    _refuse_unsupported(session, translation)
     cluster = load_cluster("cluster.conf", translation.text.encode())
     nodes = tuple(node.name for node in cluster.nodes)
     operation.report(f"Checking names, agents and fence devices on {', '.join(nodes)}")
@@ -71,23 +69,33 @@ def translate_running_cluster(facts: PacemakerFacts, cib: Cib) -> Translation:
     return translate(cib, parse_corosync_conf("/etc/corosync/corosync.conf", facts.corosync_conf.encode()))
 
 
-def refuse_live_takeover(cluster: Cluster, facts: Mapping[str, TakeoverFacts]) -> None:
-    """Raise StandfastError with the procedure for a short outage, if DLM or sbd is in use."""
-    uses_dlm = cluster.dlm is not None or any(one.uses_dlm for one in facts.values())
-    uses_sbd = any(one.uses_sbd for one in facts.values()) or any(
-        is_fenced_by_watchdog(cluster, node.nodeid) for node in cluster.nodes
-    )
+def refuse_live_takeover(cluster: Cluster | None, facts: Mapping[str, TakeoverFacts]) -> None:
+    """Raise StandfastError with the procedure for a short outage, if DLM or sbd is in use.
+
+    `cluster` is None if the translation is not a valid configuration.
+    """
+    uses_dlm = any(one.uses_dlm for one in facts.values())
+    uses_sbd = any(one.uses_sbd for one in facts.values())
+    if cluster is not None:
+        uses_dlm |= cluster.dlm is not None
+        uses_sbd |= any(is_fenced_by_watchdog(cluster, node.nodeid) for node in cluster.nodes)
     if not (uses_dlm or uses_sbd):
         return
     sbd_step = (
         "On every node, with sbd disks: set SBD_PACEMAKER=no. Without disks: systemctl disable sbd, and set "
         "STANDFAST_WATCHDOG in /etc/default/standfast"
     )
+    drbd_files = ", ".join(sorted({path for one in facts.values() for path in one.drbd_files}))
+    drbd_step = (
+        f'On every node, in {drbd_files}: set fence-peer to "standfast {HANDLER_SUBCOMMAND}", and remove the '
+        "handlers that call crm-unfence-peer"
+    )
     steps = (
         "standfast import pacemaker -o /root/cluster.conf; review the report, and run: standfast check /root/cluster.conf",
         "standfast keygen; copy /etc/cluster/authkey and /root/cluster.conf to the same paths on every node",
         "The outage begins. pcs cluster stop --all (or: crm cluster stop --all)",
         *([sbd_step] if uses_sbd else []),
+        *([drbd_step] if drbd_files else []),
         (
             "On every node: systemctl mask pacemaker; install -m 600 /root/cluster.conf /etc/cluster/; "
             "systemctl enable standfastd; standfast up --maintenance --no-wait"
@@ -105,6 +113,14 @@ def refuse_live_takeover(cluster: Cluster, facts: Mapping[str, TakeoverFacts]) -
         f"This procedure has the shortest outage, one stop and one start of the resources:{procedure}",
         code="nodes-unfit",
     )
+
+
+def _refuse_unsupported(session: TakeoverSession, translation: Translation) -> None:
+    if unsupported := [one for one in translation.findings if one.verdict is Verdict.UNSUPPORTED]:
+        # The operator must learn of an unavoidable outage before working on the configuration.
+        session.inspect_nodes([session.local])
+        refuse_live_takeover(load("cluster.conf", translation.text.encode()).cluster, session.facts)
+        refuse_problems(REFUSAL, [f"not supported: {_describe_finding(one)}" for one in unsupported])
 
 
 def _list_node_problems(session: TakeoverSession) -> Iterator[str]:

@@ -77,3 +77,10 @@ def test_dlm_and_sbd_get_the_procedure_with_an_outage(facts, word) -> None:
         refuse_live_takeover(cluster, {"a": TakeoverFacts(), "b": facts})
     assert "The outage ends" in str(refusal.value)
     assert ("SBD_PACEMAKER=no" in str(refusal.value)) == (word == "sbd")
+    assert "fence-peer" not in str(refusal.value)
+
+
+def test_procedure_with_an_outage_replaces_drbd_handlers() -> None:
+    facts = TakeoverFacts(uses_dlm=True, drbd_files=("/etc/drbd.d/r0.res",))
+    with pytest.raises(StandfastError, match=r'r0\.res: set fence-peer to "standfast drbd-fence-peer"'):
+        refuse_live_takeover(None, {"a": facts})
