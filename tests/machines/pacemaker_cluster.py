@@ -41,7 +41,8 @@ _INSTALL = """
 dpkg --force-unsafe-io --no-triggers --unpack $(ls {packages}/*.deb | grep -Ev '/(libruby|ruby|rake|puma)[^/]*$')
 dpkg --force-depends --no-triggers --configure pacemaker-common
 """
-_NGINX = """user root; pid /run/nginx.pid; events {}
+# Without error_log, Debian's nginx keeps standard error open, and the OCF agent's start never returns.
+_NGINX = """user root; pid /run/nginx.pid; error_log /var/log/nginx/error.log; events {}
 http { access_log off; server { listen 80; root /srv/www; dav_methods PUT; } }
 """
 _VIP = f"pcs resource create vip ocf:heartbeat:IPaddr2 ip={ADDRESS} cidr_netmask=24 op monitor interval=5s"
