@@ -58,12 +58,14 @@ def _build_member_view(
     """Return a node that the cluster knows; `heard` is None for one that is not paired."""
     services = () if status is None else status.services or ()
     own = None if heard is None else heard.status
+    daemon = _get_daemon_state(heard, now_ms)
     return NodePicture(
         name=node.name,
         nodeid=node.nodeid,
         state=describe_node_state(node, quorate=status is not None and status.quorate),
         note=node.note or (heard.fault if heard else ""),
-        daemon=_get_daemon_state(heard, now_ms),
+        daemon=daemon,
+        load=heard.report.load if daemon and heard and heard.report else None,
         services=tuple(service.name for service in services if service.owner == node.name),
         addresses=node.membership.addresses,
         release=node.release,
@@ -83,6 +85,7 @@ def _build_non_member_view(heard: NodeObservation, now_ms: int) -> NodePicture:
         state="no answer" if daemon is None else "down" if daemon is Daemon.DOWN else "not a member",
         note=heard.fault or (report.because if report else ""),
         daemon=daemon,
+        load=report.load if daemon and report else None,
         heard_ms=heard.heard_ms,
     )
 

@@ -17,6 +17,7 @@ from standfast.node.directory_events import open_directory_events, watch_directo
 from standfast.ricci.daemon import ask_daemon
 from standfast.ricci.local_node import LocalNode
 from standfast.wire.control import AwaitStatus, Call, Failure, GetStatus, Status, StatusUpdate
+from standfast.wire.machine_load import MachineLoad
 from standfast.wire.ricci import HEARTBEAT_S, Daemon, NodeReport
 
 WITHIN_S = 2.0  # the daemon responds at least this often
@@ -58,7 +59,7 @@ class NodeStatusWatcher:
             changes = -1 if self._report else self._changes
             while True:
                 report, changes = await self._await_next_report(changes)
-                yield replace(report, time_ms=time.time_ns() // 1_000_000)
+                yield replace(report, time_ms=time.time_ns() // 1_000_000, load=measure_machine_load())
         finally:
             self._followers -= 1
             if not self._followers:
@@ -124,6 +125,21 @@ class NodeStatusWatcher:
             if is_news:
                 self._changes += 1
                 self._news.notify_all()
+
+
+def measure_machine_load() -> MachineLoad | None:
+    """Return this machine's load, or None if /proc does not provide it."""
+    try:
+        lines = Path("/proc/meminfo").read_text(encoding="ascii").splitlines()
+        memory = {name: int(kib) * 1024 for name, kib, *_ in map(str.split, lines)}
+        return MachineLoad(
+            average=round(os.getloadavg()[0], 2),
+            cpus=os.cpu_count() or 1,
+            memory_used=memory["MemTotal:"] - memory["MemAvailable:"],
+            memory_total=memory["MemTotal:"],
+        )
+    except (OSError, ValueError, KeyError):
+        return None
 
 
 async def _await_directory_change(*directories: Path) -> None:

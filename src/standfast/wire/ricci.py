@@ -13,6 +13,7 @@ from msgspec.structs import asdict, replace
 
 from standfast.decoding import from_json
 from standfast.wire.control import Acknowledged, Failure, ServiceStatus, Status
+from standfast.wire.machine_load import MachineLoad
 
 PROTOCOL_NAME = "standfast"  # for TLS (ALPN)
 PROTOCOL_VERSION = 1
@@ -138,6 +139,7 @@ class NodeReport(Struct, frozen=True, tag="node", kw_only=True):
     status: Status | None = None
     because: str = ""
     time_ms: int  # Unix time on the node's clock
+    load: MachineLoad | None = None  # None from an earlier release
 
 
 class Output(Struct, frozen=True, tag="output"):

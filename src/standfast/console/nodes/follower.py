@@ -108,5 +108,5 @@ class NodeSubscription(Struct, eq=False):
 def _strip_timestamps(report: NodeReport | None) -> NodeReport | None:
     """Return the report without the fields that differ every time."""
     if report is None or report.status is None:
-        return report and replace(report, time_ms=0)
-    return replace(report, time_ms=0, status=replace(report.status, time_s=0))
+        return report and replace(report, time_ms=0, load=None)
+    return replace(report, time_ms=0, load=None, status=replace(report.status, time_s=0))
