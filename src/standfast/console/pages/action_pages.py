@@ -9,6 +9,7 @@ from standfast.console.http_errors import ConflictError, NotFoundError, RequestE
 from standfast.console.pages import actions, bulk_actions
 from standfast.console.pages.actions import Action, Values
 from standfast.console.pages.clone_actions import list_clone_actions
+from standfast.console.pages.cluster_pages import resolve_selected_services
 from standfast.console.pages.consequences import PredictedEffects
 from standfast.console.pages.node_queries import predict_consequences, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, list_visible_clusters, render_page
@@ -207,6 +208,7 @@ def _plan_requested_action(visit: RequestContext, fields: Mapping[str, str]) -> 
     cluster, key = get_requested_cluster(visit), fields.get("do", "")
     names = {name.removeprefix(TICK) for name in fields if name.startswith(TICK)}
     if key in bulk_actions.BULK_SERVICE_ACTIONS:
+        names = resolve_selected_services(visit, fields)
         kind, is_all = (
             "service",
             not (names or "selection" in fields) and key in bulk_actions.ALL_SERVICES_KEYS,
