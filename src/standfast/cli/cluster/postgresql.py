@@ -4,7 +4,7 @@ import io
 import ipaddress
 import secrets
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 from standfast.cli.admin.change import Edit, make_change, prepare_change, read_config
@@ -14,9 +14,9 @@ from standfast.cli.cluster.replica_progress import fetch_status, wait_for_standb
 from standfast.cli.config.plan import ANSWER_S_MAX
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
-from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
-from standfast.conf.edit.resource_edits import ResourceSpec, list_resources, set_resource
-from standfast.conf.edit.service_edits import clone_service, create_service, list_services
+from standfast.conf.edit import postgresql_edits
+from standfast.conf.edit.resource_edits import list_resources, set_resource
+from standfast.conf.edit.service_edits import clone_service, list_services
 from standfast.errors import StandfastError
 from standfast.wire.config import GetPlan
 from standfast.wire.config_plan import Plan
@@ -29,15 +29,6 @@ from standfast.wire.postgresql_steps import (
 )
 
 RELEASE_S_MAX = 900.0  # includes a checkpoint and the server's shutdown
-
-_AGENT = "postgresql-replica"
-_Rules = Sequence[tuple[str, dict[str, str]]]  # the kind and settings of each constraint
-_PRIMARY_RULES: _Rules = (("colocate", {"role": "primary"}), ("after", {"role": "primary"}))
-_READ_RULES: _Rules = (
-    ("colocate", {}),
-    ("colocate", {"role": "secondary", "required": "0"}),
-    ("colocate", {"role": "primary", "required": "0"}),
-)
 
 
 def _parse_address(text: str) -> str:
@@ -83,7 +74,7 @@ def _adopt(operation: Operation) -> str:
         operation.report(
             "The policy becomes strict after the seeds; repeat this command if it is interrupted"
         )
-    wait_for_standbys(operation, args.name, [name for name, _, _ in _list_addresses(args)])
+    wait_for_standbys(operation, args.name, list(_list_addresses(args)))
     if args.replication == "strict":  # any earlier, it would block all writes during the seeds
         _apply_edit(args, lambda document: clone_service(document, args.name, {"replication": "strict"}).text)
         wait_for_standbys(operation, args.name, ())  # an asynchronous standby has yet to become synchronous
@@ -112,7 +103,7 @@ def _choose_nodes(args: Invocation) -> list[str]:
 
 def _check_addresses(args: Invocation) -> None:
     """Raise StandfastError if a virtual IP is a node's own address, which the cluster would remove from it."""
-    virtual = {str(ipaddress.ip_interface(address).ip) for _, address, _ in _list_addresses(args)}
+    virtual = {str(ipaddress.ip_interface(address).ip) for address in _list_addresses(args).values()}
     for node in fetch_status(args).nodes if virtual else ():
         with suppress(OSError, UnicodeError):
             if taken := virtual & {str(entry[4][0]) for entry in socket.getaddrinfo(node.name, None)}:
@@ -167,7 +158,9 @@ def _update_services(operation: Operation, nodes: Sequence[str]) -> bool:
     clones = (one for one in fetch_status(args).replicas if one.service == f"service:{args.name}")
     holders = [copy.node for clone in clones for copy in clone.copies]
     resources = list_resources(list_services(read_config(args))[args.name])
-    directories = [one.element.get("directory") for one in resources if one.element.name == _AGENT]
+    directories = [
+        one.element.get("directory") for one in resources if one.element.name == postgresql_edits.AGENT
+    ]
     if not directories or (args.data and args.data.rstrip("/") not in directories):
         text = f'service "{args.name}" already exists for something else; choose another --name'
         raise StandfastError(text, code="request-failed")
@@ -236,7 +229,6 @@ def _add_clone(
     document: Document, name: str, server: PostgresqlServer, nodes: Sequence[str], password: str
 ) -> Document:
     settings = {
-        "name": name,
         "directory": server.directory,
         "config_file": server.config_file,
         "bindir": server.bindir,
@@ -244,9 +236,7 @@ def _add_clone(
         "user": server.user,
         "password": password,
     }
-    clone = {"primaries": "1", "replication": "degrade"}
-    document = create_service(document, name, clone, [ResourceSpec(_AGENT, settings)])
-    return add_constraint(document, ConstraintSpec(name, "require", tuple(nodes)))
+    return postgresql_edits.add_database(document, name, settings, nodes)
 
 
 def _apply_options(args: Invocation, document: Document) -> Document:
@@ -255,23 +245,16 @@ def _apply_options(args: Invocation, document: Document) -> Document:
         document = clone_service(document, args.name, {"replication": args.replication})
     if args.health_port:
         resources = list_resources(list_services(document)[args.name])
-        server = next(one for one in resources if one.element.name == _AGENT)
+        server = next(one for one in resources if one.element.name == postgresql_edits.AGENT)
         if args.health_port == (server.element.get("port") or "5432"):
             text = (
                 f"PostgreSQL itself uses port {args.health_port}; choose another --health-port, such as 8008"
             )
             raise StandfastError(text, code="request-failed")
         document = set_resource(document, server, {"health_port": args.health_port})
-    for name, address, rules in _list_addresses(args):
-        document = create_service(document, name, {}, [ResourceSpec("ip", {"address": address})])
-        for kind, settings in rules:
-            document = add_constraint(document, ConstraintSpec(name, kind, (args.name,), settings))
-    return document
+    return postgresql_edits.add_addresses(document, args.name, args.address, args.read_address)
 
 
-def _list_addresses(args: Invocation) -> Iterator[tuple[str, str, _Rules]]:
-    """Yield the service name, address and constraints of each requested virtual IP."""
-    if args.address:
-        yield f"{args.name}-ip", args.address, _PRIMARY_RULES
-    if args.read_address:
-        yield f"{args.name}-read-ip", args.read_address, _READ_RULES
+def _list_addresses(args: Invocation) -> dict[str, str]:
+    """Return the requested virtual IPs by the name of their service."""
+    return postgresql_edits.name_address_services(args.name, args.address, args.read_address)

@@ -3,7 +3,7 @@
 Pure.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -14,11 +14,16 @@ from standfast.conf.edit.domain_edits import set_domain_members
 from standfast.conf.edit.element_paths import (
     get_display_name,
 )
+from standfast.conf.edit.resource_edits import find_definition
+from standfast.conf.edit.service_edits import list_services
+from standfast.conf.edit.splice import apply_splices, change_attributes
 from standfast.conf.values import read_integer
-from standfast.console.composer.fields import FLAG, Field, populate_fields
+from standfast.console.composer.fields import FLAG, Control, Field, FieldMessage, populate_fields
 
 KIND = "failoverdomain"
 MEMBER, PRIORITY = "in:", "priority:"  # before the names of nodes in forms
+
+MEMBERS, SERVICES = "members", "services"  # fields that are not attributes
 
 _FIELDS = (
     Field(name="name", about="Name by which services refer to the domain", is_required=True),
@@ -26,7 +31,7 @@ _FIELDS = (
         name="ordered",
         about="Run services on the available node with the highest priority",
         choices=FLAG,
-        default="0",
+        default="yes if the priorities differ",
     ),
     Field(
         name="restricted",
@@ -55,6 +60,38 @@ class DomainMemberChoice(Struct, frozen=True, kw_only=True):
 def build_domain_form(element: Element | None) -> tuple[Field, ...]:
     """Return the fields of a domain; None: a new one."""
     return populate_fields(_FIELDS, element, KIND)
+
+
+def build_services_field(document: Document, element: Element | None) -> Field:
+    """Return the field that assigns more services to a domain; None: a new one."""
+    own = get_display_name(element).lower() if element else None
+    domains = {
+        name: find_definition(document, one).element.get("domain") or ""
+        for name, one in list_services(document).items()
+    }
+    return Field(
+        name=SERVICES,
+        label="Assign services",
+        control=Control.CHECKBOXES,
+        choices=tuple(
+            (name, f"{name} (now in {domain})" if domain else name)
+            for name, domain in domains.items()
+            if domain.lower() != own
+        ),
+    )
+
+
+def assign_services(document: Document, domain: str, names: Sequence[str]) -> str:
+    """Return the text in which the named services use a failover domain."""
+    services = list_services(document)
+    found = {one.place: one.element for name in names for one in [find_definition(document, services[name])]}
+    changes = (change_attributes(document, element, {"domain": domain}) for element in found.values())
+    return apply_splices(document.text, [splice for change in changes for splice in change])
+
+
+def has_different_priorities(chosen: tuple[DomainMemberChoice, ...]) -> bool:
+    """Whether the members are ranked, which has an effect only in an ordered domain."""
+    return len({read_integer(one.priority) for one in chosen if one.is_in}) > 1
 
 
 def list_member_choices(document: Document, element: Element | None) -> tuple[DomainMemberChoice, ...]:
@@ -93,16 +130,21 @@ def read_submitted_members(
     )
 
 
-def validate_members(chosen: tuple[DomainMemberChoice, ...], *, ordered: bool) -> Iterator[str]:
+def validate_members(chosen: tuple[DomainMemberChoice, ...], *, ordered: bool) -> Iterator[FieldMessage]:
     """Yield the validation errors of the domain members."""
     for one in chosen:
         if not one.is_in:
             continue
         number = read_integer(one.priority)
         if one.priority and (number is None or not 1 <= number <= PRIORITY_MAX):
-            yield f'invalid priority "{one.priority}" for {one.name}; enter a number from 1 to {PRIORITY_MAX}'
+            text = (
+                f'Invalid priority "{one.priority}" for {one.name}; enter a number from 1 to {PRIORITY_MAX}'
+            )
+            yield FieldMessage(MEMBERS, text)
         elif ordered and not one.priority:
-            yield f"{one.name} needs a priority because the domain is ordered; 1 is the highest"
+            yield FieldMessage(
+                MEMBERS, f"{one.name} needs a priority because the domain is ordered; 1 is the highest"
+            )
 
 
 def set_members(document: Document, place: str, chosen: tuple[DomainMemberChoice, ...]) -> str:

@@ -10,8 +10,9 @@ from msgspec.structs import replace
 from standfast.conf.document import Document, Element
 from standfast.conf.edit.amend import find_elements
 from standfast.conf.edit.element_paths import get_display_name
-from standfast.conf.fencing.fence_agent_quirks import REQUIRED_OPTIONS
+from standfast.conf.fencing.fence_agent_quirks import REQUIRED_OPTIONS, is_fabric_fencing, needs_unfencing
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, PLUG_KEYS, normalize_option_name
+from standfast.conf.machine import NO_MACHINE_FACTS
 from standfast.conf.redact import is_secret
 from standfast.console.composer.fields import Field, populate_fields
 from standfast.console.composer.resource_forms import NUMBERS, list_parameter_choices
@@ -85,6 +86,14 @@ def build_fence_instance_form(
     return populate_fields((which, *plugs, action, *rest), element, "device")
 
 
+def requires_unfencing(agent: str, metadata: AgentMetadata | None) -> bool:
+    """Whether the agent cuts off storage or network access, which a node must regain when it starts."""
+    if metadata is None:
+        return needs_unfencing(agent, NO_MACHINE_FACTS)
+    is_automatic = any(action.name == "on" and action.automatic for action in metadata.actions)
+    return is_fabric_fencing({action.name for action in metadata.actions}, is_automatic=is_automatic)
+
+
 def device_names(document: Document) -> tuple[str, ...]:
     """Return the names of all fence devices."""
     return tuple(get_display_name(one) for one in find_elements(document.root, "fencedevices", "fencedevice"))
@@ -113,6 +122,7 @@ def _build_agent_fields(agent: AgentMetadata, element: Element | None) -> Iterat
         is_required = one.name in needed or is_said or (is_plug and "N" in letters and one.required)
         yield Field(
             name=one.name,
+            label="Outlet or machine name" if one.name in {"port", "plug"} else "",
             about=one.shortdesc,
             default=one.default or "",
             choices=list_parameter_choices(one),

@@ -4,7 +4,7 @@ Pure.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -14,17 +14,20 @@ from standfast.conf.edit.amend import find_elements
 from standfast.conf.edit.element_edits import FILE, add_element, set_attributes
 from standfast.conf.edit.element_paths import get_display_name, iter_located_children, locate_element
 from standfast.conf.edit.references import describe_element
-from standfast.conf.fencing.fence_agent_quirks import is_fabric_fencing, needs_unfencing
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, normalize_option_name
-from standfast.conf.machine import NO_MACHINE_FACTS
 from standfast.conf.parse import parse
 from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer.domains import (
     KIND as DOMAIN,
 )
 from standfast.console.composer.domains import (
+    MEMBERS,
+    SERVICES,
     DomainMemberChoice,
+    assign_services,
     build_domain_form,
+    build_services_field,
+    has_different_priorities,
     list_member_choices,
     read_submitted_members,
     set_members,
@@ -34,8 +37,15 @@ from standfast.console.composer.fence_forms import (
     build_fence_device_form,
     build_fence_instance_form,
     find_fence_device,
+    requires_unfencing,
 )
-from standfast.console.composer.fields import Field, apply_submitted_values, validate_fields
+from standfast.console.composer.fields import (
+    Field,
+    FieldMessage,
+    FormSubmission,
+    apply_submission_to_fields,
+    validate_fields,
+)
 from standfast.console.composer.other_parts import build_element_form, explain_element
 from standfast.console.composer.resource_forms import build_reference_form, build_resource_form
 from standfast.console.composer.settings import Section, build_settings_form, find_section, set_settings
@@ -77,14 +87,6 @@ class Form(Struct, frozen=True, kw_only=True):
     about: str
     fields: tuple[Field, ...]
     members: tuple[DomainMemberChoice, ...] = ()
-
-
-class FormSubmission(Struct, frozen=True, kw_only=True):
-    """A submitted form: attributes by name, member fields and the secrets to remove."""
-
-    values: Mapping[str, str]
-    members: Mapping[str, str] = {}
-    forgotten: frozenset[str] = frozenset()
 
 
 class AgentMetadataQuery(Struct, frozen=True):
@@ -156,7 +158,7 @@ def build_form(document: Document, subject: FormTarget, said: AgentMetadata | No
                 subject=subject,
                 title=title,
                 about=about,
-                fields=build_domain_form(element),
+                fields=(*build_domain_form(element), build_services_field(document, element)),
                 members=list_member_choices(document, element),
             )
         case "fencedevice":
@@ -190,34 +192,41 @@ def refill_form(form: Form, typed: FormSubmission) -> Form:
     """Return the form with the submitted values. Secrets must be entered again."""
     return replace(
         form,
-        fields=apply_submitted_values(form.fields, typed.values),
+        fields=apply_submission_to_fields(form.fields, typed),
         members=read_submitted_members(form.members, typed.members),
     )
 
 
-def validate_submission(form: Form, typed: FormSubmission) -> Sequence[str]:
-    """Return the validation errors of a submitted form."""
-    chosen = read_submitted_members(form.members, typed.members)
-    ordered = typed.values.get("ordered") == "1"
+def validate_submission(form: Form, typed: FormSubmission) -> Iterator[FieldMessage]:
+    """Yield the validation errors of a submitted form."""
     known = {field.name for field in form.fields}
     new = [name for name in typed.values if name not in known]
-    names = new if form.subject.place else [form.subject.kind, *new]
-    return (
-        *(
-            f'"{name}" is not a valid name in cluster.conf; use letters, digits, _ and -'
-            for name in names
-            if not _NAME.fullmatch(name)
-        ),
-        *validate_fields(form.fields, typed.values),
-        *validate_members(chosen, ordered=ordered),
-    )
+    for name in new if form.subject.place else [form.subject.kind, *new]:
+        if not _NAME.fullmatch(name):
+            yield FieldMessage(
+                "", f'"{name}" is not a valid name in cluster.conf; use letters, digits, _ and -'
+            )
+    yield from validate_fields(form.fields, typed)
+    chosen = read_submitted_members(form.members, typed.members)
+    yield from validate_members(chosen, ordered=_add_implied_values(form, typed).get("ordered") == "1")
+    if chosen and not form.subject.place and not any(one.is_in for one in chosen):
+        yield FieldMessage(MEMBERS, "Select at least one node")
+
+
+def _add_implied_values(form: Form, typed: FormSubmission) -> Mapping[str, str]:
+    """Return the submitted values. Different priorities make a failover domain ordered, unless that was declined."""
+    if has_different_priorities(read_submitted_members(form.members, typed.members)) and not typed.get(
+        "ordered"
+    ):
+        return {**typed.values, "ordered": "1"}
+    return typed.values
 
 
 def apply_submission(
     document: Document, form: Form, typed: FormSubmission, said: AgentMetadata | None
 ) -> str:
     """Apply a submitted form and return the new cluster.conf text. `said` is the agent's metadata."""
-    subject, values = form.subject, typed.values
+    subject, values = form.subject, _add_implied_values(form, typed)
     if (settings := _find_settings_section(subject)) is not None:
         return set_settings(document, settings, values)
     if subject.place:
@@ -231,7 +240,8 @@ def apply_submission(
             if subject.place
             else _find_last_domain_path(now)
         )
-        return set_members(now, place, read_submitted_members(form.members, typed.members))
+        text = set_members(now, place, read_submitted_members(form.members, typed.members))
+        return assign_services(parse(FILE, text.encode()), typed.get("name"), typed.ticks.get(SERVICES, ()))
     if subject.kind == "device" and not subject.place and not subject.section:
         return _add_unfencing_if_needed(text, subject, values, said)
     return text
@@ -282,16 +292,11 @@ def _add_unfencing_if_needed(
     text: str, subject: FormTarget, values: Mapping[str, str], said: AgentMetadata | None
 ) -> str:
     """Add unfencing for a node if the fence device only cuts off its storage access."""
-    if said is None:
-        cuts = needs_unfencing(subject.agent, NO_MACHINE_FACTS)
-    else:
-        is_automatic = any(action.name == "on" and action.automatic for action in said.actions)
-        cuts = is_fabric_fencing({action.name for action in said.actions}, is_automatic=is_automatic)
     document = parse(FILE, text.encode())
     node = subject.into.split("/")[:2]
     place = "/".join(node)
     given = find_elements(locate_element(document, place).element, "unfence", "device")
-    if not cuts or any(one.get("name") == subject.ref for one in given):
+    if not requires_unfencing(subject.agent, said) or any(one.get("name") == subject.ref for one in given):
         return text
     kept = {name: value for name, value in values.items() if normalize_option_name(name) not in ACTION_KEYS}
     return add_element(document, place, ("unfence",), "device", {**kept, "action": "on"})

@@ -6,7 +6,7 @@ Pure.
 from collections.abc import Iterator, Mapping
 
 from standfast.conf.document import Document
-from standfast.conf.findings import Level, strip_line_citations
+from standfast.conf.findings import Finding, Level, SourcePosition, error, strip_line_citations
 from standfast.conf.model import ResourceElement, ResourceManager
 from standfast.conf.validate import ValidationResult, validate
 from standfast.resources.agent import AgentMetadata, Parameter
@@ -15,20 +15,21 @@ from standfast.resources.resource import ServiceTrees
 from standfast.resources.tree import build_trees
 
 
+def find_new_findings(old: Document, new: Document) -> tuple[Finding, ...]:
+    """Return the errors and warnings that apply to the new file but not to the old one."""
+    before = {strip_line_citations(finding.text) for finding in _list_findings(old)}
+    found = {one.text: one for one in _list_findings(new) if strip_line_citations(one.text) not in before}
+    return tuple(found.values())
+
+
 def find_new_errors(old: Document, new: Document) -> tuple[str, ...]:
     """Return the error messages that apply to the new file but not to the old one."""
-    before = {strip_line_citations(text) for text in _list_errors(old)}
-    return tuple(
-        dict.fromkeys(text for text in _list_errors(new) if strip_line_citations(text) not in before)
-    )
+    return tuple(one.text for one in find_new_findings(old, new) if one.level is not Level.WARNING)
 
 
 def find_new_warnings(old: Document, new: Document) -> tuple[str, ...]:
     """Return the warnings that apply to the new file but not to the old one."""
-    before = {strip_line_citations(text) for text in _list_warnings(old)}
-    return tuple(
-        dict.fromkeys(text for text in _list_warnings(new) if strip_line_citations(text) not in before)
-    )
+    return tuple(one.text for one in find_new_findings(old, new) if one.level is Level.WARNING)
 
 
 def build_resource_trees(document: Document) -> ServiceTrees | None:
@@ -36,16 +37,14 @@ def build_resource_trees(document: Document) -> ServiceTrees | None:
     return _build_trees_if_valid(validate(document))
 
 
-def _list_errors(document: Document) -> Iterator[str]:
+def _list_findings(document: Document) -> Iterator[Finding]:
     verdict = validate(document)
-    yield from (finding.text for finding in verdict.findings if finding.level is not Level.WARNING)
+    yield from verdict.findings
     forest = _build_trees_if_valid(verdict)
     for tree in forest.trees if forest else ():
-        yield from (f"{tree.service}: {finding.text}" for finding in tree.missing)
-
-
-def _list_warnings(document: Document) -> Iterator[str]:
-    yield from (finding.text for finding in validate(document).findings if finding.level is Level.WARNING)
+        yield from (
+            error(SourcePosition(one.line), "", f"{tree.service}: {one.text}") for one in tree.missing
+        )
 
 
 def _build_trees_if_valid(verdict: ValidationResult) -> ServiceTrees | None:

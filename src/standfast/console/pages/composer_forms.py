@@ -1,6 +1,5 @@
 """Shows and validates the forms for cluster.conf elements, and applies them to the draft."""
 
-from asyncio import to_thread
 from collections.abc import Mapping, Sequence
 
 from starlette.responses import Response
@@ -12,11 +11,10 @@ from standfast.conf.edit.references import describe_element
 from standfast.conf.service_elements import CLONE, GROUPS
 from standfast.console.composer import forms
 from standfast.console.composer.domains import KIND as DOMAIN
-from standfast.console.composer.domains import MEMBER, PRIORITY
+from standfast.console.composer.fence_agent_descriptions import describe_fence_agents
+from standfast.console.composer.fields import FieldMessage, FormSubmission
 from standfast.console.composer.tree import list_resource_groups
-from standfast.console.composer.validation import find_new_errors
 from standfast.console.config.drafts import Draft, parse_draft_text
-from standfast.console.http_errors import RequestError
 from standfast.console.pages.composer_pages import DOMAINS, FENCING, build_editor_url, build_element_url
 from standfast.console.pages.editing import (
     editor_url,
@@ -26,13 +24,9 @@ from standfast.console.pages.editing import (
     render_editor_page,
     save_edit,
 )
+from standfast.console.pages.form_submission import parse_submission, redirect_after_edit, try_edit
 from standfast.console.web.request_context import RequestContext
-from standfast.errors import ConfError
 from standfast.resources.agent import AgentMetadata
-
-ATTRIBUTE = "a:"  # before the names of attributes in forms
-FORGET = "forget:"  # before the names of secrets that are to go
-
 
 SHARINGS = {"share": share_resource, "own": inline_shared_resource}  # buttons that leave all else as it is
 
@@ -45,7 +39,13 @@ async def show_element_form(visit: RequestContext) -> Response:
         agents, error = await list_fence_agents(visit)
         back = build_editor_url(visit, FENCING)
         return render_editor_page(
-            visit, "composer/agents.html", FENCING, draft, agents=agents, error=error, back=back
+            visit,
+            "composer/agents.html",
+            FENCING,
+            draft,
+            agents=describe_fence_agents(agents),
+            error=error,
+            back=back,
         )
     said, error = await _fetch_agent_metadata(visit, subject)
     return _render_form(visit, draft, forms.build_form(draft.document, subject, said), error)
@@ -58,23 +58,22 @@ async def submit_element_form(visit: RequestContext) -> Response:
     subject = forms.resolve_form_target(document, _parse_form_target(fields))
     said, error = await _fetch_agent_metadata(visit, subject)
     form = forms.build_form(document, subject, said)
-    typed = _parse_submission(fields)
+    typed = parse_submission(fields)
     change = next((SHARINGS[name] for name in SHARINGS if name in fields), None)
-    wrong, text = [] if change else list(forms.validate_submission(form, typed)), draft.text
-    if not wrong:
-        try:
-            text = (
-                change(document, subject.place)
-                if change
-                else forms.apply_submission(document, form, typed, said)
-            )
-            wrong += await to_thread(find_new_errors, document, parse_draft_text(text))
-        except (ConfError, RequestError) as failure:
-            wrong.append(str(failure))
-    if wrong:
-        return _render_form(visit, draft, forms.refill_form(form, typed), error, wrong)
-    save_edit(visit, draft, text, _describe_edit(form, typed.values))
-    return visit.redirect(_build_return_url(visit, subject, parse_draft_text(text), typed.values))
+
+    def edit(typed: FormSubmission) -> str:
+        return (
+            change(document, subject.place) if change else forms.apply_submission(document, form, typed, said)
+        )
+
+    errors = () if change else tuple(forms.validate_submission(form, typed))
+    result = await try_edit(visit, draft, form.fields, typed, errors=errors, edit=edit)
+    if not result.may_save:
+        return _render_form(visit, draft, forms.refill_form(form, typed), error, result.messages)
+    save_edit(visit, draft, result.text, _describe_edit(form, typed.values))
+    return await redirect_after_edit(
+        visit, _build_return_url(visit, subject, parse_draft_text(result.text), typed.values)
+    )
 
 
 def _parse_form_target(fields: Mapping[str, str]) -> forms.FormTarget:
@@ -96,17 +95,6 @@ async def _fetch_agent_metadata(
     if asked is None:
         return None, ""
     return await fetch_agent_metadata(visit, asked.agent, is_fencing=asked.is_fencing)
-
-
-def _parse_submission(fields: Mapping[str, str]) -> forms.FormSubmission:
-    """Parse a submitted form, including its custom attribute."""
-    own = fields.get("more-name", "").strip()
-    values = {key[len(ATTRIBUTE) :]: value for key, value in fields.items() if key.startswith(ATTRIBUTE)}
-    return forms.FormSubmission(
-        values=values | ({own: fields.get("more-value", "")} if own else {}),
-        members={name: value for name, value in fields.items() if name.startswith((MEMBER, PRIORITY))},
-        forgotten=frozenset(name[len(FORGET) :] for name in fields if name.startswith(FORGET)),
-    )
 
 
 def _describe_edit(form: forms.Form, typed: Mapping[str, str]) -> str:
@@ -142,7 +130,7 @@ def _build_return_url(
 
 
 def _render_form(
-    visit: RequestContext, draft: Draft, form: forms.Form, error: str, wrong: Sequence[str] = ()
+    visit: RequestContext, draft: Draft, form: forms.Form, error: str, messages: Sequence[FieldMessage] = ()
 ) -> Response:
     subject, document = form.subject, draft.document
     return render_editor_page(
@@ -151,7 +139,7 @@ def _render_form(
         "",
         draft,
         form=form,
-        wrong=wrong,
+        messages=messages,
         error=error,
         may_be_shared=bool(subject.place) and may_be_shared(locate_element(document, subject.place)),
         action=editor_url(visit, "compose/part"),

@@ -26,13 +26,18 @@ class QueryOutput(Struct, frozen=True):
 
 
 async def run_read_only_command(
-    visit: RequestContext, arguments: Sequence[str], *, node: str = "", within_s: float = ANSWER_S
+    visit: RequestContext,
+    arguments: Sequence[str],
+    *,
+    node: str = "",
+    within_s: float = ANSWER_S,
+    stdin: str = "",
 ) -> QueryOutput:
     """Run a read-only command. Errors are returned for display instead of raised."""
     try:
         run = visit.console.commands.run
         return QueryOutput(
-            *await run(visit.cluster, arguments, visit.requester, within_s=within_s, node=node)
+            *await run(visit.cluster, arguments, visit.requester, within_s=within_s, node=node, stdin=stdin)
         )
     except RequestError as failure:
         return QueryOutput(status=1, error=str(failure))
@@ -45,9 +50,10 @@ async def run_json_query(
     *,
     node: str = "",
     within_s: float = ANSWER_S,
+    stdin: str = "",
 ) -> tuple[T | None, str]:
     """Run a query and return its decoded JSON output, or None and the reason for the failure."""
-    said = await run_read_only_command(visit, arguments, node=node, within_s=within_s)
+    said = await run_read_only_command(visit, arguments, node=node, within_s=within_s, stdin=stdin)
     if said.error:
         return None, said.error
     try:

@@ -14,6 +14,8 @@ from standfast.console.pages import (
     composer_forms,
     composer_pages,
     editor_routes,
+    fence_setup_pages,
+    guided_pages,
     login_pages,
     membership_pages,
     node_query_pages,
@@ -167,6 +169,8 @@ _PEOPLE = (
 )
 
 ENDPOINTS = (
+    *guided_pages.ENDPOINTS,
+    *fence_setup_pages.ENDPOINTS,
     *_COMPOSER,
     *_CLUSTER,  # first, so that "add" is not matched as a cluster id
     *_BOOT_SERVERS,  # likewise

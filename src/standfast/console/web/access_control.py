@@ -70,7 +70,7 @@ class AccessControl(Struct, eq=False):
                 return response
             finally:
                 is_anonymous_noise = outcome in _NOT_AUDITED or (outcome == "too-large" and not visit.account)
-                if endpoint.method == "POST" and not is_anonymous_noise:
+                if endpoint.method == "POST" and visit.is_audited and not is_anonymous_noise:
                     self._write_audit_entry(visit, endpoint, outcome)
 
         return Route(endpoint.path, answer, methods=[endpoint.method])

@@ -121,6 +121,7 @@ class RequestContext:
         self.console = console
         self.visitor = authenticate_request(console, request)
         self.audit_action = ""  # the audit log text; defaults to the start of the handler's docstring
+        self.is_audited = True  # False for a POST that only validates input
         self.audit_outcome = ""  # the error code, for a handler that renders its own error page
         self._templates = templates
 

@@ -12,11 +12,11 @@ from standfast.conf.edit.element_paths import iter_descendants, locate_element
 from standfast.conf.parse import parse
 from standfast.conf.validate import validate
 from standfast.console import pages
+from standfast.console.composer.fields import FormSubmission
 from standfast.console.composer.forms import (
     SETTINGS,
     AgentMetadataQuery,
     Form,
-    FormSubmission,
     FormTarget,
     apply_submission,
     build_form,
@@ -138,14 +138,14 @@ def test_what_is_wrong_is_said_of_each_field_and_what_was_typed_stays() -> None:
     asked = form(FormTarget(kind="service"))
     typed = FormSubmission(values={"name": " ", "recovery": "pray", "priority": "first", "domain": "\x01"})
     wrong = list(validate_submission(asked, typed))
-    assert [text.split()[0] for text in wrong] == ["name", "domain", "recovery", "priority"]
+    assert [message.field for message in wrong] == ["name", "domain", "recovery", "priority"]
     assert {field.name: field.value for field in refill_form(asked, typed).fields}["priority"] == "first"
 
 
 def test_names_that_no_file_can_have_are_refused() -> None:
     asked = form(FormTarget(kind='x/><service name="y"', into=WEB))
     wrong = validate_submission(asked, FormSubmission(values={"name": "x", 'a="1" b': "2", "extra": "3"}))
-    assert [text.partition(" is not a valid name")[0] for text in wrong] == [
+    assert [message.text.partition(" is not a valid name")[0] for message in wrong] == [
         '"x/><service name="y""',
         '"a="1" b"',
     ]
@@ -261,8 +261,8 @@ def test_priorities_of_a_domain_are_checked() -> None:
     asked = form(FormTarget(kind="failoverdomain"))
     chosen = {"in:vapp1": "yes", "priority:vapp1": "0", "in:vapp2": "yes", "priority:vapp3": "x"}
     wrong = validate_submission(asked, FormSubmission(values={"name": "d", "ordered": "1"}, members=chosen))
-    assert [text.partition(";")[0] for text in wrong] == [
-        'invalid priority "0" for vapp1',
+    assert [message.text.partition(";")[0] for message in wrong] == [
+        'Invalid priority "0" for vapp1',
         "vapp2 needs a priority because the domain is ordered",
     ]
 

@@ -59,7 +59,7 @@ def test_everything_is_collected_and_planned_together(visitor: Visitor) -> None:
     visitor.send(f"{HERE}/part", kind="failoverdomain", **{"a:name": "all", "in:vapp1": "yes"})
     shown = words(page(visitor, "settings"))
     assert "Cluster communication (totem): changed" in shown
-    assert "token 5000" in shown
+    assert "Token 5000" in shown
     plan = visitor.get("/clusters/votus/configuration/plan")[1]
     assert "totem is added" in plan
     assert "failoverdomain all is added" in plan
@@ -95,8 +95,8 @@ def test_wrong_form_comes_back_with_all_that_was_typed(visitor: Visitor) -> None
     found = html.fromstring(text)
     assert status == 200
     assert [" ".join(li.text_content().split())[:15] for li in found.xpath("//*[@role='alert']//li")] == [
-        "file is require",
-        "__max_restarts ",
+        "File is require",
+        "Maximum restart",
     ]
     assert found.xpath("//input[@name='a:name']/@value") == [ODD]
     assert resources(visitor, WEB) == ["process w"]
@@ -124,7 +124,7 @@ def test_password_is_in_no_page(visitor: Visitor) -> None:
     assert (field.get("type"), field.get("value"), field.get("placeholder")) == (
         "password",
         "",
-        "unchanged",
+        "Unchanged",
     )
     shown = [visitor.get(f"{HERE}/{path}")[1] for path in ("fencing", "services", f"part?at={place}")]
     assert not any("hush" in text for text in shown)

@@ -11,9 +11,11 @@ from urllib.parse import unquote, urlencode
 from msgspec import json
 from msgspec.structs import replace
 
+from standfast.cli.config.check import build_finding_rows
 from standfast.conf.document import Document
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.load import load
+from standfast.conf.machine import MachineFacts
 from standfast.console import pages
 from standfast.console.accounts.account import Account
 from standfast.console.certificate import make_certificate
@@ -56,6 +58,7 @@ RECORDED = {
     "standfast config rollback": "rollback.json",
     "clusvcadm": "restart.json",
 }
+LAB_FACTS = MachineFacts(addresses={f"vapp{number}": (f"10.1.4.20{number}",) for number in (1, 2, 3)})
 
 
 class ShownClusters(ClusterRegistry):
@@ -89,6 +92,9 @@ class RecordedCommands(CommandRunner):
         if self.silent:
             raise NodeError("10.1.4.201:11111: timed out; check that the node is up", code="node-silent")
         typed = " ".join(arguments)
+        if typed == "standfast check --json -":
+            rows = build_finding_rows(load("cluster.conf", stdin.encode(), machine=LAB_FACTS))
+            return json.encode(rows).decode(), "", 0
         found = max((start for start in RECORDED if typed.startswith(start)), key=len)
         return (Path(__file__).parent / "recorded" / RECORDED[found]).read_text(encoding="utf-8"), "", 0
 

@@ -1,0 +1,43 @@
+"""Adds a replicated PostgreSQL database and its virtual IPs."""
+
+from collections.abc import Sequence
+
+from standfast.conf.document import Document
+from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
+from standfast.conf.edit.named_edits import Settings
+from standfast.conf.edit.resource_edits import ResourceSpec
+from standfast.conf.edit.service_edits import create_service
+
+AGENT = "postgresql-replica"
+_RULES = {  # the kind and settings of each constraint, by the suffix of the service's name
+    "ip": (("colocate", {"role": "primary"}), ("after", {"role": "primary"})),
+    "read-ip": (
+        ("colocate", {}),
+        ("colocate", {"role": "secondary", "required": "0"}),
+        ("colocate", {"role": "primary", "required": "0"}),
+    ),
+}
+
+
+def add_database(
+    document: Document, name: str, settings: Settings, nodes: Sequence[str], replication: str = "degrade"
+) -> Document:
+    """Add a clone with one primary and a copy on each of `nodes`. `settings` are the agent's parameters."""
+    clone = {"primaries": "1", "replication": replication}
+    document = create_service(document, name, clone, [ResourceSpec(AGENT, {"name": name, **settings})])
+    return add_constraint(document, ConstraintSpec(name, "require", tuple(nodes)))
+
+
+def name_address_services(name: str, address: str | None, read_address: str | None) -> dict[str, str]:
+    """Return the given virtual IPs of the database `name`, by the name of their service."""
+    addresses = {f"{name}-ip": address, f"{name}-read-ip": read_address}
+    return {service: text for service, text in addresses.items() if text}
+
+
+def add_addresses(document: Document, name: str, address: str | None, read_address: str | None) -> Document:
+    """Add a virtual IP that follows the primary and one that prefers a standby. Either may be empty."""
+    for service, text in name_address_services(name, address, read_address).items():
+        document = create_service(document, service, {}, [ResourceSpec("ip", {"address": text})])
+        for kind, settings in _RULES[service.removeprefix(f"{name}-")]:
+            document = add_constraint(document, ConstraintSpec(service, kind, (name,), settings))
+    return document

@@ -1,0 +1,190 @@
+"""The form that sets up one fence device for all nodes. It makes the same edit as `standfast fence device add`.
+
+Pure.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.conf.document import Document, Element
+from standfast.conf.edit import fence_edits
+from standfast.conf.edit.element_paths import LocatedElement, get_display_name
+from standfast.conf.edit.named_edits import list_nodes
+from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, PREFIX, agent_name
+from standfast.conf.fencing.fence_option_names import PLUG_KEYS
+from standfast.console.composer.fence_forms import (
+    build_fence_device_form,
+    build_fence_instance_form,
+    device_names,
+    requires_unfencing,
+)
+from standfast.console.composer.fields import Field, FieldMessage, FormSubmission, apply_submission_to_fields
+from standfast.resources.agent import AgentMetadata, Parameter
+
+NODES = "nodes"  # the checkboxes of the rows
+_ADDRESS = frozenset({"ipaddr", "ip"})
+_BMC_COLUMNS = (
+    ("BMC address", _ADDRESS),
+    ("User name", {"login", "username"}),
+    ("Password", {"passwd", "password"}),
+)
+_PLUG_COLUMNS = (("Outlet or machine name", PLUG_KEYS),)
+_STANDARD_PARAMETERS = (
+    Parameter("ipaddr", "Address of the device"),
+    Parameter("login"),
+    Parameter("passwd"),
+    Parameter("port", required=True),
+)
+"""Assumed for an agent whose metadata is unavailable."""
+
+
+class NodeRow(Struct, frozen=True, kw_only=True):
+    """A node and its own settings, whose fields are named NODE/PARAMETER. `others` names its other devices."""
+
+    name: str
+    is_selected: bool
+    is_attached: bool
+    others: tuple[str, ...]
+    fields: tuple[Field, ...]
+
+
+class FenceSetup(Struct, frozen=True, kw_only=True):
+    """The form. `device` is the name of the device that is being changed, or "" for a new one."""
+
+    agent: str
+    device: str
+    needs_unfencing: bool
+    shared: tuple[Field, ...]
+    rows: tuple[NodeRow, ...]
+
+    @property
+    def fields(self) -> tuple[Field, ...]:
+        """The shared fields and those of the selected nodes."""
+        return (*self.shared, *(field for row in self.rows if row.is_selected for field in row.fields))
+
+
+def build_fence_setup(
+    document: Document, agent: str, metadata: AgentMetadata | None, device: Element | None
+) -> FenceSetup:
+    """Build the form for an existing device, or for a new one if `device` is None."""
+    known = metadata or AgentMetadata(type=agent_name(agent), parameters=_STANDARD_PARAMETERS)
+    name = get_display_name(device) if device else ""
+    is_bmc = agent_name(agent) in BMC_AGENTS
+    shared = [
+        field for field in build_fence_device_form(known, device) if field.name not in {"name", "agent"}
+    ]
+    if is_bmc:  # each node has its own address, and may have its own account
+        shared = [replace(one, is_required=False) for one in shared if one.value or one.name not in _ADDRESS]
+    if device is None:
+        suggestion = _suggest_name(document, agent)
+        shared.insert(0, Field(name="name", label="Device name", value=suggestion, is_required=True))
+    needs_address = is_bmc and not any(field.name in _ADDRESS for field in shared)
+    rows = tuple(
+        _build_row(document, node, known, name, is_bmc=is_bmc, needs_address=needs_address)
+        for node in list_nodes(document)
+    )
+    return FenceSetup(
+        agent=agent,
+        device=name,
+        needs_unfencing=requires_unfencing(agent, metadata),
+        shared=tuple(shared),
+        rows=rows,
+    )
+
+
+def select_nodes(setup: FenceSetup, typed: FormSubmission) -> FenceSetup:
+    """Return the form with the submitted selection of nodes."""
+    selected = set(typed.ticks.get(NODES, ()))
+    return replace(setup, rows=tuple(replace(row, is_selected=row.name in selected) for row in setup.rows))
+
+
+def refill_fence_setup(setup: FenceSetup, typed: FormSubmission) -> FenceSetup:
+    """Return the form with the submitted values. Secrets must be entered again."""
+    rows = tuple(replace(row, fields=apply_submission_to_fields(row.fields, typed)) for row in setup.rows)
+    return replace(setup, shared=apply_submission_to_fields(setup.shared, typed), rows=rows)
+
+
+def validate_fence_setup(
+    document: Document, setup: FenceSetup, typed: FormSubmission
+) -> Iterator[FieldMessage]:
+    """Yield the errors that the checks of the individual fields do not find."""
+    if not setup.device and typed.get("name") in device_names(document):
+        yield FieldMessage("name", f'"{typed.get("name")}" already exists; choose another name')
+    if not any(row.is_selected for row in setup.rows):
+        yield FieldMessage(NODES, "Select at least one node")
+    owners: dict[str, str] = {}
+    for row in setup.rows:
+        target = row.fields[0].name if row.is_selected and row.fields else ""
+        if (value := typed.get(target)) and owners.setdefault(value, row.name) != row.name:
+            yield FieldMessage(
+                target, f'"{value}" is also entered for {owners[value]}; each node needs its own'
+            )
+
+
+def apply_fence_setup(document: Document, setup: FenceSetup, typed: FormSubmission) -> Document:
+    """Add or change the device, attach it to the selected nodes, and detach it from the others."""
+    settings = _collect_changes(setup.shared, typed)
+    settings.pop("name", None)
+    spec = fence_edits.FenceDeviceSpec(
+        name=setup.device or typed.get("name"),
+        settings=settings if setup.device else {"agent": setup.agent, **settings},
+        nodes={row.name: _collect_changes(row.fields, typed) for row in setup.rows if row.is_selected},
+        needs_unfencing=setup.needs_unfencing,
+    )
+    if not setup.device:
+        return fence_edits.add_fence_device(document, spec)
+    document = fence_edits.set_fence_device(document, spec)
+    detached = [row.name for row in setup.rows if row.is_attached and not row.is_selected]
+    return fence_edits.remove_fence_device(document, spec.name, detached) if detached else document
+
+
+def _collect_changes(fields: Sequence[Field], typed: FormSubmission) -> dict[str, str]:
+    """Return the changed values by parameter name. An empty secret is unchanged unless it is to be removed."""
+    return {
+        field.name.rpartition("/")[2]: typed.get(field.name)
+        for field in fields
+        if typed.values.get(field.name, field.value) != field.value or field.name in typed.forgotten
+    }
+
+
+def _build_row(
+    document: Document,
+    node: LocatedElement,
+    agent: AgentMetadata,
+    device: str,
+    *,
+    is_bmc: bool,
+    needs_address: bool,
+) -> NodeRow:
+    name = get_display_name(node.element)
+    steps = node.element.find_all("fence", "method", "device")
+    own = next((step for step in steps if device and step.get("name") == device), None)
+    available = build_fence_instance_form(document, agent, device, own, is_unfencing=False)
+    fields = []
+    for label, keys in _BMC_COLUMNS if is_bmc else _PLUG_COLUMNS:
+        candidates = [field for field in available if field.name in keys]
+        if candidates:
+            field = max(candidates, key=lambda one: bool(one.value or one.is_kept))
+            is_required = field.is_required or (needs_address and keys is _ADDRESS)
+            default = "Shared" if is_bmc and not is_required else ""
+            fields.append(
+                replace(
+                    field, name=f"{name}/{field.name}", label=label, default=default, is_required=is_required
+                )
+            )
+    return NodeRow(
+        name=name,
+        is_selected=own is not None or not device,
+        is_attached=own is not None,
+        others=tuple(dict.fromkeys(other for step in steps if (other := get_display_name(step)) != device)),
+        fields=tuple(fields),
+    )
+
+
+def _suggest_name(document: Document, agent: str) -> str:
+    stem, taken = agent_name(agent).removeprefix(PREFIX), device_names(document)
+    return next(
+        name for n in range(len(taken) + 1) if (name := f"{stem}-{n + 1}" if n else stem) not in taken
+    )

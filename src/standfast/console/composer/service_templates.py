@@ -1,0 +1,342 @@
+"""The templates for new services. They make the same edits as the corresponding commands.
+
+Pure.
+"""
+
+from collections.abc import Iterator
+from ipaddress import ip_interface
+
+from msgspec.structs import replace
+
+from standfast.conf.document import Document
+from standfast.conf.edit import postgresql_edits
+from standfast.conf.edit.ccs_tool_edits import Draft
+from standfast.conf.edit.domain_edits import list_domains
+from standfast.conf.edit.element_edits import FILE
+from standfast.conf.edit.element_paths import get_display_name
+from standfast.conf.edit.resource_edits import ResourceSpec, add_resource
+from standfast.conf.edit.service_edits import create_service, list_services, require_service
+from standfast.conf.edit.storage_edits import add_mount, enable_feature
+from standfast.conf.model import StorageFeature
+from standfast.console.composer.fields import FLAG, Control, Field, FieldMessage, FormSubmission
+from standfast.console.composer.guided_form import GuidedForm, build_nodes_field
+from standfast.this_machine.parameter_rules import find_invalid_values
+
+_NFS_CLIENTS_MAX = 100
+_DATABASE_PARAMETERS = ("directory", "password", "port", "health_port", "config_file")
+
+_NAME = Field(name="name", label="Service name", example="web", is_required=True)
+_ADDRESS = Field(
+    name="address",
+    label="Virtual IP",
+    about="An unused address in one of the nodes' networks; it moves with the service",
+    example="192.0.2.50",
+    is_required=True,
+)
+_RECOVERY = Field(
+    name="recovery",
+    about="What happens when the service fails",
+    choices=(
+        ("restart", "restart on the same node"),
+        ("relocate", "move to another node"),
+        ("disable", "disable"),
+    ),
+    default="restart",
+    is_rare=True,
+)
+_DEVICE = Field(
+    name="device",
+    label="Shared device",
+    about="A path, LABEL=... or UUID=... that is the same on every node",
+    example="LABEL=data",
+    is_required=True,
+)
+_MOUNT_POINT = Field(
+    name="mountpoint", about="Created if it is missing", example="/srv/data", is_required=True
+)
+_OPTIONAL_STORAGE = (
+    replace(
+        _DEVICE, about="A file system to mount first, such as LABEL=data", is_required=False, is_rare=True
+    ),
+    replace(_MOUNT_POINT, about="Where to mount the shared device", is_required=False, is_rare=True),
+)
+
+
+def _build_placement_fields(document: Document) -> tuple[Field, ...]:
+    domains = tuple((get_display_name(one.element),) * 2 for one in list_domains(document))
+    domain = Field(name="domain", about="The nodes that run the service", choices=domains, default="any node")
+    return (domain, _RECOVERY) if domains else (_RECOVERY,)
+
+
+def _validate_name(document: Document, name: str, prefix: str = "") -> Iterator[FieldMessage]:
+    if ":" in name or "=" in name:
+        yield FieldMessage("name", 'The name cannot contain ":" or "="')
+    elif prefix + name in list_services(document):
+        yield FieldMessage("name", f'"{name}" already exists; choose another name')
+
+
+def _validate_addresses(typed: FormSubmission) -> Iterator[FieldMessage]:
+    for name, text in typed.select("address", "read_address").items():
+        try:
+            ip_interface(text)
+        except ValueError:
+            yield FieldMessage(
+                name, f'"{text}" is not an IP address; enter one such as 192.0.2.50 or 192.0.2.50/24'
+            )
+
+
+def _validate_parameters(kind: str, typed: FormSubmission, *names: str) -> Iterator[FieldMessage]:
+    """Apply an agent's own rules to the fields that are named after its parameters."""
+    values = typed.select(*names)
+    yield from (
+        FieldMessage(one.name, one.text) for one in find_invalid_values(kind, values) if one.name in values
+    )
+
+
+def _validate_ip_service(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
+    yield from _validate_name(document, typed.get("name"))
+    yield from _validate_addresses(typed)
+    yield from _validate_parameters("fs", typed, "device", "mountpoint")
+    yield from _validate_parameters("process", typed, "command", "user", "directory", "environment")
+    yield from _validate_parameters("systemd", typed, "unit")
+    if bool(typed.get("device")) != bool(typed.get("mountpoint")):
+        missing = "mountpoint" if typed.get("device") else "device"
+        yield FieldMessage(missing, "A file system needs both a shared device and a mount point")
+
+
+def _create_ip_service(document: Document, typed: FormSubmission, *programs: ResourceSpec) -> Document:
+    """Add a service with a file system if one is given, a virtual IP and `programs`, which start in this order."""
+    name, storage = typed.get("name"), typed.select("device", "mountpoint")
+    resources = (
+        *([ResourceSpec("fs", {"name": name, **storage, "force_unmount": "1"})] if storage else []),
+        ResourceSpec("ip", typed.select("address")),
+        *programs,
+    )
+    return create_service(document, name, typed.select("domain", "recovery"), resources)
+
+
+def _create_nfs_service(document: Document, typed: FormSubmission) -> Document:
+    """Add an NFS service. The virtual IP is outside the file system, so that it starts after the exports."""
+    name = typed.get("name")
+    document = _create_ip_service(document, typed)
+    server = ResourceSpec("nfsserver", typed.select("name", "server"))
+    document = add_resource(document, require_service(document, name), server, "fs:" + name)
+    for number, target in enumerate(dict.fromkeys(typed.get("clients").replace(",", " ").split()), 1):
+        settings = {"name": f"{name}-{number}", "target": target, "options": typed.get("options") or "rw"}
+        client = ResourceSpec("nfsclient", settings)
+        document = add_resource(document, require_service(document, name), client, "nfsserver:" + name)
+    return document
+
+
+def _validate_nfs_service(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
+    yield from _validate_ip_service(document, typed)
+    if not 1 <= len(typed.get("clients").replace(",", " ").split()) <= _NFS_CLIENTS_MAX:
+        yield FieldMessage("clients", f"Enter 1 to {_NFS_CLIENTS_MAX} clients; a network counts as one")
+
+
+def _validate_database(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
+    name = typed.get("name")
+    for service in (name, *postgresql_edits.name_address_services(name, *_get_database_addresses(typed))):
+        yield from _validate_name(document, service)
+    yield from _validate_addresses(typed)
+    yield from _validate_parameters(postgresql_edits.AGENT, typed, *_DATABASE_PARAMETERS)
+    if len(typed.ticks.get("nodes", ())) < 2:
+        yield FieldMessage("nodes", "Select at least two nodes")
+
+
+def _create_database(document: Document, typed: FormSubmission) -> Document:
+    name, settings = typed.get("name"), typed.select(*_DATABASE_PARAMETERS)
+    document = postgresql_edits.add_database(
+        document, name, settings, typed.ticks["nodes"], typed.get("replication")
+    )
+    return postgresql_edits.add_addresses(document, name, *_get_database_addresses(typed))
+
+
+def _get_database_addresses(typed: FormSubmission) -> tuple[str, str]:
+    return typed.get("address"), typed.get("read_address")
+
+
+def _add_gfs2_mount(document: Document, typed: FormSubmission) -> Document:
+    feature = StorageFeature.LVM if typed.get("lvm") == "1" else StorageFeature.DLM
+    enabled = enable_feature(Draft(FILE, document), feature)
+    return add_mount(enabled, typed.get("device"), typed.get("mountpoint"), typed.get("options")).document
+
+
+def _validate_virtual_machine(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
+    yield from _validate_name(document, typed.get("name"), "vm:")
+    yield from _validate_parameters("vm", typed, "name", "xmlfile")
+
+
+_UNIT = GuidedForm(
+    key="unit",
+    title="Virtual IP with a systemd unit",
+    about="A server such as nginx, at an address that moves with it",
+    requirements=(
+        "The unit is installed on every node, and is stopped and disabled, so that only the cluster starts it.",
+    ),
+    step="service {name} added",
+    build_fields=lambda document: (
+        _NAME,
+        _ADDRESS,
+        Field(name="unit", label="systemd unit", example="nginx.service", is_required=True),
+        *_build_placement_fields(document),
+        *_OPTIONAL_STORAGE,
+    ),
+    validate=_validate_ip_service,
+    apply=lambda document, typed: _create_ip_service(
+        document, typed, ResourceSpec("systemd", typed.select("name", "unit"))
+    ),
+)
+_PROCESS = GuidedForm(
+    key="process",
+    title="Virtual IP with a process",
+    about="A program that the cluster runs and monitors, at an address that moves with it",
+    requirements=("The program is installed on every node, and stays in the foreground.",),
+    step="service {name} added",
+    build_fields=lambda document: (
+        _NAME,
+        _ADDRESS,
+        Field(
+            name="command",
+            about="Absolute path and arguments; quoting is supported, but no shell is used",
+            example="/usr/bin/python3 -m http.server 8080",
+            is_required=True,
+        ),
+        Field(name="user", label="Run as user", default="root"),
+        *_build_placement_fields(document),
+        Field(name="directory", label="Working directory", default="/", is_rare=True),
+        *_OPTIONAL_STORAGE,
+        Field(name="environment", about="Variables as NAME=VALUE, separated by spaces", is_rare=True),
+    ),
+    validate=_validate_ip_service,
+    apply=lambda document, typed: _create_ip_service(
+        document,
+        typed,
+        ResourceSpec("process", typed.select("name", "command", "user", "directory", "environment")),
+    ),
+)
+_NFS = GuidedForm(
+    key="nfs",
+    title="NFS server",
+    about="Exports a file system on a shared disk, at a virtual IP",
+    requirements=(
+        "The shared device already has a file system such as ext4 or XFS, and is not in /etc/fstab.",
+        "The NFS server is installed on every node, and its unit is stopped and disabled.",
+    ),
+    step="NFS service {name} added",
+    build_fields=lambda document: (
+        replace(_NAME, example="files"),
+        _ADDRESS,
+        _DEVICE,
+        replace(_MOUNT_POINT, about="The exported directory; created if it is missing"),
+        Field(
+            name="clients",
+            label="Allowed clients",
+            about="Hosts or networks separated by spaces, or * for all",
+            example="192.0.2.0/24",
+            is_required=True,
+        ),
+        Field(name="options", label="Export options", about="As in exports(5)", default="rw"),
+        Field(
+            name="server",
+            label="NFS server",
+            choices=(("kernel", "kernel"), ("ganesha", "nfs-ganesha, in user space")),
+            default="kernel",
+        ),
+        *_build_placement_fields(document),
+    ),
+    validate=_validate_nfs_service,
+    apply=_create_nfs_service,
+)
+_POSTGRESQL = GuidedForm(
+    key="postgresql",
+    title="Replicated PostgreSQL",
+    about="A primary and standbys on local disks, with a virtual IP on the primary",
+    requirements=(
+        "The nodes have the same version of PostgreSQL, 15 or later, with its units stopped and disabled.",
+        "One node has the database. On the others, the data directory is empty or missing.",
+    ),
+    alternative=("Adopt a running server instead", "do/adopt"),
+    step="replicated PostgreSQL {name} added",
+    build_fields=lambda document: (
+        replace(_NAME, example="db"),
+        replace(_ADDRESS, about="An unused address; it follows the primary"),
+        Field(
+            name="directory", label="Data directory", example="/var/lib/postgresql/15/main", is_required=True
+        ),
+        build_nodes_field(document, "Each node keeps a copy of the database"),
+        Field(
+            name="replication",
+            control=Control.RADIO,
+            choices=(
+                ("degrade", "Synchronous; without a standby, writes continue"),
+                ("strict", "Synchronous; without a standby, writes block"),
+                ("async", "Asynchronous; a failover can lose acknowledged writes"),
+            ),
+            value="degrade",
+            is_required=True,
+        ),
+        Field(name="read_address", label="Virtual IP for reads", about="Prefers a standby", is_rare=True),
+        Field(name="port", default="5432", is_number=True, least=1, most=65535, is_rare=True),
+        Field(name="health_port", about="For the HTTP health checks of load balancers", is_rare=True),
+        Field(
+            name="config_file", about="If it is not in Debian's location or the data directory", is_rare=True
+        ),
+        Field(
+            name="password",
+            label="Replication password",
+            about="A random password is generated if this is empty",
+            is_secret=True,
+            is_generated=True,
+            is_rare=True,
+        ),
+    ),
+    validate=_validate_database,
+    apply=_create_database,
+)
+_GFS2 = GuidedForm(
+    key="gfs2",
+    title="GFS2 file system",
+    about="A shared file system that all nodes mount at once; enables the lock manager",
+    requirements=("The device has a GFS2 file system for this cluster, with a journal for each node.",),
+    alternative=("Format an empty disk instead", "do/storage-create"),
+    step="GFS2 mount {mountpoint} added",
+    build_fields=lambda _: (
+        replace(_DEVICE, about="A path that is the same on every node", example="/dev/data/web"),
+        _MOUNT_POINT,
+        Field(
+            name="lvm",
+            label="Shared logical volume",
+            about="Also enables shared LVM",
+            choices=FLAG,
+            default="0",
+        ),
+        Field(name="options", label="Mount options", about="Such as noatime"),
+    ),
+    validate=lambda _, typed: _validate_parameters("clusterfs", typed, "device", "mountpoint"),
+    apply=_add_gfs2_mount,
+)
+_VIRTUAL_MACHINE = GuidedForm(
+    key="vm",
+    title="Virtual machine",
+    about="A libvirt guest that migrates live and restarts on another node after a failure",
+    requirements=(
+        "The guest's disks are on storage that every node can reach, and libvirt does not autostart it.",
+    ),
+    step="virtual machine {name} added",
+    build_fields=lambda document: (
+        Field(name="name", label="Guest name", about="As in libvirt", example="guest1", is_required=True),
+        Field(
+            name="xmlfile",
+            about="Its path on every node; empty if the guest is defined in libvirt on every node",
+        ),
+        Field(name="migrate", choices=(("live", "live"), ("pause", "pause the guest")), default="live"),
+        *_build_placement_fields(document),
+    ),
+    validate=_validate_virtual_machine,
+    apply=lambda document, typed: create_service(
+        document, f"vm:{typed.get('name')}", typed.select("xmlfile", "migrate", "domain", "recovery"), ()
+    ),
+)
+
+SERVICE_TEMPLATES = (_UNIT, _PROCESS, _NFS, _POSTGRESQL, _GFS2, _VIRTUAL_MACHINE)
