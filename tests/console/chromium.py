@@ -127,6 +127,23 @@ class Chromium:
               field.dispatchEvent(new Event("change", {{ bubbles: true }}));
             }})({field}, {json.dumps(value)})""")
 
+    def insert_text(self, selector: str, text: str) -> None:
+        """Type into a field at its cursor."""
+        field = f"document.querySelector({json.dumps(selector)})"
+        self.until(field)
+        self.run(f"{field}.focus()")
+        self._call("Input.insertText", text=text)
+
+    def drag(self, start: Sequence[float], end: Sequence[float]) -> None:
+        """Press the mouse button at one point, and release it at another."""
+        for kind, (x, y) in (("mousePressed", start), ("mouseMoved", end), ("mouseReleased", end)):
+            self._call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+
+    def press_escape(self) -> None:
+        """Press and release the Escape key."""
+        for kind in ("keyDown", "keyUp"):
+            self._call("Input.dispatchKeyEvent", type=kind, key="Escape", windowsVirtualKeyCode=27)
+
     def sign_in(self, login_url: str) -> None:
         """Use a one-time login URL, and choose PASSWORD if the account has none."""
         self.open(login_url)

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from msgspec import Struct
 
-from standfast.conf.document import Comment, Document, Element, walk
+from standfast.conf.document import Comment, Document, Element, Text, walk
 from standfast.conf.edit import splice
 from standfast.conf.edit.element_edits import FILE
 from standfast.conf.edit.element_paths import LocatedElement, iter_located_children, locate_element
@@ -30,13 +30,16 @@ class MergeResult(Struct, frozen=True):
 class _Merger:
     """The intermediate state of one call to `merge`."""
 
-    def __init__(self, theirs: Document) -> None:
+    def __init__(self, mine: Document, theirs: Document) -> None:
+        self._mine = mine
         self.document = theirs
         self.conflicts: list[str] = []
 
     def apply(self, base: Element, mine: Element, place: str) -> None:
         """Apply the changes between `base` and `mine` to the element at `place`."""
         self._merge_attributes(base, mine, place)
+        if _get_text(base) != _get_text(mine):
+            self._merge_text(base, mine, place)
         before = {found.place: found for found in iter_located_children(base, place)}
         after = {found.place: found for found in iter_located_children(mine, place)}
         for key, found in before.items():
@@ -84,6 +87,20 @@ class _Merger:
                 )
         self._apply_splices(*splice.change_attributes(self.document, element, changes))
 
+    def _merge_text(self, base: Element, mine: Element, place: str) -> None:
+        """Take over the changed text of an element, such as an inline event script."""
+        theirs = locate_element(self.document, place).element
+        if mine.elements() or theirs.elements() or not (mine.place and theirs.place):
+            self.conflicts.append(f"{describe_element(mine)}: your text cannot be merged")
+            return
+        if _get_text(theirs) not in {_get_text(base), _get_text(mine)}:
+            self.conflicts.append(f"{describe_element(mine)}: the text was changed in both versions")
+        head = (
+            self.document.text[theirs.place.start : theirs.place.head_end].removesuffix(">").removesuffix("/")
+        )
+        content = self._mine.text[mine.place.head_end : mine.place.end] or f"</{mine.name}>"
+        self._apply_splices(splice.Splice(theirs.place.start, theirs.place.end, f"{head}>{content}"))
+
     def _merge_removal(self, found: LocatedElement) -> None:
         if not self._has_element(found.place):
             return
@@ -124,7 +141,7 @@ class _Merger:
 
 def merge(base: Document, mine: Document, theirs: Document) -> MergeResult:
     """Apply the changes between `base` and `mine` to `theirs`."""
-    merger = _Merger(theirs)
+    merger = _Merger(mine, theirs)
     merger.apply(base.root, mine.root, "")
     lost = (
         Counter(_iter_comments(mine))
@@ -139,8 +156,13 @@ def _build_comparison_key(element: Element) -> tuple[object, ...]:
     return (
         element.name,
         frozenset(element.attributes),
+        _get_text(element),
         tuple(_build_comparison_key(child) for child in element.elements()),
     )
+
+
+def _get_text(element: Element) -> str:
+    return "".join(child.text for child in element.children if isinstance(child, Text)).strip()
 
 
 def _iter_comments(document: Document) -> Iterator[str]:

@@ -70,6 +70,12 @@ class ActivationRunner:
         found = (one for one in self._records.all().values() if one.cluster == cluster)
         return sorted(found, key=lambda one: one.at_ms)
 
+    def find_pending(self, cluster: str, account: str) -> Activation | None:
+        """Return the user's activation that the cluster has not yet accepted or refused, or None."""
+        running = {task.id for task in self._tasks.all() if task.state is TaskState.RUNNING}
+        own = (one for one in self.list_activations(cluster) if one.account == account)
+        return next((one for one in own if one.task in running and not one.is_active), None)
+
     def start(
         self,
         change: PreparedChange,

@@ -99,7 +99,7 @@ def shorten_change(text: str) -> str:
 
 
 class DiffRow(Struct, frozen=True):
-    """One line of a diff. `kind` is "added", "removed", "same" or "gap"; a line number is 0 on the side without it.
+    """One line of a diff. `kind` is "added", "removed", "context" or "gap"; a line number is 0 on the side without it.
 
     `parts` is the line's text: the unchanged start, the part that differs from its counterpart, and the unchanged end.
     """
@@ -143,7 +143,7 @@ def _iter_diff_rows(old: Sequence[str], new: Sequence[str]) -> Iterator[DiffRow]
         if index and old_start - CONTEXT_LINES > shown:
             yield DiffRow("gap")
         for at in range(max(shown, old_start - CONTEXT_LINES), old_start):
-            yield DiffRow("same", at + 1, at + 1 + new_start - old_start, (old[at], "", ""))
+            yield DiffRow("context", at + 1, at + 1 + new_start - old_start, (old[at], "", ""))
         removed, added = old[old_start:old_end], new[new_start:new_end]
         is_paired = len(removed) == len(added)
         for at, line in enumerate(removed):
@@ -153,7 +153,7 @@ def _iter_diff_rows(old: Sequence[str], new: Sequence[str]) -> Iterator[DiffRow]
         following = head + changes[index + 1][0] if index + 1 < len(changes) else len(old)
         shown = min(old_end + CONTEXT_LINES, following)
         for at in range(old_end, shown):
-            yield DiffRow("same", at + 1, at + 1 + new_end - old_end, (old[at], "", ""))
+            yield DiffRow("context", at + 1, at + 1 + new_end - old_end, (old[at], "", ""))
 
 
 def _count_common(one: Sequence[str], other: Sequence[str]) -> int:

@@ -8,6 +8,7 @@ from starlette.responses import Response
 
 from standfast.cli.admin.change import get_config_version
 from standfast.conf.document import Document
+from standfast.conf.edit.ccs_tool_edits import NODES_MAX
 from standfast.conf.edit.node_edits import render_initial_conf
 from standfast.conf.findings import Finding, Level, render_finding
 from standfast.conf.parse import parse_or_report
@@ -64,10 +65,11 @@ async def create_file(visit: RequestContext) -> Response:
     """Create a cluster.conf from a cluster name and node names."""
     set_audit_action(visit, "created")
     fields = await visit.read_form()
+    nodes = fields.get("nodes", "").replace(",", " ").split()
+    if not 0 < len(nodes) <= NODES_MAX:
+        raise RequestError(f"enter between 1 and {NODES_MAX} node names", code="config-refused")
     try:
-        text = render_initial_conf(
-            fields.get("name", "").strip(), fields.get("nodes", "").replace(",", " ").split()
-        )
+        text = render_initial_conf(fields.get("name", "").strip(), nodes)
     except ConfError as failure:
         raise RequestError(str(failure), code=failure.code) from failure
     return await _replace_open_file(visit, Draft(version=1, text=text), "created")

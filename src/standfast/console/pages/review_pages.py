@@ -49,7 +49,7 @@ async def activate_draft(visit: RequestContext) -> Response:
     """Activate the draft if its warnings and effects are still those that the user reviewed."""
     visit.audit_action = "activate the draft of cluster.conf"
     draft, fields = await load_draft(visit), await visit.read_form()
-    if not draft.steps:  # for example after a second click, or an activation in another tab
+    if not draft.steps:  # for example after an activation in another tab
         visit.audit_outcome = "config-changed"
         return visit.redirect(review_url(visit))
     comment = fields.get("comment", "")
@@ -60,6 +60,9 @@ async def activate_draft(visit: RequestContext) -> Response:
     except ConcurrentUpdateError as failure:
         visit.audit_outcome = failure.code
         return visit.redirect(editor_url(visit, "compose/merge"))
+    if pending := visit.console.activations.find_pending(visit.cluster, visit.account):  # a double click
+        visit.audit_outcome = "config-changed"
+        return visit.redirect(editor_url(visit, f"configuration/result/{pending.task}"))
     plan, change = review.plan, review.change
     if plan is None or change is None or plan.refusals:
         visit.audit_outcome = "config-refused"

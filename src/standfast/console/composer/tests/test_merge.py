@@ -145,3 +145,21 @@ def test_no_own_change_is_ever_lost(pick: st.DataObject) -> None:
     assert added <= {place for place, _ in merged}
     gone = {place for place, _ in before} - {place for place, _ in after}
     assert gone.isdisjoint({place for place, _ in merged})
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "other", "has_conflict"),
+    [
+        (">a();</event>", ">b(1 &lt; 2);</event>", ">a();</event>", False),
+        ("/>", "><![CDATA[b(1 < 2);]]></event>", "/>", False),
+        (">a();</event>", "></event>", ">a();</event>", False),
+        (">a();</event>", ">b();</event>", ">c();</event>", True),
+    ],
+)
+def test_edited_inline_script_is_merged(old: str, new: str, other: str, has_conflict: bool) -> None:
+    def with_event(rest: str) -> Document:
+        return read(BASE.replace("<rm>", f'<rm><events><event name="e"{rest}</events>'))
+
+    merged = merge(with_event(old), with_event(new), with_event(f' class="node"{other}'))
+    assert merged.text == with_event(f' class="node"{new}').text
+    assert bool(merged.conflicts) == has_conflict

@@ -1,0 +1,79 @@
+"""The findings and the diff of the review page."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from standfast.conf.findings import NOWHERE, SourcePosition, error, render_finding, warning
+from standfast.console.config.drafts import parse_draft_text
+from standfast.console.config.review import (
+    DIFF_ROWS_MAX,
+    assign_findings,
+    compare_texts,
+    list_edited_services,
+    parse_findings,
+    split_new_findings,
+)
+
+CONF = """<cluster name="c" config_version="1"><rm>
+<resources><ip address="10.0.0.1"/></resources>
+<service name="a"><ip ref="10.0.0.1"/></service><service name="b"><script name="b" file="/b"/></service>
+<clone><service name="c"/></clone>
+</rm></cluster>"""
+
+
+@given(st.text(st.characters(categories=("L", "N", "P", "S")) | st.just(" ")), st.integers(0, 9))
+def test_findings_are_parsed_as_the_validator_prints_them(text: str, line: int) -> None:
+    findings = (warning(SourcePosition(line, line), "I109", text), error(NOWHERE, "I01", text))
+    output = "".join(f"{render_finding('cluster.conf', one)}\n" for one in findings)
+    assert parse_findings(f"{output}nothing was done\n") == (findings, "nothing was done")
+
+
+def test_warning_is_new_unless_it_only_moved() -> None:
+    earlier = warning(SourcePosition(3), "I100", "also used at line 2")
+    moved, added = (warning(SourcePosition(line), "I100", "also used at line 4") for line in (5, 6))
+    assert split_new_findings([moved, added], [earlier]) == ((added,), (moved,))
+
+
+def test_findings_belong_to_the_service_that_contains_or_uses_the_element() -> None:
+    shared, inline, other = (
+        warning(SourcePosition(*spot), "I100", "") for spot in ((2, 16), (3, 84), (1, 10))
+    )
+    assert assign_findings(parse_draft_text(CONF), [shared, inline, other]) == {
+        "service:a": [shared],
+        "service:b": [inline],
+    }
+
+
+def test_service_is_edited_through_its_shared_resource() -> None:
+    edited = CONF.replace('address="10.0.0.1"', 'address="10.0.0.1" monitor_link="0"').replace(
+        '"c"/>', '"d"/>'
+    )
+    assert list_edited_services(parse_draft_text(CONF), parse_draft_text(edited)) == [
+        "service:a",
+        "service:d",
+    ]
+
+
+LINES = st.lists(st.sampled_from(["a", "b", "ab", "aab", "c"]), max_size=30)
+
+
+@given(LINES, LINES)
+def test_diff_turns_the_old_text_into_the_new_one(old: list[str], new: list[str]) -> None:
+    rows = compare_texts("\r\n".join(old), "\n".join(new)).rows
+    for row in rows:
+        assert all(
+            "".join(row.parts) == lines[at - 1] for lines, at in ((old, row.old), (new, row.new)) if at
+        )
+    removed = {row.old for row in rows if row.kind == "removed"}
+    patched = [line for at, line in enumerate(old, 1) if at not in removed]
+    for row in rows:
+        if row.kind == "added":
+            patched.insert(row.new - 1, "".join(row.parts))
+    assert patched == new
+    numbers = [row.old for row in rows if row.old]
+    assert numbers == sorted(set(numbers))
+
+
+def test_long_diff_is_truncated() -> None:
+    diff = compare_texts("a\nb\n" * 50_000, "b\nc\n" * 50_000)
+    assert (len(diff.rows), diff.is_truncated) == (DIFF_ROWS_MAX, True)
