@@ -72,7 +72,7 @@ def _add_constraint(document: Document, typed: FormSubmission) -> Document:
         spec = ConstraintSpec(service, rule, (typed.get("other"),), typed.select("required", "role"))
     else:
         spec = ConstraintSpec(
-            service, rule, (typed.get("node"),) if rule == "prefer" else tuple(typed.ticks["nodes"])
+            service, rule, (typed.get("node"),) if rule == "prefer" else tuple(typed.ticks.get("nodes", ()))
         )
     return add_constraint(document, spec)
 

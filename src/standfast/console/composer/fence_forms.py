@@ -13,7 +13,6 @@ from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.fencing.fence_agent_quirks import REQUIRED_OPTIONS, is_fabric_fencing, needs_unfencing
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, PLUG_KEYS, normalize_option_name
 from standfast.conf.machine import NO_MACHINE_FACTS
-from standfast.conf.redact import is_secret
 from standfast.console.composer.fields import Field, populate_fields
 from standfast.console.composer.resource_forms import NUMBERS, list_parameter_choices
 from standfast.resources.agent import AgentMetadata
@@ -34,7 +33,22 @@ _HIDDEN_PARAMETERS = frozenset(
 )
 _NEEDED = {"A": frozenset({"ipaddr", "ip"}), "U": frozenset({"login", "username"})}  # by the letters of NEEDS
 _USUAL = frozenset(
-    {"login", "passwd", "password", "passwd_file", "lanplus", "secure", "ssh", "ssl", "ssl_insecure", "delay"}
+    {
+        *(
+            "login",
+            "passwd",
+            "password",
+            "passwd_file",
+            "lanplus",
+            "secure",
+            "ssh",
+            "ssl",
+            "ssl_insecure",
+            "delay",
+        ),
+        *("devices", "community", "region", "access_key", "secret_key", "project", "zone"),
+        *("resourceGroup", "tenantId", "subscriptionId"),
+    }
 )
 _PASSWORD_FILE = Field(
     name="passwd_file", about="File on each node that holds the password, to keep it out of cluster.conf"
@@ -53,7 +67,7 @@ def build_fence_device_form(agent: AgentMetadata | None, element: Element | None
     shown = tuple(field for field in own if normalize_option_name(field.name) not in PLUG_KEYS | ACTION_KEYS)
     name = Field(name="name", about="Name by which nodes refer to the device", is_required=True)
     program = Field(name="agent", about="Fence agent that controls the device", is_required=True)
-    has_password = any(is_secret(field.name, "fencedevice") for field in shown)
+    has_password = any(field.name in {"passwd", "password"} for field in shown)
     fields = (name, program, *shown, *((_PASSWORD_FILE,) if has_password else ()))
     return populate_fields(fields, element, "fencedevice")
 

@@ -12,7 +12,7 @@ from standfast.conf.document import Document, Element
 from standfast.conf.edit import fence_edits
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name
 from standfast.conf.edit.named_edits import list_nodes
-from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, PREFIX, agent_name
+from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, MANUAL, PREFIX, WATCHDOG, agent_name
 from standfast.conf.fencing.fence_option_names import PLUG_KEYS
 from standfast.console.composer.fence_forms import (
     build_fence_device_form,
@@ -30,7 +30,12 @@ _BMC_COLUMNS = (
     ("User name", {"login", "username"}),
     ("Password", {"passwd", "password"}),
 )
+_FIRST = ("ipaddr", "ip", "login", "username", "passwd", "password", "passwd_file")
 _PLUG_COLUMNS = (("Outlet or machine name", PLUG_KEYS),)
+_OTHER_COLUMNS = {
+    **dict.fromkeys(("fence_scsi", "fence_mpath"), (("Reservation key", frozenset({"key"})),)),
+    **dict.fromkeys((*MANUAL, WATCHDOG), ()),
+}
 _STANDARD_PARAMETERS = (
     Parameter("ipaddr", "Address of the device"),
     Parameter("login"),
@@ -77,6 +82,7 @@ def build_fence_setup(
     ]
     if is_bmc:  # each node has its own address, and may have its own account
         shared = [replace(one, is_required=False) for one in shared if one.value or one.name not in _ADDRESS]
+    shared.sort(key=lambda one: _FIRST.index(one.name) if one.name in _FIRST else len(_FIRST))
     if device is None:
         suggestion = _suggest_name(document, agent)
         shared.insert(0, Field(name="name", label="Device name", value=suggestion, is_required=True))
@@ -163,7 +169,7 @@ def _build_row(
     own = next((step for step in steps if device and step.get("name") == device), None)
     available = build_fence_instance_form(document, agent, device, own, is_unfencing=False)
     fields = []
-    for label, keys in _BMC_COLUMNS if is_bmc else _PLUG_COLUMNS:
+    for label, keys in _BMC_COLUMNS if is_bmc else _OTHER_COLUMNS.get(agent.type, _PLUG_COLUMNS):
         candidates = [field for field in available if field.name in keys]
         if candidates:
             field = max(candidates, key=lambda one: bool(one.value or one.is_kept))

@@ -147,7 +147,7 @@ def _validate_database(document: Document, typed: FormSubmission) -> Iterator[Fi
 def _create_database(document: Document, typed: FormSubmission) -> Document:
     name, settings = typed.get("name"), typed.select(*_DATABASE_PARAMETERS)
     document = postgresql_edits.add_database(
-        document, name, settings, typed.ticks["nodes"], typed.get("replication")
+        document, name, settings, typed.ticks.get("nodes", ()), typed.get("replication")
     )
     return postgresql_edits.add_addresses(document, name, *_get_database_addresses(typed))
 

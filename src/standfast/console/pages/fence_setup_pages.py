@@ -31,6 +31,11 @@ from standfast.wire.fencing import NodeFencePath, Proof
 
 _DEFAULT_AGENT = "fence_ipmilan"
 _TEST_S_MAX = 90.0  # covers an agent's metadata, status and list actions
+_VERDICTS = {
+    Proof.PROVEN: ("good", "Passed"),
+    Proof.UNPROVEN: ("hint", "Responds"),
+    Proof.FAILED: ("bad", "Failed"),
+}
 
 
 class DeviceTestResult(Struct, frozen=True):
@@ -115,11 +120,8 @@ async def _test_device(visit: RequestContext, text: str, device: str, node: str)
         (row.path for row in rows),
         key=lambda path: (path.proof is not Proof.FAILED, path.proof is Proof.PROVEN),
     )
-    tone, word = {
-        Proof.PROVEN: ("good", "Passed"),
-        Proof.UNPROVEN: ("warn", "Unproven"),
-        Proof.FAILED: ("bad", "Failed"),
-    }[path.proof]
+    is_skipped = path.text.startswith("not checked")
+    tone, word = ("unknown", "Not tested") if is_skipped else _VERDICTS[path.proof]
     detail = path.text or f"it answers, and the outlet is named {node}"
     return DeviceTestResult(tone, word, f"From {tester}: {detail}" if tester else detail)
 

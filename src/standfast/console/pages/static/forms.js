@@ -1,6 +1,7 @@
 // Adds search, inline validation and the fence device test to the configuration forms, which also work without scripts.
 // The server validates; this script only copies its messages into the page, so typed passwords stay in place.
-import { reason, showFormError } from "./refusals.js";
+import { NO_RESPONSE, postForm, reason, showFormError } from "./refusals.js";
+import { markSaved } from "./unsaved.js";
 
 const VALIDATION_DELAY_MS = 250;
 const states = new WeakMap();
@@ -14,7 +15,7 @@ function getState(form) {
 async function post(form, extra) {
   const body = new URLSearchParams(new FormData(form));
   for (const [name, value] of Object.entries(extra)) body.set(name, value);
-  const response = await fetch(form.getAttribute("action"), { method: "POST", body, headers: { accept: "text/html" } });
+  const response = await postForm(form.getAttribute("action"), body);
   return { response, page: new DOMParser().parseFromString(await response.text(), "text/html") };
 }
 
@@ -47,7 +48,7 @@ async function submit(form, extra) {
   const { response, page } = await post(form, extra);
   if (!page.querySelector("[data-summary]") && reason(page)) return showFormError(form, reason(page));
   if (response.redirected) {
-    form.dispatchEvent(new Event("form-saved", { bubbles: true }));
+    markSaved(form);
     getState(form).isLeaving = true;
     return location.assign(response.url);
   }
@@ -131,12 +132,12 @@ document.addEventListener("submit", async (event) => {
   clearTimeout(state.timer);
   Object.assign(state, { request: state.request + 1, isBusy: true, isChanged: false });
   for (const one of buttons) one.disabled = true;
-  form.querySelector(":scope > .wrong, :scope > div:not([data-summary]) > .wrong")?.remove();
+  form.querySelector(".wrong:not([data-summary] *)")?.remove();
   try {
     if (button?.name === "test") await testFenceDevice(form);
     else await submit(form, button?.name ? { [button.name]: button.value } : {});
   } catch {
-    showFormError(form, "The console did not respond. Your input is still here; try again.");
+    showFormError(form, NO_RESPONSE);
   }
   if (state.isLeaving) return;
   state.isBusy = false;

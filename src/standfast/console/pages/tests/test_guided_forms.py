@@ -6,6 +6,10 @@ import pytest
 from lxml import etree, html
 
 from standfast.conf.load import load
+from standfast.console.composer.constraint_form import CONSTRAINT
+from standfast.console.composer.guided_form import GuidedForm
+from standfast.console.composer.service_templates import SERVICE_TEMPLATES
+from standfast.console.config.drafts import parse_draft_text
 from standfast.console.pages.tests.example_clusters import ALL, NOW_MS
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.this_machine.parameter_rules import find_invalid_values
@@ -109,6 +113,14 @@ def test_guided_form_makes_a_valid_configuration_in_one_step(
     assert [finding.text for finding in after] == [finding.text for finding in before]
     for element in read_draft(visitor).xpath("//*[not(ancestor::fs)]"):  # those inherit their path
         assert find_invalid_values(element.tag, dict(element.attrib)) == []
+
+
+@pytest.mark.parametrize("form", [*SERVICE_TEMPLATES, CONSTRAINT], ids=lambda form: form.key)
+def test_empty_or_unusable_input_is_refused_at_a_field(visitor: Visitor, form: GuidedForm) -> None:
+    names = [field.name for field in form.build_fields(parse_draft_text("<cluster/>"))]
+    for values in ({}, dict.fromkeys(names, " "), dict.fromkeys(names, "\x01{0}")):
+        assert read_messages(submit(visitor, "new", values, form=form.key))
+    assert visitor.console.drafts.get("votus", "jo") is None
 
 
 def test_each_error_is_shown_at_its_field_and_the_input_is_kept(visitor: Visitor) -> None:
