@@ -128,18 +128,28 @@ def split_lines(text: str) -> list[str]:
     return re.split(r"\r\n?|\n", text.rstrip("\r\n")) if text else []
 
 
-def _iter_diff_rows(old: Sequence[str], new: Sequence[str]) -> Iterator[DiffRow]:
+def _list_changes(old: Sequence[str], new: Sequence[str]) -> list[tuple[int, int, int, int]]:
+    """Return the start and end of each change in the old lines, and its start and end in the new ones."""
     head = _count_common(old, new)
     tail = _count_common(old[head:][::-1], new[head:][::-1])
     before, after = old[head : len(old) - tail], new[head : len(new) - tail]
     if len(before) + len(after) > COMPARED_LINES_MAX:
-        changes = [(0, len(before), 0, len(after))]
-    else:
-        opcodes = SequenceMatcher(None, before, after).get_opcodes()
-        changes = [(one[1], one[2], one[3], one[4]) for one in opcodes if one[0] != "equal"]
-    shown = 0  # the number of old lines up to the last row
-    for index, change in enumerate(changes):
+        return [(head, len(old) - tail, head, len(new) - tail)]
+    found = [one[1:] for one in SequenceMatcher(None, before, after).get_opcodes() if one[0] != "equal"]
+    changes = []
+    for index, change in enumerate(found):
         old_start, old_end, new_start, new_end = (head + one for one in change)
+        # An added or removed element should start at its own start tag, not at its predecessor's end tag.
+        room = (head + found[index + 1][0] if index + 1 < len(found) else len(old)) - old_end
+        shift = _count_common(old[old_start : old_start + room], new[new_start : new_start + room])
+        changes.append((old_start + shift, old_end + shift, new_start + shift, new_end + shift))
+    return changes
+
+
+def _iter_diff_rows(old: Sequence[str], new: Sequence[str]) -> Iterator[DiffRow]:
+    changes = _list_changes(old, new)
+    shown = 0  # the number of old lines up to the last row
+    for index, (old_start, old_end, new_start, new_end) in enumerate(changes):
         if index and old_start - CONTEXT_LINES > shown:
             yield DiffRow("gap")
         for at in range(max(shown, old_start - CONTEXT_LINES), old_start):
@@ -150,7 +160,7 @@ def _iter_diff_rows(old: Sequence[str], new: Sequence[str]) -> Iterator[DiffRow]
             yield DiffRow("removed", old_start + at + 1, 0, _mark(line, added[at] if is_paired else line))
         for at, line in enumerate(added):
             yield DiffRow("added", 0, new_start + at + 1, _mark(line, removed[at] if is_paired else line))
-        following = head + changes[index + 1][0] if index + 1 < len(changes) else len(old)
+        following = changes[index + 1][0] if index + 1 < len(changes) else len(old)
         shown = min(old_end + CONTEXT_LINES, following)
         for at in range(old_end, shown):
             yield DiffRow("context", at + 1, at + 1 + new_end - old_end, (old[at], "", ""))

@@ -77,3 +77,8 @@ def test_diff_turns_the_old_text_into_the_new_one(old: list[str], new: list[str]
 def test_long_diff_is_truncated() -> None:
     diff = compare_texts("a\nb\n" * 50_000, "b\nc\n" * 50_000)
     assert (len(diff.rows), diff.is_truncated) == (DIFF_ROWS_MAX, True)
+
+
+def test_added_element_is_shown_from_its_start_tag() -> None:
+    rows = compare_texts("v1\n<a>\n</a>\nend", "v2\n<a>\n</a>\n<b>\n</a>\nend").rows
+    assert ["".join(row.parts) for row in rows if row.kind == "added"] == ["v2", "<b>", "</a>"]
