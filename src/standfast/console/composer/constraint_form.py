@@ -38,6 +38,7 @@ def _build_fields(document: Document) -> tuple[Field, ...]:
             name="node",
             label="Preferred node",
             about="Replaces the service's current preference; to rank several nodes, use a failover domain",
+            control=Control.RADIO,
             choices=nodes.choices,
             is_required=True,
             rules=("prefer",),
