@@ -28,6 +28,12 @@ JOURNAL = "/var/lib/standfast/takeover/journal.json"
 PUT = f"curl -fsS -m 60 -X PUT -d $n http://{ADDRESS}/$n"
 INSERT = f'timeout 60 {PSQL} -h {ADDRESS} -c "insert into t values ($n)"'
 CLIENT = "n={first}; while [ ! -e stop ]; do if {write}; then echo $n; else echo failed; fi; n=$((n+1)); sleep 0.2; done"
+ADD_DLM = """
+pcs resource create dlm ocf:pacemaker:controld --disabled clone
+pcs property set no-quorum-policy=freeze
+crm_resource --wait
+"""
+SBD_UNIT = "[Service]\nExecStart=/bin/true\n[Install]\nRequiredBy=corosync.service\n"
 
 
 class Site:
@@ -242,6 +248,38 @@ def test_clone_with_ping(tmp_path: Path) -> None:
         take_over_lose_a_node_and_revert(site)
 
 
+def test_dlm_and_sbd_get_a_procedure_that_works(tmp_path: Path) -> None:
+    """Neither daemon runs on these machines: the DLM resource is disabled, and sbd's unit is a stand-in."""
+    with open_site("web", tmp_path) as site:
+        first, everywhere = site.machines[0], site.cluster.run_everywhere
+        run_script(first, ADD_DLM)
+        assert "nothing was changed: DLM" in run_refused(first, "import pacemaker --takeover --yes")
+        run_script(first, "pcs resource delete dlm --force; pcs property set no-quorum-policy=")
+        site.machines[1].write("/etc/systemd/system/sbd.service", SBD_UNIT)
+        site.machines[1].must("systemctl", "enable", "sbd")
+        site.verify_pacemaker()
+        procedure = run_refused(first, "import pacemaker --takeover --yes")
+        assert "nothing was changed: sbd" in procedure
+        site.verify_pacemaker()
+
+        def quote(command: str) -> str:
+            assert command in procedure
+            return command
+
+        first.run("sh", "-c", quote("standfast import pacemaker -o /root/cluster.conf"), timeout_s=LIMIT_S)
+        run_script(first, quote("standfast check /root/cluster.conf"))
+        run_script(first, quote("standfast keygen"))
+        for path in ("/etc/cluster/authkey", "/root/cluster.conf"):
+            site.machines[1].write(quote(path), first.seen(path).read_bytes(), 0o600)
+        everywhere("systemctl stop pacemaker")  # pcs cluster stop needs pcsd
+        everywhere("systemctl stop corosync")
+        site.machines[1].must("sh", "-c", quote("systemctl disable sbd"))
+        everywhere(re.search("On every node: (.*)", procedure)[1])
+        run_script(first, quote("standfast maintenance off --yes --wait"))
+        site.verify_standfast()
+        assert site.can_write()
+
+
 def test_web_site(web: Site) -> None:
     take_over_lose_a_node_and_revert(web)
 
@@ -290,7 +328,7 @@ def test_web_site_with_reboots_during_the_takeover(web: Site) -> None:
     active = web.find_holder()
     (passive,) = set(web.machines) - {active}
     with web.expect_no_interruption():
-        for stage in ("stop-corosync", "install-standfast"):
+        for stage in ("stop-pacemaker", "stop-corosync", "install-standfast"):
             web.kill_in_stage("--takeover", stage)
             passive.close()
             web.cluster.power_on(passive)
@@ -305,6 +343,47 @@ def test_web_site_with_reboots_during_the_takeover(web: Site) -> None:
     web.migrate("--revert")
     web.verify_pacemaker()
     assert web.can_write()
+
+
+def test_web_site_with_reboots_before_either_manager_resumes(web: Site) -> None:
+    web.kill_in_stage("--takeover", "install-standfast")
+    active = web.find_holder()
+    active.close()
+    web.cluster.power_on(active)
+    assert "maintenance off --force" in run_refused(active, "import pacemaker --takeover --yes")
+    run_script(active, "standfast maintenance off --force --yes --wait")
+    web.migrate("--takeover")
+    web.verify_standfast()
+    active = web.find_holder()
+    web.kill_in_stage("--revert", "remove-standfast")
+    active.close()
+    web.cluster.power_on(active)
+    assert not web.list_managers()
+    web.migrate("--revert")
+    web.verify_pacemaker()
+    assert web.find_holder()
+    assert web.can_write()
+
+
+@pytest.mark.parametrize("lifetime", ["", "--lifetime=PT2H"], ids=["permanent", "expiring"])
+def test_web_site_with_constraints_left_by_manual_moves(web: Site, lifetime: str) -> None:
+    first, former = web.machines[0], web.find_holder()
+    (chosen,) = set(web.machines) - {former}
+    run_script(first, "pcs resource defaults update resource-stickiness=1")
+    run_script(first, f"crm_resource --move -r site -N {chosen.name} {lifetime}; crm_resource --wait")
+    run_script(first, f"crm_resource --ban -r site -N {former.name} {lifetime}; crm_resource --wait")
+    with web.expect_no_interruption():
+        output = web.migrate("--takeover")
+        assert re.search("warning: .*cli-prefer-site.*manual move", output)
+        assert re.search(f"warning: .*cli-ban-site-on-{former.name}.*manual move", output)
+        web.verify_standfast()
+    moved = first.run("clusvcadm", "-r", "site", "-m", former.name, timeout_s=LIMIT_S)
+    assert web.find_holder() is (former if lifetime else chosen), moved
+    with web.expect_no_interruption():
+        web.migrate("--revert")
+        web.verify_pacemaker()
+    run_script(first, "crm_resource --clear -r site; pcs resource defaults update resource-stickiness=")
+    web.verify_pacemaker()
 
 
 def test_web_site_returns_to_a_preferred_node_only_when_told(web: Site) -> None:
