@@ -46,11 +46,13 @@ _NGINX = """user root; pid /run/nginx.pid; error_log /var/log/nginx/error.log; e
 http { access_log off; server { listen 80; root /srv/www; dav_methods PUT; } }
 """
 _VIP = f"pcs resource create vip ocf:heartbeat:IPaddr2 ip={ADDRESS} cidr_netmask=24 op monitor interval=5s"
+# The probe of ocf:pacemaker:attribute fails without its transient attribute.
 _RESOURCES = {
     "web": f"""
 pcs resource create files ocf:heartbeat:Filesystem device=$SHARED directory=/srv/www fstype=none options=bind --group site
 {_VIP} --group site
 pcs resource create web systemd:nginx op monitor interval=5s --group site
+pcs resource create flag ocf:pacemaker:attribute name=flagged --group site
 """,
     "ping": f"""
 pcs resource create gateway ocf:pacemaker:ping host_list={GATEWAY} dampen=2s attempts=1 op monitor interval=5s clone

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from standfast.conf.attribute_syntax import describe_invalid_attribute
 from standfast.conf.instances import get_configured_name, is_primary
-from standfast.conf.model import Cluster
+from standfast.conf.model import Arguments, Cluster, ResourceElement
 from standfast.ids import ServiceName
 from standfast.pacemaker.cib import Cib, Role, flatten_settings
 from standfast.pacemaker.places import ImportedCluster, read_places
@@ -131,12 +131,15 @@ def list_revert_problems(imported: Cluster, current: Cluster, status: Status) ->
     if {node.name for node in imported.nodes} != {node.name for node in current.nodes}:
         yield "nodes were added or removed after the takeover; undo this first"
     before, after = (
-        {name: element.children for name, element in resolve_definitions(one.rm).items()}
+        {name: list(_flatten_resources(element)) for name, element in resolve_definitions(one.rm).items()}
         for one in (imported, current)
     )
     for name in sorted(before.keys() | after.keys()):
         if before.get(name) != after.get(name):
-            yield f"the resources of {name} differ from Pacemaker's configuration; {remedy}"
+            changed = set(before.get(name, ())) ^ set(after.get(name, ()))
+            labels = ", ".join(sorted({dict(values).get("name", kind) for _, kind, values in changed}))
+            detail = f" ({labels})" if labels else ""
+            yield f"the resources of {name} differ from Pacemaker's configuration{detail}; {remedy}"
     for node in status.nodes:
         if not node.manager and not node.estranged:
             yield f"{node.name} is not a member; run standfast up there"
@@ -180,15 +183,19 @@ def describe_pending_startup(cib: Cib, planned: Iterable[PlannedOperation]) -> s
     return "Pacemaker is probing the resources" if is_probing else ""
 
 
-def choose_pins(cib: Cib, planned: Iterable[PlannedOperation]) -> dict[str, str]:
+def choose_pins(cib: Cib, planned: Collection[PlannedOperation]) -> dict[str, str]:
     """Return the current node of each primitive or group that Pacemaker would move. Clones cannot be pinned."""
     stops = {one.resource: one.node for one in planned if one.action in ("stop", "migrate_to")}
+    starts = {one.resource: one.node for one in planned if one.action in ("start", "migrate_from")}
+    moves = {resource: node for resource, node in stops.items() if starts.get(resource, node) != node}
+    failed = {one.resource for status in cib.status for one in status.failed}
     return {
-        top.id: stops[primitive.id]
+        top.id: moves[primitive.id]
         for top in cib.resources
         if top.source.kind in ("primitive", "group")
+        and failed.isdisjoint(one.id for one in top.list_primitives())  # a recovery is not a mere move
         for primitive in top.list_primitives()
-        if primitive.id in stops and primitive.standard != "stonith"
+        if primitive.id in moves and primitive.standard != "stonith"
     }
 
 
@@ -220,6 +227,13 @@ def _list_target_roles(
             yield from ((resource, "Stopped") for resource in ([name] if name in ids else ids))
         elif not is_disabled and not service.autostart:
             yield from ((resource, "Started") for resource in ids)
+
+
+def _flatten_resources(parent: ResourceElement, depth: int = 0) -> Iterator[tuple[int, str, Arguments]]:
+    """Yield the depth, type and parameters of the resources below an element, without intervals and timeouts."""
+    for child in parent.children:
+        yield depth, child.type, child.attributes
+        yield from _flatten_resources(child, depth + 1)
 
 
 def _forecast_changes(cib: Cib, translation: Translation) -> Iterator[str]:

@@ -99,12 +99,22 @@ def set_target_roles(roles: Mapping[str, str], cib_file: Path) -> None:
         _run_tool("crm_resource", f"--resource={resource}", *setting, cib_file=cib_file)
 
 
+def repeat_failed_probes() -> None:
+    """Make Pacemaker forget the failures of resources, and probe those resources again."""
+    _run_tool("crm_resource", "--cleanup")
+
+
 def pin_resources(pins: Mapping[str, str]) -> None:
-    """Create the constraints that `crm_resource --move` would, which refuses a resource's current node."""
+    """Change the constraints as `crm_resource --move` would, which refuses a resource's current node."""
     for resource, node in pins.items():
-        fields = {"id": f"cli-prefer-{resource}", "rsc": resource, "node": node, "score": "INFINITY"}
-        xml = render_xml_node(Element(name="rsc_location", attributes=tuple(fields.items())))
-        _run_tool("cibadmin", "--modify", "--allow-create", "--scope=constraints", f"--xml-text={xml}")
+        _edit_location("--delete", id=f"cli-ban-{resource}-on-{node}")
+        _edit_location("--delete", id=f"cli-prefer-{resource}")  # it may contain a rule for its lifetime
+        _edit_location("--create", id=f"cli-prefer-{resource}", rsc=resource, node=node, score="INFINITY")
+
+
+def _edit_location(option: str, **fields: str) -> None:
+    xml = render_xml_node(Element(name="rsc_location", attributes=tuple(fields.items())))
+    _run_tool("cibadmin", option, "--scope=constraints", f"--xml-text={xml}")
 
 
 def _parse_output(xml: str) -> Element:

@@ -124,6 +124,8 @@ def _edit_pacemaker(step: takeover_steps.EditPacemaker, paths: NodePaths) -> Non
         case PacemakerEdit.LOAD_HANDOVER:
             attributes = step.journal.handover.attributes
             pacemaker_tools.write_attributes(a for a in attributes if a.kind is not AttributeKind.DURABLE)
+        case PacemakerEdit.REPEAT_FAILED_PROBES:
+            pacemaker_tools.repeat_failed_probes()
         case PacemakerEdit.PIN:
             pacemaker_tools.pin_resources(step.pins)
         case PacemakerEdit.RESUME:

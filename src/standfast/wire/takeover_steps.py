@@ -85,6 +85,7 @@ class PacemakerEdit(StrEnum):
 
     PAUSE = "pause"
     LOAD_HANDOVER = "load-handover"
+    REPEAT_FAILED_PROBES = "repeat-failed-probes"
     PIN = "pin"
     RESUME = "resume"
 

@@ -3,7 +3,7 @@
 import re
 import secrets
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from standfast.cli.cluster.preflight import assess_nodes
 from standfast.cli.migration.takeover_session import TakeoverSession, refuse_problems
@@ -47,9 +47,9 @@ def run_preflight(session: TakeoverSession) -> Journal:
     problems += _list_node_problems(session)
     problems += _list_pacemaker_problems(facts, translation)
     refuse_problems(REFUSAL, problems or list(handover.list_takeover_problems(cib, translation)))
-    for finding in translation.findings:
-        if finding.verdict is Verdict.DIFFERENT and not _TRANSFERRED.search(finding.text):
-            operation.warn(_describe_finding(finding))
+    differences = (one for one in translation.findings if one.verdict is Verdict.DIFFERENT)
+    for line in describe_findings(one for one in differences if not _TRANSFERRED.search(one.text)):
+        operation.warn(line)
     for line in dict.fromkeys(line for found in session.facts.values() for line in found.warnings):
         operation.warn(line.replace(" warning:", "", 1))
     return Journal(
@@ -120,7 +120,7 @@ def _refuse_unsupported(session: TakeoverSession, translation: Translation) -> N
         # The operator must learn of an unavoidable outage before working on the configuration.
         session.inspect_nodes([session.local])
         refuse_live_takeover(load("cluster.conf", translation.text.encode()).cluster, session.facts)
-        refuse_problems(REFUSAL, [f"not supported: {_describe_finding(one)}" for one in unsupported])
+        refuse_problems(REFUSAL, [f"not supported: {line}" for line in describe_findings(unsupported)])
 
 
 def _list_node_problems(session: TakeoverSession) -> Iterator[str]:
@@ -147,5 +147,9 @@ def _list_pacemaker_problems(facts: PacemakerFacts, translation: Translation) ->
         yield "DRBD has fenced a peer with a constraint; wait until the peer is in sync and the constraint is gone"
 
 
-def _describe_finding(finding: Finding) -> str:
-    return f"{finding.source.kind} {finding.source.id}: {finding.text}"
+def describe_findings(findings: Iterable[Finding]) -> list[str]:
+    """Return one line for each distinct text, with the constructs that it concerns."""
+    sources: dict[str, list[str]] = {}
+    for one in findings:
+        sources.setdefault(one.text, []).append(f"{one.source.kind} {one.source.id}")
+    return [f"{', '.join(dict.fromkeys(labels))}: {text}" for text, labels in sources.items()]

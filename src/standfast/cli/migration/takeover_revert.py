@@ -93,7 +93,7 @@ def _check_standfast(session: TakeoverSession) -> None:
     refuse_problems(_REFUSAL, problems)
     if current.config_version != imported.config_version:
         operation.warn(
-            "changes to cluster.conf since the takeover, such as to fence devices, are not copied to the CIB"
+            "changes to cluster.conf since the takeover, such as to fence devices or timeouts, are not copied to the CIB"
         )
     for ban in list_bans(status.attributes):
         operation.warn(f"the ban of {ban.service} from {ban.node} is not copied to the CIB")
@@ -117,15 +117,20 @@ def _resume_pacemaker(session: TakeoverSession) -> None:
     session.journal = replace(session.journal, handover=state)
     session.edit_pacemaker(PacemakerEdit.LOAD_HANDOVER)
     facts, cib = _wait_for_pacemaker(session)
+    if any(node.failed for node in cib.status):  # the first probes ran without the transient attributes
+        session.edit_pacemaker(PacemakerEdit.REPEAT_FAILED_PROBES)
+        facts, cib = _wait_for_pacemaker(session)
     if pins := handover.choose_pins(cib, facts.planned):
         session.edit_pacemaker(PacemakerEdit.PIN, pins)
         for resource, node in pins.items():
             session.operation.warn(
                 f"Pacemaker would have moved {resource}, so the constraint cli-prefer-{resource} keeps it on "
-                f"{node}; remove it with: crm_resource --clear --resource {resource}"
+                f"{node}, in place of any earlier manual move; remove it with: "
+                f"crm_resource --clear --resource {resource}"
             )
         facts, cib = _wait_for_pacemaker(session)
     if problems := handover.list_interruptions(cib, facts.planned):
+        problems += handover.list_cluster_problems(cib)
         problems.append("to accept this, run: crm_attribute --name maintenance-mode --update false")
         refuse_problems("maintenance mode is still on, because Pacemaker would", problems, "in-maintenance")
     session.edit_pacemaker(PacemakerEdit.RESUME)

@@ -91,8 +91,10 @@ class TakeoverSession:
     def run_stages(self, stages: list[Stage]) -> Iterator[Stage]:
         """Enter each stage, and yield it for the part that concerns the whole cluster."""
         self.enter_stage(stages[0], store_only=True)  # excludes other commands before anything changes
-        for number, stage in enumerate(stages, 1):
-            self.operation.report(f"Step {number} of {len(stages)}: {DESCRIPTIONS[stage]}")
+        all_stages = TAKEOVER_STAGES if stages[0] in TAKEOVER_STAGES else REVERT_STAGES
+        for stage in stages:
+            number = all_stages.index(stage) + 1
+            self.operation.report(f"Step {number} of {len(all_stages)}: {DESCRIPTIONS[stage]}")
             self.enter_stage(stage)
             yield stage
 

@@ -186,7 +186,28 @@ def test_revert_refuses_what_pacemaker_does_not_know() -> None:
     assert not list(handover.list_revert_problems(cluster, cluster, build_status()))
     first, second = handover.list_revert_problems(cluster, changed, build_status(frozen=True))
     assert "resources of service:site differ" in first
+    assert "(web)" in first
     assert "service:site is frozen" in second
+
+
+def test_revert_accepts_changed_intervals() -> None:
+    monitor = 'type="Dummy"><operations><op id="o" name="monitor" interval="7s"/></operations></primitive>'
+    cluster, changed = load()[2], load(edit=('type="Dummy"/>', monitor))[2]
+    assert cluster.rm != changed.rm
+    assert not list(handover.list_revert_problems(cluster, changed, build_status()))
+
+
+@pytest.mark.parametrize(
+    ("history", "plan"),
+    [
+        ("ip:start web:start", ("stop web b",)),
+        ("ip:start web:start", ("stop web b", "start web b")),
+        ("ip:monitor:1 web:start", ("stop web b", "start web a")),
+    ],
+)
+def test_stops_and_recoveries_are_not_pinned(history, plan) -> None:
+    planned = [PlannedOperation(*words.split()) for words in plan]
+    assert handover.choose_pins(load(b=history)[0], planned) == {}
 
 
 def test_only_groups_and_primitives_are_pinned() -> None:
