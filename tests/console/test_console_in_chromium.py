@@ -207,7 +207,7 @@ def test_resource_is_moved_by_its_buttons_and_by_dragging_it(page: Chromium) -> 
 
 
 def test_no_script_has_failed_and_the_policy_has_refused_nothing(page: Chromium) -> None:
-    assert page.run("document.documentElement.className").split() == ["can-copy", "can-filter", "can-drag"]
+    assert page.run("document.documentElement.className").split() == ["can-copy", "can-drag"]
     # The browser notes what other tests mean, too: a form that is refused, a service's page while no node tells of services.
     meant = re.compile(r"status of 400|status of 502 .*/services/service(:|%3A)web3")
     assert [text for text in page.complaints if not meant.search(text)] == []

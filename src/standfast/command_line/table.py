@@ -119,7 +119,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("fence confirm", "Confirm manually that a lost node is powered off", "standfast.cli.fencing.manual_fencing"),
         ("fence history", "List the fencing operations known to this node, oldest first"),
         ("fence check", "Query every fence device from every node, without fencing anything"),
-        ("fence test", "Query the fence devices of a cluster.conf before activating it", "standfast.node.fencing.file_check"),
+        ("fence test", "Query the fence devices of a cluster.conf before activation", "standfast.node.fencing.file_check"),
         ("fence drill", "Test fencing by powering off a member that runs no services"),
         ("fence disk", "Manage the shared disks of fence_disk", "standfast.cli.fencing.fence_disk"),
         ("fence disk init", "Initialize empty disks for fencing"),
