@@ -47,11 +47,12 @@ class Alert(Struct, frozen=True, kw_only=True):
 
 
 class News(Struct, frozen=True):
-    """A notification that a problem has begun or has been resolved."""
+    """A notification that a problem has begun or has been resolved, or that an event has occurred."""
 
     alert: Alert
     is_over: bool
     count: int = 0  # in a summary, the number of notifications that it replaces
+    is_event: bool = False  # a completed fencing or interruption; it is over, but resolves no problem
 
 
 def update_alerts(

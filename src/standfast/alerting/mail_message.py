@@ -11,36 +11,46 @@ from time import localtime, strftime
 from standfast.alerting.alerts import Alert, Key, News
 from standfast.alerting.mail_settings import MailSettings
 from standfast.alerting.problem import Severity
+from standfast.alerting.problem_causes import shorten_to_cause
 from standfast.decoding import collapse_to_line
 
 _WORDS = {Severity.DOWN: "Down", Severity.DANGER: "At risk", Severity.HINT: "Notice"}
 _SUBJECT_CHARS_MAX = 150
-_LISTED_MAX = 200  # new problems in one email, and as many resolved ones
+_LISTED_MAX = 200  # of each kind in one email
 
 
 def format_subject(news: Sequence[News], unresolved: int = 0) -> str:
-    """Return a subject that names the worst new problem, or else a resolved one and the number of `unresolved` ones."""
-    begun, over = _split_ongoing_and_resolved(news)
+    """Return a subject that names the worst new problem, or else an event, or else a resolved problem.
+
+    Unless it names a new problem, it also counts the `unresolved` ones.
+    """
+    begun, events, over = _split_by_kind(news)
     if begun:
         return _summarize_alerts(begun, "")
-    return _summarize_alerts(over, f"{unresolved} still open; resolved: " if unresolved else "resolved: ")
+    still_open = f"{unresolved} still open; " if unresolved else ""
+    return (
+        _summarize_alerts(events, still_open)
+        if events
+        else _summarize_alerts(over, f"{still_open}resolved: ")
+    )
 
 
 def format_body(news: Sequence[News], link: str) -> str:
-    """Return the body: new problems, worst first, then resolved ones. `link` points to the details."""
-    begun, over = _split_ongoing_and_resolved(news)
-    lines = [
-        f"{_WORDS[one.severity]}, since {_format_time(one.since_ms)}:\n  {one.text}\n"
-        for one in begun[:_LISTED_MAX]
-    ]
-    if len(begun) > _LISTED_MAX:
-        lines.append(f"New problems that are not listed: {len(begun) - _LISTED_MAX}\n")
-    lines += [
-        f"Resolved, lasted from {_format_time(one.since_ms)} to {_format_time(one.seen_ms)}:\n  {one.text}\n"
-        for one in over[:_LISTED_MAX]
-    ]
-    if len(over) > _LISTED_MAX:
-        lines.append(f"Resolved problems that are not listed: {len(over) - _LISTED_MAX}\n")
+    """Return the body: new problems, worst first, then events and resolved problems. `link` points to the details."""
+    begun, events, over = _split_by_kind(news)
+    lines = []
+    for alerts, heading, kind in (
+        (begun, "{severity}, since {since}", "New problems"),
+        (events, "Event, from {since} to {until}", "Events"),
+        (over, "Resolved, lasted from {since} to {until}", "Resolved problems"),
+    ):
+        for one in alerts[:_LISTED_MAX]:
+            since, until = _format_time(one.since_ms), _format_time(one.seen_ms)
+            lines.append(
+                f"{heading.format(severity=_WORDS[one.severity], since=since, until=until)}:\n  {one.text}\n"
+            )
+        if len(alerts) > _LISTED_MAX:
+            lines.append(f"{kind} that are not listed: {len(alerts) - _LISTED_MAX}\n")
     return "\n".join([*lines, link]) + "\n"
 
 
@@ -57,20 +67,23 @@ def build_email(settings: MailSettings, subject: str, text: str) -> EmailMessage
     return mail
 
 
-def _split_ongoing_and_resolved(news: Sequence[News]) -> tuple[list[Alert], list[Alert]]:
-    """Return ongoing problems, worst first, and resolved ones, using the latest notification of each."""
+def _split_by_kind(news: Sequence[News]) -> tuple[list[Alert], list[Alert], list[Alert]]:
+    """Return ongoing problems, events and resolved problems, worst first, using the latest notification of each."""
     last: dict[Key, News] = {}
     for one in news:
         last.pop(one.alert.key, None)
         last[one.alert.key] = one
-    begun = [one.alert for one in last.values() if not one.is_over]
-    over = [one.alert for one in last.values() if one.is_over]
-    return sorted(begun, key=lambda one: one.severity), sorted(over, key=lambda one: one.severity)
+    ordered = sorted(last.values(), key=lambda one: one.alert.severity)
+    return (
+        [one.alert for one in ordered if not one.is_over],
+        [one.alert for one in ordered if one.is_event],
+        [one.alert for one in ordered if one.is_over and not one.is_event],
+    )
 
 
 def _summarize_alerts(alerts: Sequence[Alert], before: str) -> str:
     rest = f", and {len(alerts) - 1} more" if len(alerts) > 1 else ""
-    text = alerts[0].text
+    text = shorten_to_cause(alerts[0].text)
     room = _SUBJECT_CHARS_MAX - len(alerts[0].cluster) - len(before) - len(rest) - 4
     return f"{alerts[0].cluster}: {before}{text if len(text) <= room else f'{text[:room]}…'}{rest}"
 

@@ -58,7 +58,7 @@ def format_text(news: News) -> str:
     return (
         alert.text
         if alert.key == _TEST_KEY
-        else f"{alert.cluster}: {'resolved: ' if news.is_over else ''}{alert.text}"
+        else f"{alert.cluster}: {'resolved: ' if news.is_over and not news.is_event else ''}{alert.text}"
     )
 
 
@@ -95,6 +95,8 @@ def _build_json(news: News, node: str) -> dict[str, Any]:
     if alert.key != _TEST_KEY:
         severity = alert.severity.name.lower()
         body.update(cluster=alert.cluster, severity=severity, is_over=news.is_over, since_ms=alert.since_ms)
+    if news.is_event:
+        body["is_event"] = True
     return {**body, "node": node} if node else body
 
 

@@ -17,18 +17,20 @@ def enqueue_notifications(waiting: Sequence[News], news: Sequence[News]) -> list
     single = [one for one in (*waiting, *news) if not one.count]
     ranked = sorted(range(len(single)), key=lambda index: (single[index].alert.severity, -index))
     summaries = [one for one in waiting if one.count]
-    groups: dict[tuple[str, bool], list[News]] = {}
+    groups: dict[tuple[str, bool, bool], list[News]] = {}
     for one in (*summaries, *(single[index] for index in ranked[WAITING_MAX:])):
-        groups.setdefault((one.alert.cluster, one.is_over), []).append(one)
+        groups.setdefault((one.alert.cluster, one.is_over, one.is_event), []).append(one)
     return [*map(_summarize, groups.values()), *(single[index] for index in sorted(ranked[:WAITING_MAX]))]
 
 
 def _summarize(group: Sequence[News]) -> News:
     first, count = group[0], sum(one.count or 1 for one in group)
+    noun = "event" if first.is_event else "problem"
+    kind = "events" if first.is_event else "resolved" if first.is_over else "new"
     alert = replace(
         first.alert,
-        key=f"{first.alert.cluster_id}\nsummary\n{'resolved' if first.is_over else 'new'}",
+        key=f"{first.alert.cluster_id}\nsummary\n{kind}",
         severity=min(one.alert.severity for one in group),
-        text=f"{count} more problem{'' if count == 1 else 's'}, not sent individually; see: standfast status",
+        text=f"{count} more {noun}{'' if count == 1 else 's'}, not sent individually; see: standfast status",
     )
-    return News(alert, is_over=first.is_over, count=count)
+    return News(alert, is_over=first.is_over, count=count, is_event=first.is_event)

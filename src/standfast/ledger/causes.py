@@ -12,6 +12,10 @@ STEPS_MAX = 50
 NEARBY_MS = 2000  # maximum time between a daemon's exit and its peers losing contact with it
 NEW_MS = 30_000  # a service that first appears this soon after a new cluster.conf was added by it
 SAME_MS = 100  # events of one node that are this close are simultaneous
+OPERATOR_EVENTS = frozenset(
+    {"operator.asked", "config.activated", "node.drained", "node.manager-stopped", "cluster.halting"}
+)
+"""The root causes that are an operator's decision."""
 _NODE_EVENT_PREFIXES = ("member.", "node.", "daemon.", "quorum.")
 
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from standfast.alerting.alerts import LASTING_MS, Alert, Key, News, make_alert_key, update_alerts
 from standfast.alerting.problem import Place, Problem, Severity
 from standfast.alerting.status_problems import find_status_problems, sort_problems_by_severity
-from standfast.ledger.causes import trace_causes
+from standfast.ledger.causes import OPERATOR_EVENTS, trace_causes
 from standfast.ledger.clone_outages import merge_clone_outages
 from standfast.ledger.incidents import STABLE_MS
 from standfast.ledger.interruptions import find_interruptions
@@ -31,9 +31,6 @@ EVENTS_BACK_MS = 3600 * 1000  # older events are not reported
 EVENTS_MAX = 200  # each event costs a scan of the event log, so only the newest are reported
 # A new reporting node looks back this far, because its predecessor's failure is detected late.
 HANDOVER_MS = 120_000
-_WANTED = frozenset(
-    {"operator.asked", "config.activated", "node.drained", "node.manager-stopped", "cluster.halting"}
-)
 
 
 class NodeAlertState(Struct, frozen=True, kw_only=True):
@@ -102,7 +99,7 @@ def update_alert_state(
     due = [e for e in events if since_ms <= e.seen_ms <= now_ms - LASTING_MS and e.key not in known.events]
     told = {key: at_ms for key, at_ms in known.events.items() if at_ms >= now_ms - 2 * EVENTS_BACK_MS}
     known = replace(known, events={**told, **{event.key: event.seen_ms for event in due}})
-    over = (News(replace(event, cluster=known.cluster), is_over=True) for event in due)
+    over = (News(replace(event, cluster=known.cluster), is_over=True, is_event=True) for event in due)
     return known, [*news, *shared_news, *over]
 
 
@@ -117,7 +114,7 @@ def extract_event_alerts(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Al
     ended = [(one, one.until_ms) for one in outages if one.until_ms is not None and one.target]
     for one, until_ms in [pair for pair in ended if pair[1] >= since_ms][-EVENTS_MAX:]:
         causes = trace_causes(one.first, lines)
-        if causes[0].event not in _WANTED:
+        if causes[0].event not in OPERATOR_EVENTS:
             text = (
                 f"{one.service} was down for {_format_outage_duration(one, until_ms)} and is now running on "
                 f"{one.target}"

@@ -18,8 +18,10 @@ from standfast.alerting.incidents import (
     is_email_due,
     mark_emailed,
 )
+from standfast.alerting.mail_message import format_body, format_subject
 from standfast.alerting.mail_settings import MailSettings, Protection
 from standfast.alerting.problem import Severity
+from standfast.alerting.webhook_formats import format_text
 from standfast.console.http_errors import NodeError, RequestError
 from standfast.console.store.database import Database
 from standfast.console.work.mail import EmailNotifier
@@ -194,3 +196,9 @@ def test_password_is_kept_for_the_same_user_of_the_same_server_alone(tmp_path: P
     assert mail.settings.password == "secret"
     with pytest.raises(RequestError, match="is missing"):
         mail.save_settings(MailSettings(host="elsewhere", **usual))
+
+
+def test_event_is_not_labelled_as_resolved() -> None:
+    event = News(news("vapp1").alert, is_over=True, is_event=True)
+    assert format_subject([event]) == format_text(event) == "votus: vapp1 has failed"
+    assert format_body([event], "").startswith("Event, from ")

@@ -60,7 +60,7 @@ class EventPoller:
                 self._reported.remove(key)
             self._states.pop(key, None)
         found = await asyncio.gather(*(self._poll_cluster(one) for one in clusters if self._is_due(one)))
-        return [News(alert, is_over=True) for alerts in found for alert in alerts]
+        return [News(alert, is_over=True, is_event=True) for alerts in found for alert in alerts]
 
     def _is_due(self, cluster: ClusterPicture) -> bool:
         if (status := cluster.status) is None:

@@ -23,7 +23,10 @@ def told(*looks: tuple[int, PollResult], ledger=()) -> list[tuple[int, str]]:
         seen = [one for at_s, one in looks if at_s <= now_s][-1]
         events = extract_event_alerts([line for line in ledger if line.at_ms <= now_ms], 0)
         known, news = update_alert_state(known, seen, events, now_ms)
-        found += [(now_s, f"{'resolved: ' * one.is_over}{one.alert.text}") for one in news]
+        found += [
+            (now_s, f"{'event: ' if one.is_event else 'resolved: ' * one.is_over}{one.alert.text}")
+            for one in news
+        ]
     return found
 
 
@@ -82,9 +85,9 @@ def test_lack_of_quorum_is_not_over_because_the_daemon_has_died() -> None:
 
 def test_fencing_and_short_interruptions_are_told_once_and_a_relocation_is_not() -> None:
     assert told((0, look(STARTED)), (60, look(STARTED)), ledger=night()) == [
-        (41, "resolved: vapp1 was fenced (method single, agent fence_ipmilan)"),
-        (42, "resolved: service:db was down for 12.0 s and is now running on vapp2: vapp1 was lost: its machine does not answer"),  # noqa: E501
-        (61, "resolved: service:web was down for 1.0 s and is now running on vapp2: web.sh status returned 1: no answer on port 80"),  # noqa: E501
+        (41, "event: vapp1 was fenced (method single, agent fence_ipmilan)"),
+        (42, "event: service:db was down for 12.0 s and is now running on vapp2: vapp1 was lost: its machine does not answer"),  # noqa: E501
+        (61, "event: service:web was down for 1.0 s and is now running on vapp2: web.sh status returned 1: no answer on port 80"),  # noqa: E501
     ]  # fmt: skip
 
 
