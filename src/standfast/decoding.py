@@ -38,8 +38,17 @@ def collapse_to_line(text: str, chars_max: int) -> str:
     truncated.
     """
     head = text[: 8 * chars_max]  # blanks may make up most of it
-    line = " ".join("".join(c if c.isprintable() else " " for c in head).split())
+    line = " ".join("".join(c if c.isprintable() else " " for c in strip_terminal_codes(head)).split())
     return line if len(line) <= chars_max and len(text) == len(head) else line[: chars_max - 1] + "…"
+
+
+def strip_terminal_codes(text: str) -> str:
+    """Remove colour codes and other terminal control sequences."""
+    if "\x1b" not in text:
+        return text
+    import re  # rarely needed, and every command imports this module
+
+    return re.sub(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|[()][0-B])", "", text)
 
 
 def _decode_bounded(

@@ -82,7 +82,8 @@ _DENIED_FENCE_WORDS = frozenset({"device", "disk", "test"})  # they need more th
 _FILE_WORDS = frozenset(
     {"apply", "check", "place", "plan", "ports", "reconfigure", "report"}
 )  # accept a file
-_SERVICE_WORDS = frozenset({"move", "rollout", "service", "why", "why-not"})  # service names may contain "/"
+# These take service names, which may contain "/".
+_SERVICE_WORDS = frozenset({"history", "move", "rollout", "service", "why", "why-not"})
 _DEVICE_WORDS = frozenset({"attribute", "replica", "storage"})  # take devices, mount points or free text
 _ROLLOUT_OPTIONS = ("--without=", "--may-stop=", "--limit=")
 
@@ -105,6 +106,8 @@ def get_required_permission(arguments: Sequence[str]) -> Right | None:
             rest if word.startswith("-") else [word]
         ):
             return None
+        case ["standfast", "history", *words] if any(one.startswith("--o") for one in words):
+            return _SERVICE  # --output: a script may print secrets that cluster.conf does not name
         case ["standfast", "boot", "status", "--json"]:
             return _VIEW
         case ["standfast", "service", "enable" | "disable" | "freeze" | "unfreeze", *_]:

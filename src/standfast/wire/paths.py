@@ -10,6 +10,7 @@ FILE_NAME_MAX = 200  # longest file name that is made from another name
 
 _PLAIN = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-~")
 
+AGENT_OUTPUT = "output"  # in the run directory: the output files of resource agents
 RUNNING_TREES = "running"  # in the run directory: the resource trees of services that may be running
 VERSION_SUFFIX = ".conf"  # archived versions of cluster.conf are named by version number
 
@@ -51,6 +52,11 @@ def list_config_versions(names: Iterable[str]) -> list[int]:
     """Return the cluster.conf versions among these archive file names, oldest first."""
     stems = (name.removesuffix(VERSION_SUFFIX) for name in names if name.endswith(VERSION_SUFFIX))
     return sorted(int(stem) for stem in stems if stem.isascii() and stem.isdecimal())
+
+
+def make_failure_output_name(service: str) -> str:
+    """Return the name of the file in AGENT_OUTPUT for a service's last failed agent. No resource's file has this name."""
+    return quote_file_name(f":failure:{service}")
 
 
 def quote_file_name(text: str) -> str:

@@ -1,6 +1,7 @@
 """standfast history: lists recent decisions and events, oldest first, including those that this node missed."""
 
 from collections.abc import Sequence
+from pathlib import Path
 from time import localtime, strftime
 
 from msgspec import json
@@ -8,11 +9,14 @@ from msgspec import json
 from standfast.cli.client import DaemonRequestSender, describe_unexpected_response, make_daemon_client
 from standfast.cli.ledger.ledger_files import read_back_until_enough
 from standfast.cli.ledger.query_context import QueryContext, list_recent_caveats, make_query_context
-from standfast.cli.services.clustat_text import align_columns, replace_unprintable
+from standfast.cli.services.clustat_text import align_columns, join_printable_lines, replace_unprintable
+from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Command, Invocation, Option
+from standfast.conf.instances import get_configured_name
 from standfast.errors import UnreachableError
 from standfast.wire.control import GetHistory, History, HistoryLine
 from standfast.wire.ledger import LedgerLine
+from standfast.wire.paths import AGENT_OUTPUT, make_failure_output_name, paths_under
 
 PROGRAM = "standfast history"
 ANSWER_S_MAX = 10.0  # longest wait for the daemon
@@ -34,6 +38,9 @@ def _parse_line_count(text: str) -> int:
     Option(
         "-n <lines>", f"Number of events to show (default: {LINES})", convert=_parse_line_count, default=LINES
     ),
+    Option(
+        "--output <service>", "Show the output of the service's last failed agent on this node; requires root"
+    ),
     JSON,
     exit_status="0 on success. If the daemon is unreachable, the local event log is shown and the status is 1.",
     getopt=True,
@@ -42,6 +49,8 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
     """Print the most recent events."""
     ask = ask or make_daemon_client(args.environ)
     here = here or make_query_context(args.environ)
+    if args.output is not None:
+        return _print_failure_output(args, here)
     last, status = args.n, 0
     known = _read_logged_history(here, last)
     try:
@@ -58,6 +67,32 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
     args.out.write(json.encode(answer).decode() + "\n" if args.json else render_history(answer))
     args.err.writelines(f"{PROGRAM}: {replace_unprintable(note)}\n" for note in list_recent_caveats(here))
     return status
+
+
+def _print_failure_output(args: Invocation, here: QueryContext) -> int:
+    service = get_configured_name(qualify_service_name(args.output))
+    path = Path(paths_under(here.prefix).run_dir, AGENT_OUTPUT, make_failure_output_name(service))
+    try:
+        text = path.read_bytes().decode(errors="replace").strip()
+        lines = [
+            HistoryLine(
+                at_ms=path.stat().st_mtime_ns // 1_000_000, event="agent.failed", subject=service, text=text
+            )
+        ]
+    except FileNotFoundError:
+        lines = []
+    except OSError as error:
+        args.print_error(f"cannot read {path}: {error.strerror}; run the command as root")
+        return 1
+    if args.json:
+        args.out.write(json.encode(History(tuple(lines))).decode() + "\n")
+    elif lines:
+        args.out.write(join_printable_lines(f"{_format_time(lines[0].at_ms)}  {lines[0].text}".splitlines()))
+    else:
+        args.out.write(
+            join_printable_lines([f"No agent of {service} has failed on this node since it booted."])
+        )
+    return 0
 
 
 def _read_logged_history(here: QueryContext, last: int) -> History:

@@ -7,7 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
-from standfast.decoding import collapse_to_line
+from standfast.decoding import collapse_to_line, strip_terminal_codes
+from standfast.wire.paths import make_failure_output_name
 
 OUTPUT_BYTES_MAX = 64 * 1024  # how much of an agent's output is kept, from its end
 LINE_CHARS_MAX = 500  # longest line quoted in a message
@@ -112,3 +113,13 @@ def extract_last_line(output: str) -> str:
     """Return the last non-blank line, truncated to LINE_CHARS_MAX, or "" if there is none."""
     found = next((line for line in reversed(output.splitlines()) if line.strip()), "")
     return collapse_to_line(found.removeprefix(_OCF_REASON), LINE_CHARS_MAX)
+
+
+def save_failure_output(directory: Path, service: str, text: str) -> None:
+    """Keep the output of a service's latest failed agent call for root to read. A write error is ignored."""
+    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC
+    with (
+        suppress(OSError),
+        os.fdopen(os.open(directory / make_failure_output_name(service), flags, 0o600), "wb") as file,
+    ):
+        file.write(strip_terminal_codes(text).encode(errors="replace"))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.wire.paths import RUNNING_TREES, paths_under
+from standfast.wire.paths import AGENT_OUTPUT, RUNNING_TREES, paths_under
 
 OUTPUT_MODE = 0o1755
 
@@ -83,7 +83,7 @@ class NodePaths(Struct, frozen=True, kw_only=True):
     @property
     def output(self) -> Path:
         """The directory for the output of third-party resource agents."""
-        return self.run_dir / "output"
+        return self.run_dir / AGENT_OUTPUT
 
     @property
     def running_trees(self) -> Path:

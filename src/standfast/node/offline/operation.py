@@ -19,7 +19,7 @@ from standfast.resources.agent_call import AgentOperation
 from standfast.resources.resource import ResourceNode
 from standfast.resources.rg_test_operation import begin_test_operation
 from standfast.resources.roles import begin_clone_walk
-from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.paths import AGENT_OUTPUT, PREFIX_VARIABLE, paths_under
 
 
 class AgentContext(Struct, frozen=True, kw_only=True):
@@ -71,7 +71,7 @@ async def run_offline_operation(
 
 def _open_output_directory(prefix: str) -> Path | None:
     """Return the daemon's agent output directory if it is writable, so that an agent's files last from start to stop."""
-    directory = Path(paths_under(prefix).run_dir, "output")
+    directory = Path(paths_under(prefix).run_dir, AGENT_OUTPUT)
     try:
         prepare_output_directory(directory)
     except OSError:

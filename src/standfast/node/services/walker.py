@@ -9,13 +9,14 @@ from typing import Protocol
 
 from msgspec import Struct, json, structs
 
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Arguments
 from standfast.conf.policy_model import Role
 from standfast.conf.redact import redact_agent_output
 from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentCommand, AgentExecutorProtocol, AgentOutcome
 from standfast.node.agents.installed_agents import AgentProgram
-from standfast.node.agents.output import extract_last_line
+from standfast.node.agents.output import extract_last_line, save_failure_output
 from standfast.node.files.log import FailureStreak
 from standfast.node.files.node_paths import append_own_bin_directory, build_node_paths
 from standfast.node.services.clone_environment import build_clone_environment
@@ -253,6 +254,12 @@ class ResourceTreeWalker:
             )
             if not context.is_search:
                 _log_agent_result(context, effect, outcome, failures)
+                for failure in failures:
+                    if failure.handling is not FailureHandling.ABSENT:
+                        text = f"{failure.text}\n{outcome.output}"
+                        save_failure_output(
+                            self._output_directory, get_configured_name(context.service), text
+                        )
 
     async def _call_with_retries(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
         """Run one agent, retrying if the result says nothing about the resource. Return None if cancelled beforehand."""

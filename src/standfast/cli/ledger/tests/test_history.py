@@ -8,6 +8,8 @@ from standfast.cli.tests.daemon_double import Answers
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
 from standfast.ledger.tests.nights import START_MS, told
+from standfast.node.agents.output import save_failure_output
+from standfast.node.files.node_paths import build_node_paths
 from standfast.wire.control import Answer, History, HistoryLine
 from standfast.wire.ledger import DAY_MS, encode_line, make_log_file_name
 
@@ -63,3 +65,12 @@ def test_what_happened_while_the_node_was_away_stands_between_what_it_remembers(
 def test_without_a_daemon_it_is_what_all_have_told(tmp_path: Path) -> None:
     status, lines = events(tmp_path, UnreachableError("/x: nobody answers", code="daemon-down"), "-n", "1")
     assert (status, lines) == (1, ["member.online vapp1"])
+
+
+def test_output_of_a_failed_agent_has_all_lines_and_no_colour_codes(tmp_path: Path) -> None:
+    directory = build_node_paths(str(tmp_path)).output
+    directory.mkdir(parents=True)
+    save_failure_output(
+        directory, "service:a/b", "start failed\nERROR: the \x1b[31mlicence has expired\x1b[0m\n"
+    )
+    assert events(tmp_path, OWN, "--output", "a/b") == (0, ["start failed", "licence has expired"])
