@@ -5,10 +5,14 @@ Each refers to the most recent matching time in the system time zone.
 
 import re
 import time
+from collections.abc import Iterable
+from contextlib import suppress
 
 FORMS = "03:12, 03:12:07, 2026-12-22 22:00, 2026-12-22, 2h, 30m or 3d"
 
 _CLOCK = r"(\d{1,2}):(\d\d)(?::(\d\d))?"
+# What format_local_time writes.
+LOCAL_TIME = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2} [0-9]{2}:[0-9]{2}:[0-9]{2})")
 _TIME = re.compile(rf"(?:(\d{{4}})-(\d\d)-(\d\d)(?:[ T]+{_CLOCK})?|{_CLOCK})", re.ASCII)
 _AGO = re.compile(r"(\d{1,6}) ?([smhdw])", re.ASCII)
 _UNIT_S = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
@@ -59,6 +63,16 @@ def parse_end_time(text: str, now_ms: int) -> int:
 def format_local_time(at_ms: int) -> str:
     """Return the local date and time, without a fraction."""
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(at_ms // 1000))
+
+
+def index_local_times(texts: Iterable[str]) -> dict[str, int]:
+    """Return the Unix milliseconds of each local time in these texts, for readers in another time zone."""
+    found = {stamp for text in texts for stamp in LOCAL_TIME.findall(text)}
+    times = {}
+    for stamp in sorted(found):
+        with suppress(ValueError, OverflowError):  # an agent's message can contain anything
+            times[stamp] = int(time.mktime(time.strptime(stamp, "%Y-%m-%d %H:%M:%S"))) * 1000
+    return times
 
 
 def _find_last_time_of_day(text: str, clock: list[str | None], now_ms: int) -> int:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence, find_absences
-from standfast.ledger.causes import trace_causes
+from standfast.ledger.causes import OPERATOR_EVENTS, trace_causes
 from standfast.ledger.clone_outages import get_outage_subject, merge_clone_outages
 from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.line_fields import get_fence_failure, get_fence_outcome
@@ -45,6 +45,7 @@ class Outage(Struct, frozen=True, kw_only=True):
     steps: tuple[Step, ...]
     restored_ms: int | None = None  # when the outage ended, if that was after the end of the report
     is_failure: bool = False  # the service itself failed, as opposed to a node failure or a planned stop
+    is_planned: bool = False  # an operator's action or a failback, during which nothing failed
     count: int = 1  # the number of outages that were merged into this incident
 
 
@@ -108,6 +109,8 @@ class Report(Struct, frozen=True, kw_only=True):
 
 _LOCK_LOSSES = frozenset({"lock.lost", "lock.killed"})
 _TROUBLES = frozenset({"service.recoverable", "service.failed"})
+_PLANNED_CAUSES = OPERATOR_EVENTS | {"member.online", "node.undrained"}
+_UNPLANNED_STEPS = FAILURE_EVENTS | _TROUBLES | {"member.lost", "fence.done"}
 
 
 def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, service: str = "") -> Report:
@@ -178,7 +181,10 @@ def _build_outage(one: Interruption, lines: Sequence[LedgerLine], until_ms: int)
     restored_ms = None
     if one.until_ms is not None and one.until_ms > until_ms:
         one, restored_ms = replace(one, until_ms=None, target=""), one.until_ms
+    causes = trace_causes(one.first, lines)
     return Outage(
+        is_planned=causes[0].event in _PLANNED_CAUSES
+        and _UNPLANNED_STEPS.isdisjoint(line.event for line in (*causes, *one.lines)),
         restored_ms=restored_ms,
         is_failure=one.first.event in FAILURE_EVENTS,
         service=one.service,
@@ -189,7 +195,7 @@ def _build_outage(one: Interruption, lines: Sequence[LedgerLine], until_ms: int)
         less_ms=one.less_ms,
         source=one.source,
         target=one.target,
-        why=describe_root_cause(trace_causes(one.first, lines)),
+        why=describe_root_cause(causes),
         troubles=tuple(
             Step(line.at_ms, describe_event(line)) for line in one.lines[1:] if line.event in _TROUBLES
         ),

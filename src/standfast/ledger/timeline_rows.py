@@ -11,6 +11,8 @@ from standfast.ledger.report import Outage
 from standfast.ledger.service_state import UP
 from standfast.wire.ledger import LedgerLine
 
+_COPIES = "copies"  # the label of a clone, in place of a node
+
 
 class TimelineSegment(Struct, frozen=True, kw_only=True):
     """A period with one state. `label` is the text to display on it."""
@@ -20,6 +22,7 @@ class TimelineSegment(Struct, frozen=True, kw_only=True):
     is_up: bool
     label: str
     text: str = ""
+    is_planned: bool = False  # of an outage
 
 
 class TimelineRow(Struct, frozen=True):
@@ -41,11 +44,13 @@ def build_service_rows(
     starts: dict[str, list[tuple[int, str]]] = {}
     for line in lines:
         if line.event in UP:
-            label = "copies" if is_copy(line.subject) else line.node
+            label = _COPIES if is_copy(line.subject) else line.node
             starts.setdefault(get_outage_subject(line.subject), []).append((line.at_ms, label))
+    by_service: dict[str, list[Outage]] = {}
+    for outage in outages:
+        by_service.setdefault(outage.service, []).append(outage)
     for service in services:
-        places = starts.get(service, [])
-        broken = [one for one in outages if one.service == service]
+        places, broken = starts.get(service, []), by_service.get(service, [])
         if places or broken:
             segments = _build_service_segments(places, broken, until_ms)
             rows.append(TimelineRow(service, _clip_segments(segments, since_ms, until_ms)))
@@ -77,17 +82,25 @@ def _build_service_segments(
 ) -> list[TimelineSegment]:
     found = [_build_outage_segment(one, until_ms) for one in broken]
     for number, (at_ms, node) in enumerate(places):
-        ends = [one.from_ms for one in broken if one.from_ms >= at_ms]
-        ends.extend(later_ms for later_ms, _ in places[number + 1 :][:1])
-        found.append(
-            TimelineSegment(from_ms=at_ms, until_ms=min(ends, default=until_ms), is_up=True, label=node)
-        )
+        next_ms = places[number + 1][0] if number + 1 < len(places) else until_ms
+        from_ms = at_ms
+        for one in sorted(
+            (one for one in broken if at_ms <= one.from_ms < next_ms), key=lambda one: one.from_ms
+        ):
+            found.append(TimelineSegment(from_ms=from_ms, until_ms=one.from_ms, is_up=True, label=node))
+            if one.until_ms is None or not one.target or node not in (one.target, _COPIES):
+                break
+            from_ms = one.until_ms  # it continues without a new start, as after a stall of its node
+        else:
+            found.append(TimelineSegment(from_ms=from_ms, until_ms=next_ms, is_up=True, label=node))
     return sorted(found, key=lambda stretch: stretch.from_ms)
 
 
 def _build_outage_segment(one: Outage, until_ms: int) -> TimelineSegment:
     end_ms = until_ms if one.until_ms is None else one.until_ms
-    return TimelineSegment(from_ms=one.from_ms, until_ms=end_ms, is_up=False, label="", text=one.why)
+    return TimelineSegment(
+        from_ms=one.from_ms, until_ms=end_ms, is_up=False, label="", text=one.why, is_planned=one.is_planned
+    )
 
 
 def _clip_segments(

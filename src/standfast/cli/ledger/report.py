@@ -16,7 +16,13 @@ from standfast.cli.ledger.report_text import DAY_MS, describe_event_log_gap, for
 from standfast.cli.services import clustat
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.services.status import render_warnings_and_notes
-from standfast.cli.times import TimeError, format_local_time, parse_end_time, parse_past_time
+from standfast.cli.times import (
+    TimeError,
+    format_local_time,
+    index_local_times,
+    parse_end_time,
+    parse_past_time,
+)
 from standfast.command_line.declaration import JSON, Command, Invocation, Option
 from standfast.errors import RefusedError, StandfastError
 from standfast.ledger.absences import exclude_removed_nodes
@@ -182,5 +188,6 @@ def _as_json(past: ReportDocument, gap: Gap | None) -> dict[str, object]:
         "now": past.now,
         "gap": to_builtins(gap),
         "remarks": past.remarks,
+        "times": index_local_times(past.remarks),
         "timeline": to_builtins(lines),
     }

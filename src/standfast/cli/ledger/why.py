@@ -21,7 +21,7 @@ from standfast.cli.ledger.query_context import (
 )
 from standfast.cli.services.clustat_text import join_printable_lines, replace_unprintable
 from standfast.cli.services.service_state import qualify_service_name
-from standfast.cli.times import TimeError, format_local_time
+from standfast.cli.times import TimeError, format_local_time, index_local_times
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.instances import get_configured_name, is_copy, make_copy_name
 from standfast.errors import UnreachableError
@@ -76,6 +76,7 @@ class ServiceExplanation(Struct, frozen=True, kw_only=True):
     not_on: tuple[AlternativeNode, ...]
     notes: tuple[str, ...]
     instances: dict[str, str] = {}  # for a clone: a sentence about each primary and copy
+    times: dict[str, int] = {}  # Unix milliseconds of the local times in the sentences
 
 
 @Command(
@@ -116,6 +117,13 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
                 else explain_clone(ask, known, service, instances)
             )
             found = replace(found, not_on=tuple(one for one in found.not_on if node in (None, one.node)))
+            texts = (
+                found.sentence,
+                *found.notes,
+                *found.instances.values(),
+                *(one.because for one in found.not_on),
+            )
+            found = replace(found, times=index_local_times(texts))
             text = render_explanation(found) if node is None else render_why_not(found, node)
     except (TimeError, QueryError, UnreachableError) as error:
         args.print_error(replace_unprintable(str(error)))

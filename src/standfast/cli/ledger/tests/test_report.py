@@ -159,3 +159,17 @@ def test_node_without_a_ledger_says_so(tmp_path: Path) -> None:
     status, out, _ = run(tmp_path)
     assert status == 0
     assert "is empty" in out
+
+
+def test_timeline_continues_after_a_stall(tmp_path: Path) -> None:
+    lines = told(started(0, "service:db", "vapp1"), (20, "daemon.woke", "vapp1", {"silent_ms": 1000}))
+    report = json.decode(run(keep(tmp_path, lines), "--json")[1])
+    assert len(report["outages"]) == 1
+    last = report["timeline"][0]["stretches"][-1]
+    assert (last["is_up"], last["until_ms"]) == (True, report["until_ms"])
+
+
+def test_only_the_requested_move_is_planned(tmp_path: Path) -> None:
+    report = json.decode(run(keep(tmp_path, list(night())), "--json")[1])
+    assert [outage["is_planned"] for outage in report["outages"]] == [True, False, False]
+    assert list(report["times"].values()) == [START_MS]
