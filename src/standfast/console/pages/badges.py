@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable
 from msgspec import Struct
 
 from standfast.alerting.problem import Severity
+from standfast.alerting.problem_causes import find_agent_failure
 from standfast.boot.server.boot_overview import NodeBoot
 from standfast.boot.stages import FAILED, JOINED
 from standfast.cli.doctor.findings import Grade
@@ -107,6 +108,21 @@ def get_service_badge(service: ServiceStatus, lost_nodes: Collection[str] = ()) 
     if service.frozen:
         tone, word = ("warn" if tone == "good" else tone), f"{word}, frozen"
     return Badge(tone, word)
+
+
+def get_resource_badge(service: ServiceStatus, lost_nodes: Collection[str], kind: str, name: str) -> Badge:
+    """Return a resource's badge. Nodes report whole services, so it follows from the service's state and failure."""
+    is_whole = service.state == "started" and not service.partial
+    failure = None if is_whole else find_agent_failure(service.because)
+    if failure and (failure.type, failure.name) == (kind, name):
+        return Badge("bad", "failed")
+    if service.frozen:
+        return Badge("unknown", "not monitored")
+    if is_whole and service.owner not in lost_nodes:
+        return Badge("good", "running")
+    if service.state in ("stopped", "disabled") and not (service.under_way or service.unconfirmed_on):
+        return Badge("off", "stopped")
+    return Badge("unknown", "unknown")
 
 
 def get_storage_badge(condition: str) -> Badge:

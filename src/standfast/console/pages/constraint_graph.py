@@ -4,7 +4,9 @@ Pure; `constraints.html` renders the layout as SVG.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from itertools import pairwise
+from math import inf
 
 from msgspec import Struct
 
@@ -95,15 +97,19 @@ def lay_out_graph(outline: ConfigOutline, group: Sequence[str]) -> ConstraintGra
     names = sorted(group[:BOXES_MAX], key=make_natural_key)
     targets = {name: [one for one in _list_targets(outline, name) if one in names] for name in names}
     columns = _assign_columns(targets)
-    rules = {name: tuple(map(describe_rule_line, outline.get_service(name).rules)) for name in names}
+    counts = {name: min(len(outline.get_service(name).rules), RULES_MAX + 1) for name in names}
     heights = {
-        name: HEAD_HEIGHT + (min(len(own), RULES_MAX + 1) * LINE_HEIGHT + 6 if own else 0)
-        for name, own in rules.items()
+        name: HEAD_HEIGHT + (count * LINE_HEIGHT + 6 if count else 0) for name, count in counts.items()
     }
     tops = _assign_rows(targets, columns, heights)
-    edges = []
+    edges, rules = [], {}
     for name in names:
-        for index, rule in enumerate(outline.get_service(name).rules):
+        # Listing the rules in the order in which their edges arrive avoids crossings.
+        ordered = sorted(
+            outline.get_service(name).rules, key=partial(_get_arrival_level, tops, columns[name])
+        )
+        rules[name] = tuple(map(_describe_rule_line, ordered))
+        for index, rule in enumerate(ordered):
             # The rule that closes a cycle is listed in its box, but has no edge.
             if isinstance(rule, Constraint) and columns.get(rule.service, len(names)) < columns[name]:
                 y = tops[name, columns[name]] + HEAD_HEIGHT + min(index, RULES_MAX) * LINE_HEIGHT + 13
@@ -128,7 +134,7 @@ def lay_out_graph(outline: ConfigOutline, group: Sequence[str]) -> ConstraintGra
     )
 
 
-def describe_rule_line(rule: Constraint | AttributeRule) -> RuleLine:
+def _describe_rule_line(rule: Constraint | AttributeRule) -> RuleLine:
     """Describe a rule from the point of view of the service that declares it."""
     text = f"{'primary ' if rule.for_primary else ''}{describe_rule(rule)}"
     if isinstance(rule, AttributeRule):
@@ -178,6 +184,10 @@ def _assign_rows(
             tops[slot] = y if is_box else y + 2 - HEAD_HEIGHT // 2  # edges attach half a head lower
             y += (heights[slot[0]] if is_box else 4) + ROW_GAP
     return tops
+
+
+def _get_arrival_level(tops: Mapping[_Slot, int], column: int, rule: Constraint | AttributeRule) -> float:
+    return tops.get((rule.service, column - 1), inf) if isinstance(rule, Constraint) else inf
 
 
 def _trace_edge(target: str, crossed: range, rule_y: int, tops: Mapping[_Slot, int]) -> str:

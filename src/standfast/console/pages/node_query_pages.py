@@ -1,5 +1,8 @@
 """Pages that query a node: explanations, forecasts, history and configuration versions."""
 
+import asyncio
+from functools import partial
+
 from starlette.responses import Response
 
 from standfast.boot.server.boot_overview import BootStatus, list_recommended_actions
@@ -8,10 +11,20 @@ from standfast.cli.ledger.why import ServiceExplanation
 from standfast.console.composer.tree import build_resource_tree, list_resource_groups
 from standfast.console.config.drafts import parse_draft_text
 from standfast.console.http_errors import RequestError
+from standfast.console.pages.badges import get_resource_badge
 from standfast.console.pages.cluster_pages import get_requested_node, get_requested_service
+from standfast.console.pages.fencing_sequence import FencingExplanation, list_fencing_steps
 from standfast.console.pages.node_queries import predict_consequences, run_json_query, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
-from standfast.console.pages.timeline import SPANS, TimelineReport, build_chart, list_events
+from standfast.console.pages.paging import select_page
+from standfast.console.pages.timeline import (
+    EVENTS_PER_PAGE,
+    SPANS,
+    TimelineReport,
+    build_chart,
+    format_duration,
+    list_events,
+)
 from standfast.console.web.request_context import RequestContext
 from standfast.wire.control import History
 
@@ -39,7 +52,10 @@ async def show_resources(visit: RequestContext) -> Response:
         places = {f"{one.kind}:{one.label}": one.place for one in list_resource_groups(document)}
         place = places.get(service.service or service.name)
         root = None if place is None else build_resource_tree(document, place)
-    return render_cluster_tab(visit, "resources.html", "Services", service=service, root=root, error=error)
+    badge = partial(get_resource_badge, service, get_requested_cluster(visit).lost_nodes)
+    return render_cluster_tab(
+        visit, "resources.html", "Services", service=service, root=root, get_resource_badge=badge, error=error
+    )
 
 
 async def show_forecast(visit: RequestContext) -> Response:
@@ -62,9 +78,36 @@ async def show_node_history(visit: RequestContext) -> Response:
 async def explain_fencing(visit: RequestContext) -> Response:
     """Say why a node was fenced last, and how that went."""
     node = get_requested_node(visit)
-    said = await run_read_only_command(visit, ("standfast", "why-fenced", node.name))
-    text = said.output.strip() or said.errors.strip()
-    return render_cluster_tab(visit, "fenced.html", "Nodes", node=node, text=text, error=said.error)
+    command = ("standfast", "why-fenced", node.name, "--json")
+    found, error = await run_json_query(visit, command, FencingExplanation)
+    return render_cluster_tab(
+        visit,
+        "fenced.html",
+        "Nodes",
+        node=node,
+        explanation=found,
+        steps=list_fencing_steps(node.name, found) if found else (),
+        format_duration=format_duration,
+        error=error,
+    )
+
+
+async def show_agent_output(visit: RequestContext) -> Response:
+    """Show the output of a service's last failed agent on each node, newest first."""
+    service = get_requested_service(visit)
+    nodes = [node.name for node in get_requested_cluster(visit).nodes if node.daemon is not None]
+    command = ("standfast", "history", f"--output={service.name}", "--json")
+    answers = await asyncio.gather(*(run_json_query(visit, command, History, node=name) for name in nodes))
+    results = dict(zip(nodes, answers, strict=True))
+    outputs = [(name, line) for name, (found, _) in results.items() if found for line in found.lines]
+    return render_cluster_tab(
+        visit,
+        "agent_output.html",
+        "Services",
+        service=service,
+        outputs=sorted(outputs, key=lambda pair: -pair[1].at_ms),
+        errors={name: error for name, (found, error) in results.items() if found is None},
+    )
 
 
 async def show_diagnostics(visit: RequestContext) -> Response:
@@ -88,7 +131,8 @@ async def show_boot_status(visit: RequestContext) -> Response:
 
 async def show_timeline(visit: RequestContext) -> Response:
     """Show the cluster's timeline."""
-    since = visit.request.query_params.get("since", "24h")
+    query = visit.request.query_params
+    since, search = query.get("since", "24h"), query.get("q", "")
     if since not in dict(SPANS):
         raise RequestError(f'invalid time range "{since}"; choose one on the page', code="story-since")
     report, error = await run_json_query(
@@ -97,11 +141,15 @@ async def show_timeline(visit: RequestContext) -> Response:
     return render_cluster_tab(
         visit,
         "timeline.html",
-        "Timeline",
+        "History",
+        has_heartbeat=True,
+        search=search,
         since=since,
         spans=SPANS,
         report=report,
         error=error,
-        chart=build_chart(report) if report else None,
-        events=list_events(report) if report else (),
+        chart=build_chart(report, search) if report else None,
+        events=select_page(
+            list_events(report, search) if report else (), query.get("page", ""), EVENTS_PER_PAGE
+        ),
     )

@@ -15,6 +15,7 @@ from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.badges import make_natural_key, shorten_service_name
 
 _MEASUREMENT = re.compile(r"\b\d+(?:\.\d+)? (?:s|min|h|times)\b")
+_DEVICE_CHECK = re.compile(r'(fence device ".*?" failed its check) on [^(]* \((.*)\); ')
 _PLURALS = (("is ", "are "), ("has ", "have "), ("failed and is ", "failed and are "))
 
 
@@ -37,14 +38,14 @@ class _ParsedProblem(Struct, frozen=True):
 
 
 def group_problems(clusters: Iterable[ClusterPicture]) -> list[ProblemGroup]:
-    """Return the groups of these clusters' problems, the most severe first."""
+    """Return the groups of these clusters' problems, the most severe and then the largest first."""
     groups = []
     for cluster in clusters:
         by_cause: dict[str, list[_ParsedProblem]] = {}
         for parsed in map(_parse_problem, cluster.problems):
             by_cause.setdefault(_make_group_key(parsed), []).append(parsed)
         groups += [_build_group(cluster, key, members) for key, members in by_cause.items()]
-    return sorted(groups, key=lambda group: group.problems[0].severity)
+    return sorted(groups, key=lambda group: (group.problems[0].severity, -len(group.problems)))
 
 
 def _parse_problem(problem: Problem) -> _ParsedProblem:
@@ -52,6 +53,8 @@ def _parse_problem(problem: Problem) -> _ParsedProblem:
     if problem.place.page == "services" and name and text.startswith(f"{name} "):
         effect, _, reason = text.removeprefix(f"{name} ").partition(": ")
         return _ParsedProblem(problem, name, effect, find_root_cause(reason))
+    if problem.place.page == "fencing" and (check := _DEVICE_CHECK.match(text)):
+        return _ParsedProblem(problem, "", cause=f"{check[1]}: {check[2]}")
     subject, separator, _ = text.partition(": ")
     return _ParsedProblem(problem, name or (subject if separator and problem.about else ""))
 
@@ -59,7 +62,9 @@ def _parse_problem(problem: Problem) -> _ParsedProblem:
 def _make_group_key(parsed: _ParsedProblem) -> str:
     """Return what problems of one group share: everything but their subject and their measurements."""
     problem = parsed.problem
-    text = f"{parsed.effect}\n{parsed.cause}" if parsed.effect else find_root_cause(problem.text)
+    text = (
+        f"{parsed.effect}\n{parsed.cause}" if parsed.effect or parsed.cause else find_root_cause(problem.text)
+    )
     if parsed.subject:
         text = text.replace(parsed.subject, "")
     return f"{problem.severity}\n{problem.place.page}\n{_MEASUREMENT.sub('', text)}"

@@ -97,12 +97,18 @@ _CLUSTER = (
     Endpoint("POST", f"{ONE}/nodes/{{node}}/remove", Right.MEMBERSHIP, membership_pages.remove_node),
     Endpoint("GET", f"{ONE}/services/{{service}}/why", Right.VIEW, node_query_pages.explain_placement),
     Endpoint("GET", f"{ONE}/services/{{service}}/resources", Right.VIEW, node_query_pages.show_resources),
+    Endpoint(
+        "GET", f"{ONE}/services/{{service}}/output", Right.SERVICE_CMD, node_query_pages.show_agent_output
+    ),
     Endpoint("GET", f"{ONE}/nodes/{{node}}/forecast", Right.VIEW, node_query_pages.show_forecast),
     Endpoint("GET", f"{ONE}/nodes/{{node}}/doctor", Right.VIEW, node_query_pages.show_diagnostics),
     Endpoint("GET", f"{ONE}/nodes/{{node}}/log", Right.VIEW, node_query_pages.show_node_history),
     Endpoint("GET", f"{ONE}/nodes/{{node}}/boots", Right.VIEW, node_query_pages.show_boot_status),
     Endpoint("GET", f"{ONE}/nodes/{{node}}/fenced", Right.VIEW, node_query_pages.explain_fencing),
     Endpoint("GET", f"{ONE}/story", Right.VIEW, node_query_pages.show_timeline),
+    Endpoint(
+        "GET", f"/live{ONE}/story", Right.VIEW, make_live_update_handler(lambda *_: Response(), Right.VIEW)
+    ),  # only heartbeats
     Endpoint("GET", f"{ONE}/do/{{deed}}", Right.VIEW, action_pages.show_confirmation),
     Endpoint("POST", f"{ONE}/do/{{deed}}", Right.VIEW, action_pages.start_action),
 )

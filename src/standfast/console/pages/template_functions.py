@@ -13,6 +13,7 @@ from msgspec import json
 from standfast.alerting.problem import Place, Severity
 from standfast.alerting.problem_causes import find_root_cause
 from standfast.cli.fencing.fence_text import HOW
+from standfast.cli.times import LOCAL_TIME
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import actions, badges
 from standfast.console.pages.bulk_actions import (
@@ -31,7 +32,7 @@ from standfast.wire.ricci import Daemon, Right
 from standfast.wire.storage import describe_kind
 from standfast.wire.storage_overview import describe_locks, describe_properties
 
-PROBLEMS_MAX = 4  # groups at once on the overview; the others can be unfolded
+PROBLEMS_MAX = 3  # groups at once on the overview; the others can be unfolded
 _TABS = ("Overview", "Services", "Nodes", "Constraints", "Fencing", "Storage", "Configuration", "History")
 _TAB_PATHS = {"Overview": "", "History": "story"}
 
@@ -168,6 +169,11 @@ def format_local_time(at_ms: int) -> str:
     return strftime("%d %b %H:%M:%S", localtime(at_ms // 1000))
 
 
+def describe_time_zone(now_ms: int) -> str:
+    """Name the console's own time zone; `ages.js` puts the reader's in its place."""
+    return strftime("%Z (UTC%z)", localtime(now_ms // 1000)).removesuffix(" (UTC+0000)")
+
+
 def describe_daemon_state(node: NodePicture) -> str:
     """Describe the state of a node's daemon."""
     match node.daemon:
@@ -194,6 +200,8 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "count_running_services": badges.count_running_services,
     "find_root_cause": find_root_cause,
     "summarize_fencing": summarize_fencing,
+    "describe_time_zone": describe_time_zone,
+    "split_at_local_times": LOCAL_TIME.split,
     "format_bytes": format_bytes,
     "filter_allowed_actions": filter_allowed_actions,
     "clock": format_local_time,

@@ -1,4 +1,4 @@
-"""The data for the "Timeline" page, from `standfast report --json`.
+"""The data for the "History" page, from `standfast report --json`.
 
 Pure.
 """
@@ -7,7 +7,8 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
-from standfast.console.pages.badges import Badge, get_storage_badge, shorten_service_name
+from standfast.console.pages.badges import Badge, get_storage_badge, make_natural_key, shorten_service_name
+from standfast.console.pages.service_table import WORDS_MAX
 from standfast.ledger.absences import Absence
 from standfast.ledger.incidents import merge_repeated_outages
 from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Step
@@ -18,6 +19,8 @@ from standfast.ledger.unknown_time import UnknownPeriod
 HUES = 8  # of nodes, by their names; the style sheet has as many
 SPANS = (("6h", "6 hours"), ("24h", "24 hours"), ("7d", "7 days"), ("30d", "30 days"))
 TICKS_MAX = 6
+LANES_MAX = 30  # for services; of more, those with the most downtime are drawn
+EVENTS_PER_PAGE = 100
 QUIET_MS = 1000  # a shorter total downtime is not highlighted
 _STEPS_MS = [
     10_000,
@@ -42,6 +45,7 @@ class TimelineReport(Struct, frozen=True, kw_only=True):
     lost_locks: tuple[Step, ...] = ()
     remarks: tuple[str, ...] = ()
     timeline: tuple[TimelineRow, ...] = ()
+    times: dict[str, int] = {}
 
 
 class LaneSegment(Struct, frozen=True, kw_only=True):
@@ -51,6 +55,7 @@ class LaneSegment(Struct, frozen=True, kw_only=True):
     width: float
     hue: int
     is_up: bool
+    is_planned: bool
     label: str
     text: str
 
@@ -72,10 +77,11 @@ class AxisTick(Struct, frozen=True):
 
 
 class Chart(Struct, frozen=True):
-    """The time line."""
+    """The timeline chart. `omitted` is the number of services that have no lane for lack of space."""
 
     lanes: tuple[Lane, ...]
     ticks: tuple[AxisTick, ...]
+    omitted: int
 
 
 class Event(Struct, frozen=True, kw_only=True):
@@ -90,8 +96,8 @@ class Event(Struct, frozen=True, kw_only=True):
     steps: tuple[Step, ...] = ()
 
 
-def build_chart(report: TimelineReport) -> Chart:
-    """Return the time line, services first."""
+def build_chart(report: TimelineReport, search: str = "") -> Chart:
+    """Return the chart of the services and nodes whose names match `search`, services first."""
     first_ms = min((bar.from_ms for row in report.timeline for bar in row.stretches), default=report.since_ms)
     since_ms = report.since_ms  # a ledger that begins late leaves no empty space
     if first_ms - since_ms > (report.until_ms - since_ms) / 10:
@@ -101,38 +107,63 @@ def build_chart(report: TimelineReport) -> Chart:
         {bar.label for row in report.timeline if ":" in row.name for bar in row.stretches if bar.is_up}
     )
     hues = {name: number % HUES for number, name in enumerate(names)}
+    rows = [row for row in report.timeline if _contains_words(shorten_service_name(row.name), search)]
+    services = sorted((row for row in rows if ":" in row.name), key=lambda row: make_natural_key(row.name))
+    if len(services) > LANES_MAX:
+        services.sort(key=lambda row: (-_sum_unplanned_ms(row), all(one.is_up for one in row.stretches)))
     lanes = []
-    for row in report.timeline:
+    for row in (*services[:LANES_MAX], *(row for row in rows if ":" not in row.name)):
         bars = tuple(
             LaneSegment(
                 x=round(100 * (one.from_ms - since_ms) / length, 3),
                 width=round(max(0.25, 100 * (one.until_ms - one.from_ms) / length), 3),
                 hue=hues.get(one.label if ":" in row.name else row.name, 0),
                 is_up=one.is_up,
+                is_planned=one.is_planned,
                 label=one.label,
                 text=one.text or one.label or "down",
             )
             for one in row.stretches
         )
         down_ms = sum(one.until_ms - one.from_ms for one in row.stretches if not one.is_up)
-        word = f"down {format_duration(down_ms)}" if down_ms else "no downtime"
+        unplanned_ms = _sum_unplanned_ms(row)
+        word = (
+            f"{'down' if unplanned_ms else 'planned'} {format_duration(down_ms)}"
+            if down_ms
+            else "no downtime"
+        )
         unknown_ms = sum(one.ms for one in report.unknown if one.service == row.name)
         if unknown_ms >= QUIET_MS:
             word = f"{f'{word}, ' if down_ms else ''}unknown {format_duration(unknown_ms)}"
         lanes.append(
-            Lane(name=shorten_service_name(row.name), word=word, is_whole=down_ms < QUIET_MS, bars=bars)
+            Lane(name=shorten_service_name(row.name), word=word, is_whole=unplanned_ms < QUIET_MS, bars=bars)
         )
     step = next((s for s in _STEPS_MS if length / s <= TICKS_MAX), length)
     first = -(-since_ms // step) * step
     ticks = (
         AxisTick(at, round(100 * (at - since_ms) / length, 3)) for at in range(first, report.until_ms, step)
     )
-    return Chart(tuple(lanes), tuple(ticks))
+    return Chart(tuple(lanes), tuple(ticks), max(0, len(services) - LANES_MAX))
 
 
-def list_events(report: TimelineReport) -> tuple[Event, ...]:
-    """Return the report's events, newest first."""
-    return tuple(sorted(_iter_events(report), key=lambda event: -event.at_ms))
+def _sum_unplanned_ms(row: TimelineRow) -> int:
+    return sum(one.until_ms - one.from_ms for one in row.stretches if not one.is_up and not one.is_planned)
+
+
+def _contains_words(text: str, search: str) -> bool:
+    return all(word in text.casefold() for word in search.casefold().split()[:WORDS_MAX])
+
+
+def list_events(report: TimelineReport, search: str = "") -> tuple[Event, ...]:
+    """Return the report's events that contain all words of `search`, newest first."""
+    events = (
+        event
+        for event in _iter_events(report)
+        if _contains_words(
+            f"{event.subject} {event.text} {event.badge.word} {event.why} {event.command}", search
+        )
+    )
+    return tuple(sorted(events, key=lambda event: -event.at_ms))
 
 
 def _iter_events(report: TimelineReport) -> Iterator[Event]:
@@ -151,9 +182,11 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
         yield Event(
             at_ms=outage.from_ms,
             subject=shorten_service_name(outage.service),
-            text=f"was down {lasted}{repeats}",
-            badge=Badge("bad", "Outage"),
-            why=outage.why,
+            text=_describe_planned_outage(outage, lasted)
+            if outage.is_planned
+            else f"was down {lasted}{repeats}",
+            badge=Badge("busy", "Planned") if outage.is_planned else Badge("bad", "Outage"),
+            why="; ".join([outage.why, *(step.text for step in outage.troubles[-1:])]),
             steps=_omit_single_step(outage.steps),
         )
     for fencing in report.fencings:
@@ -222,6 +255,12 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
             why=action.refusal,
             command=action.command,
         )
+
+
+def _describe_planned_outage(outage: Outage, lasted: str) -> str:
+    if outage.source and outage.target and outage.source != outage.target:
+        return f"moved from {outage.source} to {outage.target}, and was down {lasted}"
+    return f"was stopped {lasted}"
 
 
 def _omit_single_step(steps: Sequence[Step]) -> tuple[Step, ...]:

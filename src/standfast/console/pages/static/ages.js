@@ -19,7 +19,15 @@ function showLocalTime(time) {
   delete time.dataset.clock;
 }
 
+function describeTimeZone() {
+  const format = new Intl.DateTimeFormat("en", { timeZoneName: "shortOffset" });
+  const offset = format.formatToParts().find(({ type }) => type === "timeZoneName").value.replace("GMT", "UTC");
+  const name = format.resolvedOptions().timeZone;
+  return name === "UTC" ? name : `${name} (${offset})`;
+}
+
 export function updateRelativeTimes(main) {
+  for (const label of document.querySelectorAll("[data-zone]")) label.textContent = describeTimeZone();
   const clocks = new Map(); // offset of the console's clock from the browser's
   const lead = () => {
     const now = main.dataset.now;

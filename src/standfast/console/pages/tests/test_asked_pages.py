@@ -100,7 +100,7 @@ def test_deed_that_cannot_be_done_now_is_refused(visitor: Visitor, path: str) ->
 
 def test_service_is_shown_with_what_it_is_made_of(visitor: Visitor) -> None:
     page = shown(visitor.get(f"{ONE}/services/service:web/resources"))
-    assert "process w command /bin/sleep 99999" in page
+    assert "process w running command /bin/sleep 99999" in page
 
 
 def test_machines_without_disks_are_shown_by_their_boot_server(visitor: Visitor) -> None:

@@ -157,7 +157,7 @@ def test_graph_places_each_service_after_those_that_it_names():
     ] == [
         ("service:db", []),
         ("service:web", ["starts after db (soft)"]),
-        ("service:proxy", ["runs with web", "preferably runs apart from db"]),
+        ("service:proxy", ["preferably runs apart from db", "runs with web"]),
     ]
     assert (len(graph.edges), single) == (3, ["service:reports"])
     assert group_related_services(outline, "REP") == [single]
@@ -187,3 +187,19 @@ def test_boxes_never_overlap_even_with_cycles(seed):
     )
     for one, other in combinations(graph.boxes, 2):
         assert one.x != other.x or one.y + one.height < other.y or other.y + other.height < one.y
+
+
+def test_fencing_is_shown_as_a_sequence(tmp_path):
+    page = look(Visitor(tmp_path, (HEALTHY,), NOW_MS), "/clusters/shop/nodes/vapp1/fenced")
+    assert page.xpath("//ol[@class='sequence']//b/text()")[2:5] == [
+        "The cluster lost vapp1",
+        "Attempt 1 by vapp2 succeeded after 0.4 s",
+        "vapp1: fenced after 0.4 s",
+    ]
+
+
+def test_time_from_an_earlier_release_is_labelled(tmp_path):
+    assert (
+        "04:04:50 (node time)"
+        in Visitor(tmp_path, (HEALTHY,), NOW_MS).get("/clusters/shop/services/service:web/why")[1]
+    )

@@ -45,7 +45,7 @@ RECORDED = {
     "standfast boot status": "boot-status.json",
     "standfast why ": "why.json",
     "standfast doctor": "doctor.json",
-    "standfast why-fenced": "why-fenced.txt",
+    "standfast why-fenced": "why-fenced.json",
     "standfast history": "history.json",
     "standfast report": "report.json",
     "standfast forecast": "forecast.json",
