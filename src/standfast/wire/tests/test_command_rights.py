@@ -23,6 +23,8 @@ from standfast.wire.ricci import Right
         ("standfast fence test - --json", Right.CONFIG),
         ("standfast fence --json test -", None),
         ("standfast fence history", Right.VIEW),
+        ("standfast history --json", Right.VIEW),
+        ("standfast history -n 5 --out web", Right.SERVICE_CMD),
         ("standfast config show 7", Right.VIEW),
         ("standfast config rollback 7", Right.CONFIG),
         ("ccs --json --lsfenceopts fence_apc", Right.VIEW),
