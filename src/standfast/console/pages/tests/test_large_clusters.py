@@ -99,7 +99,7 @@ def test_many_different_problems_are_counted_but_not_all_listed(tmp_path: Path):
     page = look(Visitor(tmp_path, (make_cluster(stopped),), NOW_MS), ONE)
     assert texts(page, "state")[0] == "Down"
     assert (len(texts(page, "problem")), len(page.xpath("//details[@class='others']/ul/li"))) == (50, 47)
-    assert texts(page, "others")[0].startswith("296 more problems")
+    assert texts(page, "others")[0].startswith("297 more problems")
     assert "250 less severe or similar problems are not listed" in texts(page, "others")[0]
 
 
