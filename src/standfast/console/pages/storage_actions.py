@@ -146,6 +146,7 @@ def _build_action(
         fields=fields,
         notes=notes,
         oath=oath,
+        is_grave=True,
     )
 
 
