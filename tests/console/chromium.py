@@ -153,6 +153,17 @@ class Chromium:
         self.press("Sign in")
         self.until("!document.querySelector('form.login')")
 
+    def press_key(self, key: str) -> None:
+        """Press and release Tab or Enter."""
+        code, text = {"Tab": (9, ""), "Enter": (13, "\r")}[key]
+        self._call("Input.dispatchKeyEvent", type="keyDown", key=key, windowsVirtualKeyCode=code, text=text)
+        self._call("Input.dispatchKeyEvent", type="keyUp", key=key, windowsVirtualKeyCode=code)
+
+    def block_urls(self, *patterns: str) -> None:
+        """Refuse to load these URLs, in which "*" matches anything, instead of those blocked before."""
+        self._call("Network.enable")
+        self._call("Network.setBlockedURLs", urls=patterns)
+
     def forget_cookies(self) -> None:
         """Lose the session."""
         self._call("Network.clearBrowserCookies")

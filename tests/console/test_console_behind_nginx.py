@@ -5,6 +5,7 @@ import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from http.client import HTTPSConnection
 from pathlib import Path
 
@@ -13,8 +14,10 @@ from tests.console.browser import Browser, running_console
 from tests.console.chromium import PROGRAM, running_chromium
 from tests.console.stand_ins import stand_ins
 
+from standfast.console.certificate import make_certificate
+
 NGINX = shutil.which("nginx", path="/usr/sbin:/usr/bin") or ""
-MANUAL = (Path(__file__).parents[2] / "docs/console.md").read_text()
+MANUAL = (Path(__file__).parents[2] / "docs/console-administration.md").read_text()
 
 pytestmark = [pytest.mark.lab, pytest.mark.skipif(not NGINX, reason="requires nginx: apt-get install nginx")]
 
@@ -30,11 +33,11 @@ class Client(Browser):
         return connection
 
 
-@pytest.fixture
-def site(tmp_path: Path) -> Iterator[tuple[str, str]]:
-    """The origin of the proxy, and the one-time login URL that the console printed."""
-    with socket.create_server(("127.0.0.1", 0)) as front, socket.create_server(("127.0.0.1", 0)) as back:
-        front_port, back_port = front.getsockname()[1], back.getsockname()[1]
+@contextmanager
+def running_nginx(directory: Path, back_port: int, certificate: Path) -> Iterator[tuple[str, list[str]]]:
+    """Start nginx as in the manual. Yield its origin, and the manual's options for the console."""
+    with socket.create_server(("127.0.0.1", 0)) as front:
+        front_port = front.getsockname()[1]
     origin = f"https://localhost:{front_port}"
 
     def read_example(pattern: str) -> str:
@@ -42,26 +45,37 @@ def site(tmp_path: Path) -> Iterator[tuple[str, str]]:
         return example.replace(":8084", f":{back_port}").replace("https://example.com", origin)
 
     kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-    directories = "".join(f"{kind}_temp_path {tmp_path}/{kind};" for kind in kinds)
+    directories = "".join(f"{kind}_temp_path {directory}/{kind};" for kind in kinds)
     location = read_example(r"```nginx\n(.*?)```")
-    (tmp_path / "nginx.conf").write_text(f"""daemon off; master_process off; pid {tmp_path}/pid; events {{}}
+    (directory / "nginx.conf").write_text(f"""daemon off; master_process off; pid {directory}/pid; events {{}}
         error_log stderr notice;
         http {{ access_log off; {directories} server {{
             listen 127.0.0.1:{front_port} ssl;
-            ssl_certificate {tmp_path}/data/server.pem; ssl_certificate_key {tmp_path}/data/server.pem;
+            ssl_certificate {certificate}; ssl_certificate_key {certificate};
             {location} }} }}""")
-    command = [NGINX, "-e", "stderr", "-c", tmp_path / "nginx.conf"]
-    with (
-        running_console(
-            tmp_path / "data", *read_example(r"OPTIONS=([^\n]*--public-url[^\n]*)").split()
-        ) as lines,
-        subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as nginx,
-    ):
+    command = [NGINX, "-e", "stderr", "-c", directory / "nginx.conf"]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as nginx:
         try:
             assert "[notice]" in nginx.stderr.readline()  # logged once the port is open
-            yield origin, lines[0].strip()
+            yield origin, read_example(r"OPTIONS=([^\n]*--public-url[^\n]*)").split()
         finally:
             nginx.terminate()
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[tuple[str, str]]:
+    """The origin of the proxy, and the one-time login URL that the console printed."""
+    certificate = tmp_path / "data/server.pem"
+    certificate.parent.mkdir(mode=0o700)
+    make_certificate(certificate, "localhost")
+    with socket.socket() as back:  # reserves the port while nginx chooses its own
+        back.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        back.bind(("127.0.0.1", 0))
+        with (
+            running_nginx(tmp_path, back.getsockname()[1], certificate) as (origin, options),
+            running_console(tmp_path / "data", *options) as lines,
+        ):
+            yield origin, lines[0].strip()
 
 
 def test_clients_are_throttled_and_audited_by_their_own_addresses(

@@ -184,6 +184,30 @@ def test_operator_cannot_start_a_reseed(tmp_path: Path) -> None:
     assert visitor.call(f"/api{ONE}/run", arguments=arguments)[0] == 403
 
 
+@pytest.mark.parametrize(
+    ("role", "allowed"),
+    [
+        ("viewer", set()),
+        ("operator", {"maintenance", "switchover", "cluster test"}),
+        ("manager", {"maintenance", "switchover", "cluster test", "clone", "storage"}),
+    ],
+)
+def test_rest_api_permits_the_commands_of_a_role(tmp_path: Path, role: str, allowed: set[str]) -> None:
+    commands = {
+        "maintenance": "maintenance on",
+        "switchover": "move db b",
+        "cluster test": "cluster test --yes",
+        "clone": "service clone web --yes",
+        "storage": "storage create data /dev/sdb /srv/data --yes",
+    }
+    visitor = Visitor(tmp_path, (make_cluster(),), NOW_MS, Grants(clusters={"shop": ROLES[role].rights}))
+    statuses = {
+        name: visitor.call(f"/api{ONE}/run", arguments=["standfast", *words.split()])[0]
+        for name, words in commands.items()
+    }
+    assert {name for name, status in statuses.items() if status != 403} == allowed
+
+
 def test_effects_of_a_ban_and_the_error_of_an_edit_are_read() -> None:
     ban = '{"changed":true,"diff":"","moves":[{"service":"service:web","source":"a","target":"b"}]}'
     assert [effect.place for effect in parse_dry_run_output(ban, "").effects] == ["a → b"]
@@ -203,7 +227,7 @@ def test_nodes_are_drained_together(tmp_path: Path) -> None:
 
 
 def test_manual_states_the_permission_of_each_command() -> None:
-    manual = (Path(__file__).parents[5] / "docs/console-actions.md").read_text()
+    manual = (Path(__file__).parents[5] / "docs/console-api.md").read_text()
     rows = re.findall(r"^\| `(\w+)` \| (.*?) \|", manual, re.MULTILINE)
     documented = {name: right for right, names in rows for name in re.findall(r"`(.*?)`", names)}
     documented |= dict.fromkeys(re.findall(r"`(.*?)`", manual.partition("Run these on a node")[2]))
