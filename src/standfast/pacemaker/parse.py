@@ -35,6 +35,7 @@ _OPERATION_FIELDS = (
     *("timeout", "on-fail", "enabled", "start-delay"),
     *("interval-origin", "record-pending", "requires"),
 )
+_COMPRESSED = (b"BZh", b"\x1f\x8b", b"\xfd7zXZ")  # Pacemaker saves its scheduler inputs with bzip2
 _PCS_TEXT = re.compile(rb"(?m)^\W*(?:sudo )?pcs\s|^\s*(?:Cluster Name|Resources|Resource|Corosync Nodes):")
 _CRM_TEXT = re.compile(rb"(?m)^\W*(?:sudo )?(?:crm|node|primitive|property|configure) +[^ {]")
 
@@ -114,6 +115,8 @@ def _parse_root(name: str, data: bytes) -> Element:
 
 def _refuse_unparsable(name: str, data: bytes, finding: Finding) -> NoReturn:
     where = f"{name}:{finding.spot.line}" if finding.spot.line else name
+    if data.startswith(_COMPRESSED):
+        _refuse(name, "the file is compressed; unpack it first, for example with: bzcat FILE > cib.xml")
     if finding.code in {"I83", "I84", "I86"}:  # size, encoding, depth
         _refuse(where, finding.text)
     if finding.code == "I05":

@@ -28,6 +28,7 @@ def resource_set(members, attributes=""):
     [
         ("", "cib.xml: the file is empty"),
         ("hello", "the file is not XML"),
+        ("BZh91AY&SY", "cib.xml: the file is compressed"),
         (build_cib(ABCD)[:400], "the file ends before </cib>"),
         (SECRET, "this is not a well-formed CIB"),
         ('<cluster name="a"/>', "cib.xml:1: this is not a Pacemaker CIB: its root is <cluster>"),
