@@ -211,11 +211,31 @@ def test_missing_crm_simulate_is_an_error_and_nothing_is_written(cib, tmp_path):
     assert not (tmp_path / "cluster.conf").exists()
 
 
-def test_cib_that_pacemaker_rejects_is_an_error_that_leaves_no_copy(cib, tmp_path):
-    cib.write_text(cib.read_text().replace('name="passwd"', 'name="passwd" colour="red"'))
-    (temporary := tmp_path / "tmp").mkdir()
-    done = run_import(cib, environ=build_environment() | {"TMPDIR": str(temporary)})
+def test_cib_that_violates_its_schema_is_compared_without_validation(cib):
+    cib.write_text(cib.read_text().replace('name="passwd"', 'name="passwd" description="x"'))
+    done = run_import(cib)
+    assert done.returncode == 1
+    assert "so it ran without validation" in done.stdout
+    assert done.stdout.endswith(", 0 different and not announced.\n")
+
+
+def install_crm_simulate(directory: Path, script: str) -> dict[str, str]:
+    """Return an environment in which a shell script is crm_simulate, and TMPDIR is `directory`/tmp."""
+    (directory / "tmp").mkdir()
+    (directory / "crm_simulate").write_text(f"#!/bin/sh\n{script}\n")
+    (directory / "crm_simulate").chmod(0o755)
+    return os.environ | {"PATH": f"{directory}:{os.environ['PATH']}", "TMPDIR": str(directory / "tmp")}
+
+
+def test_failure_of_crm_simulate_is_an_error_that_leaves_no_copy(cib, tmp_path):
+    done = run_import(cib, environ=install_crm_simulate(tmp_path, "echo hunter2 >&2; exit 78"))
     assert (done.returncode, done.stdout) == (2, "")
-    assert "crm_simulate failed (exit status" in done.stderr
+    assert "crm_simulate failed (exit status 78)" in done.stderr
     assert "hunter2" not in done.stderr
-    assert not any(temporary.iterdir())
+    assert not any((tmp_path / "tmp").iterdir())
+
+
+def test_termination_leaves_no_copy(cib, tmp_path):
+    done = run_import(cib, environ=install_crm_simulate(tmp_path, "kill -TERM $PPID; exec sleep 5"))
+    assert (done.returncode, done.stderr) == (130, "")
+    assert not any((tmp_path / "tmp").iterdir())

@@ -83,9 +83,7 @@ class Comparison:
         self.is_cold, self.assumed = not reported, assume_attributes(cib)
         self._online = [name for name in self._cluster.nodeids if self.is_cold or name in reported]
         self._attributes = {name: self.assumed | reported.get(name, {}) for name in self._online}
-        self._start = build_start(
-            cib_xml, self._online if self.is_cold else (), dict.fromkeys(self._online, self.assumed)
-        )
+        self._start = build_start(cib_xml, self._online, self.assumed, is_cold=self.is_cold)
 
     def iter_scenarios(self) -> Iterator[Scenario]:
         """Yield the present, then the loss of each online node. Every loss starts from Pacemaker's placement."""

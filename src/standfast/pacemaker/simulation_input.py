@@ -9,7 +9,7 @@ from standfast.conf.document import Element
 from standfast.conf.parse import parse
 from standfast.conf.write import render_xml_node
 from standfast.pacemaker.cib import Cib, Resource, flatten_settings
-from standfast.pacemaker.places import NodeAttributes, Places
+from standfast.pacemaker.places import Places
 from standfast.pacemaker.values import parse_boolean, parse_score
 
 ASSUMED_SCORE = 1000  # a typical promotion score
@@ -19,6 +19,7 @@ _OLD_PROPERTY_NAMES = {
     "fencing-watchdog-timeout": "stonith-watchdog-timeout",
 }
 _ONLINE = {"in_ccm": "true", "crmd": "online", "join": "member", "expected": "member"}
+_OFFLINE = {"in_ccm": "false", "crmd": "offline", "join": "down", "expected": "down"}
 
 
 def assume_attributes(cib: Cib) -> dict[str, str]:
@@ -35,10 +36,13 @@ def assume_attributes(cib: Cib) -> dict[str, str]:
     }
 
 
-def build_start(cib_xml: bytes, cold_nodes: Collection[str], assumed: NodeAttributes) -> bytes:
-    """Return the CIB without maintenance mode, and with the assumed attributes.
+def build_start(
+    cib_xml: bytes, online: Collection[str], assumed: Mapping[str, str], *, is_cold: bool
+) -> bytes:
+    """Return the CIB without maintenance mode, and with the assumed attributes on the `online` nodes.
 
-    `cold_nodes`, if any, replace the status: they are online and run nothing.
+    With `is_cold`, these nodes run nothing. All other cluster nodes count as shut down, because Pacemaker cannot
+    complete a transition that involves a node on which only corosync runs.
     """
     root = parse("cib", cib_xml).root
     if root.name == "configuration":
@@ -47,17 +51,21 @@ def build_start(cib_xml: bytes, cold_nodes: Collection[str], assumed: NodeAttrib
         )
     root = _edit(root, ("configuration", "crm_config"), _adapt_properties)
     states = root.find_all("status", "node_state")
-    if cold_nodes:
+    if is_cold:
         ids = {
             one.get("uname"): one.get("id") or "" for one in root.find_all("configuration", "nodes", "node")
         }
-        missing = [_build("node", {"id": name, "uname": name}) for name in cold_nodes if name not in ids]
+        missing = [_build("node", {"id": name, "uname": name}) for name in online if name not in ids]
         root = _edit(root, ("configuration", "nodes"), lambda nodes: _append(nodes, *missing))
         states = tuple(
-            _build("node_state", {"id": ids.get(name, name), "uname": name, **_ONLINE}) for name in cold_nodes
+            _build("node_state", {"id": ids.get(name, name), "uname": name, **_ONLINE}) for name in online
         )
+        # Probes would find nothing, and simulating them takes most of the time in a large cluster.
+        root = _edit(root, ("configuration", "crm_config"), _disable_probes)
     states = tuple(
-        _add_attributes(state, f"{_PREFIX}-{number}", assumed.get(state.get("uname") or "", {}))
+        _add_attributes(state, f"{_PREFIX}-{number}", assumed)
+        if state.get("uname") in online
+        else _shut_down(state)
         for number, state in enumerate(states)
     )
     return _render(_edit(root, ("status",), lambda status: replace(status, children=states)))
@@ -65,9 +73,12 @@ def build_start(cib_xml: bytes, cold_nodes: Collection[str], assumed: NodeAttrib
 
 def set_quorum(cib_xml: bytes, *, has_quorum: bool) -> bytes:
     """Return the CIB with or without quorum. The option --quorum of crm_simulate 2.1.5 has no effect."""
-    root = parse("cib", cib_xml).root
-    attributes = dict(root.attributes) | {"have-quorum": str(int(has_quorum))}
-    return _render(replace(root, attributes=tuple(attributes.items())))
+    return _set_root_attribute(cib_xml, "have-quorum", str(int(has_quorum)))
+
+
+def disable_validation(cib_xml: bytes) -> bytes:
+    """Return the CIB without a schema, so that crm_simulate neither validates nor upgrades it."""
+    return _set_root_attribute(cib_xml, "validate-with", "none")
 
 
 def confine_resources(cib_xml: bytes, cib: Cib, places: Places) -> bytes:
@@ -93,6 +104,11 @@ def confine_resources(cib_xml: bytes, cib: Cib, places: Places) -> bytes:
     return _render(_edit(root, ("configuration", "constraints"), lambda section: _append(section, *bans)))
 
 
+def _set_root_attribute(cib_xml: bytes, name: str, value: str) -> bytes:
+    root = parse("cib", cib_xml).root
+    return _render(replace(root, attributes=tuple((dict(root.attributes) | {name: value}).items())))
+
+
 def _list_agent_attributes(top: Resource, primitive: Resource) -> Iterator[tuple[str, int]]:
     meta, parameters = flatten_settings(top.meta), flatten_settings((*primitive.parameters, *top.parameters))
     if parse_boolean(meta.get("promotable") or meta.get("master") or ""):
@@ -113,6 +129,17 @@ def _adapt_properties(element: Element) -> Element:
         one for one in element.elements() if (one.name, one.get("name")) != ("nvpair", "maintenance-mode")
     )
     return replace(element, children=tuple(map(_adapt_properties, kept)))
+
+
+def _disable_probes(properties: Element) -> Element:
+    pair = _build("nvpair", {"id": f"{_PREFIX}-probes", "name": "enable-startup-probes", "value": "false"})
+    return _append(properties, _build("cluster_property_set", {"id": f"{_PREFIX}-options"}, pair))
+
+
+def _shut_down(state: Element) -> Element:
+    if parse_boolean(state.get("remote_node") or ""):
+        return state
+    return _build("node_state", {name: state.get(name) or "" for name in ("id", "uname")} | _OFFLINE)
 
 
 def _add_attributes(state: Element, prefix: str, values: Mapping[str, str]) -> Element:

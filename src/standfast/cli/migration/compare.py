@@ -5,7 +5,6 @@ import subprocess
 import tempfile
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from typing import TextIO
 
@@ -13,12 +12,15 @@ from msgspec import Struct
 
 from standfast.cli.migration.source import Imported
 from standfast.cli.services.clustat_text import align_columns
+from standfast.command_line.interruption import interrupt_on_termination
 from standfast.pacemaker.cib import PacemakerInputError
 from standfast.pacemaker.comparison import Comparison, Result, Row, Scenario
 from standfast.pacemaker.report import escape_control_characters
+from standfast.pacemaker.simulation_input import disable_validation
 from standfast.this_machine.facts import build_search_path
 
 SIMULATION_S_MAX = 300  # for one run of crm_simulate
+_INVALID_CONFIGURATION = 78  # exit status of Pacemaker's tools
 _LABELS = {
     Result.SAME: "same",
     Result.EQUALLY_GOOD: "equally good",
@@ -38,6 +40,7 @@ class Compared(Struct, frozen=True):
     is_cold: bool
     assumed: Mapping[str, str]
     scenarios: tuple[Scenario, ...]
+    is_validated: bool  # False: crm_simulate accepted the CIB only without its schema
 
     @property
     def counts(self) -> Counter[Result]:
@@ -50,6 +53,58 @@ class Compared(Struct, frozen=True):
         return not self.counts.keys() <= {Result.SAME, Result.EQUALLY_GOOD}
 
 
+class _Simulator:
+    """Runs crm_simulate. `is_validating` turns False once it has rejected the CIB's schema."""
+
+    def __init__(self, program: str, environ: Mapping[str, str]) -> None:
+        self._program = program
+        self._environ = {name: value for name, value in environ.items() if not name.startswith("CIB_")}
+        self.is_validating = True
+
+    def simulate(self, cib_xml: bytes, options: Sequence[str]) -> tuple[bytes, bytes]:
+        """Return the output and the resulting CIB. Raises PacemakerInputError."""
+        try:
+            if self.is_validating:
+                try:
+                    return self._run(cib_xml, options)
+                except subprocess.CalledProcessError as error:
+                    if error.returncode != _INVALID_CONFIGURATION:
+                        raise
+                    self.is_validating = False
+            return self._run(disable_validation(cib_xml), options)
+        except subprocess.CalledProcessError as error:  # its messages can quote passwords
+            problem = f"exit status {error.returncode}"
+            advice = (
+                "it must be from Pacemaker 2.1 or later and accept the CIB, so check: "
+                "crm_simulate --version; crm_simulate -V --simulate --xml-file FILE"
+            )
+        except subprocess.TimeoutExpired:
+            problem = f"no result within {SIMULATION_S_MAX} s"
+            advice = "export the CIB, and compare on a faster or idle machine"
+        except OSError as error:
+            problem, advice = error.strerror or str(error), "check the program, and the free space in TMPDIR"
+        raise PacemakerInputError(f"crm_simulate failed ({problem}); {advice}", code="pacemaker-compare")
+
+    def _run(self, cib_xml: bytes, options: Sequence[str]) -> tuple[bytes, bytes]:
+        """Use a private directory that even SIGTERM does not leave behind, because the CIB contains passwords."""
+        with (
+            interrupt_on_termination(),
+            tempfile.TemporaryDirectory(prefix="standfast-compare-") as directory,
+        ):
+            before, after = Path(directory, "before.xml"), Path(directory, "after.xml")
+            before.write_bytes(cib_xml)
+            command = [self._program, "--simulate", "--show-scores", "--output-as=xml", *options]
+            result = subprocess.run(
+                [*command, f"--xml-file={before}", f"--save-output={after}"],
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                env=self._environ | {"CIB_shadow_dir": directory},
+                timeout=SIMULATION_S_MAX,
+                check=True,
+            )
+            return result.stdout, after.read_bytes()
+
+
 def run_comparison(imported: Imported, environ: Mapping[str, str], progress: TextIO) -> Compared:
     """Run all scenarios, and show progress on a terminal. Raises PacemakerInputError."""
     program = shutil.which("crm_simulate", path=build_search_path(environ))
@@ -59,15 +114,14 @@ def run_comparison(imported: Imported, environ: Mapping[str, str], progress: Tex
             "pacemaker-cli-utils (RHEL and SLES: pacemaker-cli)",
             code="pacemaker-compare",
         )
-    comparison = Comparison(
-        imported.cib_xml, imported.cib, imported.translation, partial(_simulate, program, environ)
-    )
+    simulator = _Simulator(program, environ)
+    comparison = Comparison(imported.cib_xml, imported.cib, imported.translation, simulator.simulate)
     scenarios = []
     for scenario in comparison.iter_scenarios():
         scenarios.append(scenario)
         if progress.isatty():
             print(f"Simulated: {_describe_scenario(scenario)}", file=progress, flush=True)
-    return Compared(comparison.is_cold, comparison.assumed, tuple(scenarios))
+    return Compared(comparison.is_cold, comparison.assumed, tuple(scenarios), simulator.is_validating)
 
 
 def render_comparison(compared: Compared, imported: Imported) -> str:
@@ -88,6 +142,7 @@ def build_json_comparison(compared: Compared, imported: Imported) -> dict[str, o
     counts = compared.counts
     return {
         "from_status": not compared.is_cold,
+        "schema_validated": compared.is_validated,
         "assumed_attributes": compared.assumed,
         "counts": {result.value: counts[result] for result in Result},
         "scenarios": [
@@ -101,44 +156,14 @@ def build_json_comparison(compared: Compared, imported: Imported) -> dict[str, o
     }
 
 
-def _simulate(
-    program: str, environ: Mapping[str, str], cib_xml: bytes, options: Sequence[str]
-) -> tuple[bytes, bytes]:
-    """Run crm_simulate in a private directory, because the CIB contains passwords."""
-    try:
-        with tempfile.TemporaryDirectory(prefix="standfast-compare-") as directory:
-            before, after = Path(directory, "before.xml"), Path(directory, "after.xml")
-            before.write_bytes(cib_xml)
-            command = [program, "--simulate", "--show-scores", "--output-as=xml", *options]
-            result = subprocess.run(
-                [*command, f"--xml-file={before}", f"--save-output={after}"],
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                env={name: value for name, value in environ.items() if not name.startswith("CIB_")}
-                | {"CIB_shadow_dir": directory},
-                timeout=SIMULATION_S_MAX,
-                check=False,
-            )
-            if result.returncode == 0:
-                return result.stdout, after.read_bytes()
-            problem = f"exit status {result.returncode}"  # its messages can quote passwords
-    except subprocess.TimeoutExpired:
-        problem = f"no result within {SIMULATION_S_MAX} s"
-    except OSError as error:
-        problem = error.strerror or str(error)
-    raise PacemakerInputError(
-        f"crm_simulate failed ({problem}); it must be from Pacemaker 2.1 or later and accept the CIB, so check: "
-        "crm_simulate --version; crm_verify -V -x FILE",
-        code="pacemaker-compare",
-    )
-
-
 def _describe_start(compared: Compared, imported: Imported) -> Iterator[str]:
     yield ""
     if compared.is_cold:
         yield "Comparison with crm_simulate. The CIB has no online node, so all nodes start with nothing running."
     else:
         yield "Comparison with crm_simulate, starting from the status in the CIB."
+    if not compared.is_validated:
+        yield "crm_simulate rejects the CIB's schema, so it ran without validation. For the reason: crm_verify -V -x FILE"
     if imported.translation.is_in_maintenance:
         yield "Maintenance mode is assumed to be off."
     if compared.assumed:
