@@ -10,6 +10,7 @@ from msgspec import Struct
 from standfast.conf.document import Element
 from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, CUT_ACCESS, WATCHDOG, is_fence_agent
 from standfast.conf.fencing.fence_option_names import PLUG_KEYS
+from standfast.conf.fencing.outlets import find_shared_outlets
 from standfast.pacemaker.agents import accept_parameter
 from standfast.pacemaker.cib import INFINITY, FencingLevel, Role, Rule, Setting, Source
 from standfast.pacemaker.draft import ATTRIBUTE_NAME, Draft, Member, NodeDraft
@@ -60,6 +61,7 @@ class _Device(Struct, kw_only=True):
     delays: dict[str, int] = {}  # in seconds, by node
     is_off: bool = False
     unfences: bool = False
+    is_ambiguous: bool = False  # it was configured to switch one machine for several nodes
     priority: int = 0
 
 
@@ -70,6 +72,7 @@ def translate_fencing(draft: Draft, members: list[Member]) -> None:
     built = (_translate_device(draft, member, is_off=is_off) for member in members)
     devices = {device.source.id: device for device in built if device}
     devices |= _translate_watchdog(draft, devices)
+    _drop_shared_outlets(draft, devices)
     used: set[str] = set()
     unfenced = []
     for node in draft.nodes:
@@ -79,10 +82,9 @@ def translate_fencing(draft: Draft, members: list[Member]) -> None:
         unfenced += [] if methods else [node.name]
     for name, device in devices.items():
         if name in used:
-            values = {"name": name, "agent": device.agent, **device.options}
-            draft.fence_devices.append(draft.build_element("fencedevice", values, origin=device.source))
+            draft.fence_devices.append(_build_device(draft, device))
             draft.log.add_exact(device.source, f"fence device with {device.agent}")
-        else:
+        elif not device.is_ambiguous:
             draft.log.add_difference(device.source, "the fence device is left out, because no node uses it")
     for level in draft.cib.fencing_levels:
         draft.log.add_exact(
@@ -91,6 +93,37 @@ def translate_fencing(draft: Draft, members: list[Member]) -> None:
     if not draft.properties.is_true("startup-fencing", default=True):
         draft.sections.append(draft.build_element("fence_daemon", {"clean_start": 1}))
     _report_missing_fencing(draft, unfenced if len(draft.nodes) > 1 else [])
+
+
+def _drop_shared_outlets(draft: Draft, devices: dict[str, _Device]) -> None:
+    """Stop using a BMC or outlet that several nodes share. Pacemaker allows that, but it fences the wrong machine."""
+    build = draft.build_element
+    nodes = [
+        build(
+            "clusternode", {"name": node.name}, _build_fence(draft, node, _list_methods(draft, node, devices))
+        )
+        for node in draft.nodes
+    ]
+    declared = build("fencedevices", {}, (_build_device(draft, one) for one in devices.values()))
+    sharing: dict[str, set[str]] = {}  # the nodes, by device
+    for order in (nodes, nodes[::-1]):  # each search omits the first node that uses an outlet
+        root = build("cluster", {}, (build("clusternodes", {}, order), declared))
+        for _, use, _ in find_shared_outlets(root):
+            sharing.setdefault(use.step.get("name") or "", set()).add(use.node)
+    for name, names in sharing.items():
+        device = devices[name]
+        device.plugs = {node: plugs for node, plugs in device.plugs.items() if node not in names}
+        device.is_ambiguous = True
+        draft.log.add_difference(
+            device.source,
+            f"the device is left out for {', '.join(sorted(names))}: several nodes have the same BMC or outlet, so it could "
+            "power off the wrong one; correct its host list or parameters, and import again",
+        )
+
+
+def _build_device(draft: Draft, device: _Device) -> Element:
+    values = {"name": device.source.id, "agent": device.agent, **device.options}
+    return draft.build_element("fencedevice", values, origin=device.source)
 
 
 def _report_missing_fencing(draft: Draft, unfenced: list[str]) -> None:
@@ -307,15 +340,20 @@ def _rank_level(draft: Draft, level: FencingLevel, node: NodeDraft) -> int:
     return 2 * bool(pattern and pattern.search(node.name))
 
 
-def _add_methods(draft: Draft, node: NodeDraft, methods: dict[str, list[_Device]]) -> None:
+def _build_fence(draft: Draft, node: NodeDraft, methods: dict[str, list[_Device]]) -> list[Element]:
+    """Return the node's <fence>, or nothing if it has no method."""
     elements = [
         draft.build_element(
             "method", {"name": name}, [step for one in method for step in _build_steps(draft, one, node)]
         )
         for name, method in methods.items()
     ]
+    return [draft.build_element("fence", {}, elements)] if elements else []
+
+
+def _add_methods(draft: Draft, node: NodeDraft, methods: dict[str, list[_Device]]) -> None:
     fabric = {one.source.id: one for method in methods.values() for one in method if one.unfences}
-    node.children += [draft.build_element("fence", {}, elements)] if elements else []
+    node.children += _build_fence(draft, node, methods)
     if fabric:
         steps = [step for one in fabric.values() for step in _build_steps(draft, one, node, action="on")]
         node.children.append(draft.build_element("unfence", {}, steps))

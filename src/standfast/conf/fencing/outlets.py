@@ -33,30 +33,37 @@ class FenceDeviceUse(Struct, frozen=True):
 
 
 def check_shared_outlets(root: Element) -> Iterator[Finding]:
-    """Yield the nodes that share a BMC or outlet: fencing one would power off the other and report success.
+    """Yield the nodes that share a BMC or outlet: fencing one would power off the other and report success."""
+    reported: set[tuple[str, str, str]] = set()
+    for first, use, outlet in find_shared_outlets(root):
+        device = use.step.get("name") or ""
+        if (use.node, first.node, device) in reported:
+            continue
+        reported.add((use.node, first.node, device))
+        at = f" at {_get_device_address(use)}" if _get_device_address(use) else ""
+        which = f', outlet "{outlet}"' if outlet else ""
+        yield error(
+            use.step.spot,
+            "I104",
+            f'node {use.node}: fence device "{device}" also controls node {first.node} '
+            f"({use.agent}{at}{which}), so fencing may power off the wrong node and leave the other "
+            "running; give each node its own BMC or outlet",
+        )
+
+
+def find_shared_outlets(root: Element) -> Iterator[tuple[FenceDeviceUse, FenceDeviceUse, str]]:
+    """Yield the first use of a BMC or outlet, each later use by another node, and the outlet.
 
     Only agents that are known to select their target by address and outlet are checked; others may use the node name.
     """
-    owners: dict[tuple[object, ...], str] = {}
-    reported: set[tuple[str, str, str]] = set()
+    owners: dict[tuple[object, ...], FenceDeviceUse] = {}
     for use in list_device_uses(root):
         for outlet in _list_outlets(use):
-            owner = owners.setdefault(
-                (use.agent, _get_device_address(use), _list_other_target_options(use), outlet), use.node
+            first = owners.setdefault(
+                (use.agent, _get_device_address(use), _list_other_target_options(use), outlet), use
             )
-            device = use.step.get("name") or ""
-            if owner == use.node or (use.node, owner, device) in reported:
-                continue
-            reported.add((use.node, owner, device))
-            at = f" at {_get_device_address(use)}" if _get_device_address(use) else ""
-            which = f', outlet "{outlet}"' if outlet else ""
-            yield error(
-                use.step.spot,
-                "I104",
-                f'node {use.node}: fence device "{device}" also controls node {owner} '
-                f"({use.agent}{at}{which}), so fencing may power off the wrong node and leave the other "
-                "running; give each node its own BMC or outlet",
-            )
+            if first.node != use.node:
+                yield first, use, outlet
 
 
 def check_required_options(root: Element) -> Iterator[Finding]:

@@ -158,8 +158,8 @@ def test_fencing_that_is_off_is_a_difference_with_advice(spelling):
         (
             device("d", "ip=192.0.2.9", "fence_ipmilan"),
             "",
-            ["", ""],
-            ["unsupported d: cluster.conf does not allow"],
+            [],
+            ["different : not every node", "different d: the device is left out for node1, node2: several"],
         ),
     ],
 )
