@@ -178,6 +178,41 @@ def test_loss_of_quorum_is_simulated_on_both_sides(cib):
     assert {row for (lost, _), row in rows.items() if lost} == {("", "", "same")}
 
 
+def compare_with_web_disabled_only_in_pacemaker(cib: Path):
+    translated = Path(shutil.copy(cib, cib.with_name("translated.xml")))
+    run_tool(cib, "crm_resource", "-r", "web", "--meta", "-p", "target-role", "-v", "Stopped")
+    return compare(cib, translated)
+
+
+def test_unsupported_quorum_policy_announces_only_the_differences_without_quorum(cib):
+    run_tool(cib, "crm_attribute", "-n", "no-quorum-policy", "-v", "freeze")
+    start_cluster(cib)
+    run_tool(cib, "crm_simulate", "-x", str(cib), "-S", "-O", str(cib), "--node-down=node3")
+    rows = compare_with_web_disabled_only_in_pacemaker(cib)
+    assert rows[None, "fs"] == ("", "node1", "unannounced")
+    assert rows["node1", "db"] == ("node2", "", "announced")
+
+
+def test_node_in_maintenance_announces_only_the_differences_on_that_node(cib):
+    run_tool(cib, "crm_attribute", "-N", "node3", "-n", "maintenance", "-v", "true")
+    start_cluster(cib)
+    rows = compare_with_web_disabled_only_in_pacemaker(cib)
+    assert rows[None, "db"] == ("node1 node2", "node1 node2 node3", "announced")
+    assert rows[None, "fs"] == ("", "node1", "unannounced")
+
+
+def test_node_on_which_only_corosync_runs_counts_as_down(cib):
+    start_cluster(cib)
+    online = 'uname="node3" in_ccm="true" crmd="online" join="member" expected="member"'
+    assert online in cib.read_text()
+    cib.write_text(
+        cib.read_text().replace(
+            online, 'uname="node3" in_ccm="true" crmd="offline" join="down" expected="down"'
+        )
+    )
+    assert compare(cib)[None, "db"] == ("node1 node2", "node1 node2", "same")
+
+
 def test_command_prints_tables_and_json(cib, tmp_path):
     set_scores(cib, "forever", node1=5, node2=10, node3=1)
     change_cib(cib, "constraint location db-clone rule id=east role=Promoted score=100 #uname eq node1")

@@ -101,7 +101,7 @@ class Comparison:
         theirs = self._run(cib_xml, options)
         differing = self._find_differences(theirs.places, ours)
         real = self._settle_ties(cib_xml, options, theirs, ours)
-        announcements = self._find_announcements(real, theirs.places, ours)
+        announcements = self._find_announcements(real, theirs.places, ours, has_quorum=predicted is not None)
         rows = []
         for subject in self._cluster.subjects:
             result = Result.ANNOUNCED if subject in announcements else Result.UNANNOUNCED
@@ -164,15 +164,23 @@ class Comparison:
         )
 
     def _find_announcements(
-        self, real: set[Subject], theirs: Places, ours: Places
+        self, real: set[Subject], theirs: Places, ours: Places, *, has_quorum: bool
     ) -> dict[Subject, list[Finding]]:
         """Return the findings that cover each differing subject, or else one that it follows and that differs too."""
         found: dict[Subject, list[Finding]] = {}
         for finding in self._translation.findings:
-            for subject in filter(real.__contains__, _list_subjects(finding.resources)):
+            concerned = real.intersection(_list_subjects(finding.resources))
+            if finding.scope is Scope.NO_QUORUM:
+                concerned = real
+            elif finding.node:
+                concerned |= {
+                    one for one in real if finding.node in theirs.get(one, _NOWHERE) | ours.get(one, _NOWHERE)
+                }
+            for subject in concerned:
                 is_choice = len(theirs.get(subject, ())) == len(ours.get(subject, ()))
                 scopes = {
                     Scope.ANY: True,
+                    Scope.NO_QUORUM: not has_quorum,
                     Scope.NODES: is_choice,
                     Scope.PRIMARY: is_choice and subject.is_primary,
                 }

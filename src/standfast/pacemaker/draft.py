@@ -120,9 +120,12 @@ class Draft(Struct, kw_only=True):
         return element
 
     def list_primitive_ids(self, *ids: str) -> list[str]:
-        """Return the primitives that these resources consist of; without arguments, all."""
-        resources = [self.resources[one] for one in ids] if ids else self.cib.resources
-        return [one.id for resource in resources for one in resource.list_primitives()]
+        """Return the primitives that these resources consist of."""
+        return [one.id for name in ids for one in self.resources[name].list_primitives()]
+
+    def list_service_primitive_ids(self) -> list[str]:
+        """Return the primitives of all services."""
+        return [one for service in self.services for one in service.ids]
 
 
 def build_comment(text: str) -> Comment:

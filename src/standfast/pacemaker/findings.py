@@ -31,13 +31,15 @@ class Scope(StrEnum):
     PRIMARY = "primary"  # which copies are promoted, but not how many
     NODES = "nodes"  # on which nodes they run, but not on how many
     ANY = "any"  # also whether they run
+    NO_QUORUM = "no-quorum"  # whether any resource runs, but only in a partition without quorum
 
 
 class Finding(Struct, frozen=True, kw_only=True):
     """A statement about one construct. Its text never contains the value of an agent's parameter.
 
     `resources` are the primitives that it concerns directly. With `affects_placement`, they and their followers and
-    dependents may run on other nodes, or in other roles, than under Pacemaker.
+    dependents may run on other nodes, or in other roles, than under Pacemaker. If `node` is set, the same holds for
+    any resource that either manager places on that node.
     """
 
     verdict: Verdict
@@ -45,6 +47,7 @@ class Finding(Struct, frozen=True, kw_only=True):
     text: str
     resources: tuple[str, ...] = ()
     scope: Scope = Scope.NONE
+    node: str = ""
 
     @property
     def affects_placement(self) -> bool:
@@ -56,7 +59,7 @@ class FindingLog:
     """Collects findings, and records which settings the translation has used."""
 
     def __init__(self) -> None:
-        self._findings: dict[tuple[Source, Verdict, str, Scope], dict[str, None]] = {}
+        self._findings: dict[tuple[Source, Verdict, str, Scope, str], dict[str, None]] = {}
         self._used: set[tuple[Source, str]] = set()
         self._reported: set[Source] = set()
 
@@ -74,9 +77,15 @@ class FindingLog:
         """Record a difference that can change where resources run."""
         self._add(source, Verdict.DIFFERENT, text, resources, scope)
 
-    def add_unsupported(self, source: Source, text: str, resources: Iterable[str] = ()) -> None:
-        """Record a construct that cannot be translated."""
-        self._add(source, Verdict.UNSUPPORTED, text, resources, Scope.ANY)
+    def add_node_difference(self, source: Source, text: str, resources: Iterable[str], node: str) -> None:
+        """Record a difference that can change what runs on one node. `resources` run there now."""
+        self._add(source, Verdict.DIFFERENT, text, resources, Scope.ANY, node=node)
+
+    def add_unsupported(
+        self, source: Source, text: str, resources: Iterable[str] = (), scope: Scope = Scope.ANY
+    ) -> None:
+        """Record a construct that cannot be translated. The services of `resources` will be disabled."""
+        self._add(source, Verdict.UNSUPPORTED, text, resources, scope)
 
     def mark_used(self, settings: Iterable[Setting]) -> None:
         """Record settings that are translated, or covered by another finding."""
@@ -105,10 +114,10 @@ class FindingLog:
 
     def list_findings(self) -> tuple[Finding, ...]:
         """Return the findings in file order. A construct with a difference is not also listed as exact."""
-        inexact = {source for source, verdict, _, _ in self._findings if verdict is not Verdict.EXACT}
+        inexact = {source for source, verdict, *_ in self._findings if verdict is not Verdict.EXACT}
         found = (
-            Finding(verdict=verdict, source=source, text=text, resources=tuple(ids), scope=scope)
-            for (source, verdict, text, scope), ids in self._findings.items()
+            Finding(verdict=verdict, source=source, text=text, resources=tuple(ids), scope=scope, node=node)
+            for (source, verdict, text, scope, node), ids in self._findings.items()
             if verdict is not Verdict.EXACT or source not in inexact
         )
         return tuple(sorted(found, key=lambda one: (one.source.file, one.source.line)))
@@ -120,6 +129,8 @@ class FindingLog:
         text: str,
         resources: Iterable[str],
         scope: Scope,
+        *,
+        node: str = "",
     ) -> None:
         self._reported.add(source)
-        self._findings.setdefault((source, verdict, text, scope), {}).update(dict.fromkeys(resources))
+        self._findings.setdefault((source, verdict, text, scope, node), {}).update(dict.fromkeys(resources))

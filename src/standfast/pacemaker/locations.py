@@ -57,7 +57,7 @@ def translate_locations(draft: Draft) -> None:
                 draft.log.add_exact(location.source, "is not needed: a fence device does not run on a node")
             elif name in draft.replaced:
                 text = "the lock manager runs on every node, so this no longer confines what depends on it"
-                draft.log.add_placement_difference(location.source, text, draft.list_primitive_ids())
+                draft.log.add_placement_difference(location.source, text, _list_lock_user_ids(draft, name))
             elif name not in draft.services_by_id:
                 draft.log.add_unsupported(location.source, "concerns a resource that is left out")
     allowed = {service: _restrict(draft, service, wishes[service]) for service in draft.services}
@@ -74,6 +74,21 @@ def translate_locations(draft: Draft) -> None:
             )
 
 
+def _list_lock_user_ids(draft: Draft, name: str) -> list[str]:
+    """Return the primitives that depend on a replaced lock manager, directly or through another such daemon."""
+    cib = draft.cib
+    tops = {one.id: top.id for top in cib.resources for one in top.walk()}
+    pairs = (
+        *((one.primary, one.dependent) for one in cib.colocations if one.score),
+        *((one.first, one.then) for one in cib.orders if one.kind == "Mandatory"),
+    )
+    found = [tops[name]]
+    for top in found:
+        if top == tops[name] or top in draft.replaced:
+            found += sorted({tops[then] for first, then in pairs if tops[first] == top}.difference(found))
+    return [one for one in draft.list_primitive_ids(*found) if one not in draft.replaced]
+
+
 def _list_targets(draft: Draft, location: Location) -> Iterator[tuple[str, list[Rule]]]:
     for name in location.resources:
         yield name, list(location.rules)
@@ -82,7 +97,8 @@ def _list_targets(draft: Draft, location: Location) -> Iterator[tuple[str, list[
     pattern = compile_pattern(location.pattern.removeprefix("!"))
     if pattern is None:
         text = "the pattern is invalid or too complex; name the resources instead"
-        draft.log.add_unsupported(location.source, text, draft.list_primitive_ids())
+        # Any resource could match.
+        draft.log.add_unsupported(location.source, text, draft.list_service_primitive_ids())
         return
     for resource in draft.cib.resources:
         match = pattern.search(resource.id)

@@ -8,6 +8,7 @@ from standfast.conf.values import read_integer
 from standfast.pacemaker.cib import Setting, SettingSet, Source
 from standfast.pacemaker.corosync import FILE, Section
 from standfast.pacemaker.draft import Draft
+from standfast.pacemaker.findings import Scope
 from standfast.pacemaker.nodes import list_link_numbers
 from standfast.pacemaker.settings import SettingView
 from standfast.pacemaker.values import parse_boolean
@@ -20,6 +21,11 @@ _NO_EFFECT = re.compile(
     r"logging\.(?:timestamp|fileline|function_name|to_stderr)|service\.(?:name|ver|use_\w+)"
 )
 _WITHOUT_QUORUM = "a node without quorum stops its services"
+_KEPT_WITHOUT_QUORUM = {
+    "ignore": "continues to run and recover resources",
+    "freeze": "keeps its resources running",
+    "demote": "keeps promotable resources running unpromoted",
+}
 _Xml = dict[str, str | int | None]
 
 
@@ -164,7 +170,7 @@ def _translate_quorum(draft: Draft, corosync: Section | None, cman: _Xml) -> Non
     quorum = _view(draft, corosync.find("quorum") if corosync else [])
     quorum.take("provider")
     policy = draft.properties.take("no-quorum-policy")
-    is_ignored = policy is not None and policy.value == "ignore"
+    is_ignored = policy is not None and policy.value.lower() == "ignore"
     is_pair = len(draft.nodes) == 2 and not draft.has_quorum_device
     asked = quorum.take("two_node")
     is_asked = bool(parse_boolean(asked.value)) if asked else corosync is None and not is_ignored
@@ -181,11 +187,28 @@ def _translate_quorum(draft: Draft, corosync: Section | None, cman: _Xml) -> Non
     for name in ("last_man_standing", "auto_tie_breaker"):
         if quorum.is_true(name):
             cman[name] = 1
-    if policy is None or policy.value == "stop":
+    if policy:
+        _report_quorum_policy(draft, policy, is_one_node_enough=len(draft.nodes) == 1 or "two_node" in cman)
+
+
+def _report_quorum_policy(draft: Draft, policy: Setting, *, is_one_node_enough: bool) -> None:
+    """Report a policy other than stop. Stopping is always safe, so an unsupported one disables no service."""
+    log, value = draft.log, policy.value.lower()
+    name = f"no-quorum-policy={value}"
+    if value == "stop":
         return
-    if is_ignored and len(draft.nodes) <= 2 and not draft.has_quorum_device:
-        draft.log.add_exact(policy.source, "no-quorum-policy=ignore: a single node has quorum")
+    if is_one_node_enough and value == "ignore":
+        log.add_exact(policy.source, f"{name}: a single node has quorum")
+    elif is_one_node_enough:
+        text = f"{name} is left out: a single node keeps quorum; if you add nodes, {_WITHOUT_QUORUM}"
+        log.add_difference(policy.source, text)
+    elif value not in _KEPT_WITHOUT_QUORUM or (value == "ignore" and len(draft.nodes) == 2):
+        text = f"{name} has no counterpart: {_WITHOUT_QUORUM}"
+        log.add_placement_difference(policy.source, text, (), Scope.NO_QUORUM)
     else:
-        draft.log.add_difference(
-            policy.source, f"no-quorum-policy={policy.value} has no counterpart: {_WITHOUT_QUORUM}"
+        text = (
+            f"{name} is not supported where a node can lose quorum: Pacemaker then {_KEPT_WITHOUT_QUORUM[value]}, "
+            "but Standfast stops all services on that node until quorum returns; if that is acceptable, run "
+            '"crm_attribute --name no-quorum-policy --update stop" and import again'
         )
+        log.add_unsupported(policy.source, text, scope=Scope.NO_QUORUM)

@@ -4,7 +4,7 @@ import re
 
 from standfast.conf.nodes import NODEID_MAX
 from standfast.conf.values import read_integer
-from standfast.pacemaker.cib import Node, PacemakerInputError, Setting, Source
+from standfast.pacemaker.cib import Node, PacemakerInputError, Setting, Source, flatten_settings
 from standfast.pacemaker.corosync import FILE, Section
 from standfast.pacemaker.draft import ATTRIBUTE_NAME, Draft, NodeDraft
 from standfast.pacemaker.settings import SettingView
@@ -42,11 +42,8 @@ def translate_nodes(draft: Draft, corosync: Section | None) -> None:
             draft.log.mark_used(
                 one for block in (*node.attributes, *node.utilization) for one in block.settings
             )
-            draft.log.add_placement_difference(
-                node.source,
-                "the node is left out, because corosync.conf does not list it",
-                draft.list_primitive_ids(),
-            )
+            text = "the node is left out, because corosync.conf does not list it"
+            _report_node_difference(draft, node.source, node.name, text)
         else:
             draft.nodes.append(
                 NodeDraft(source=node.source, name=node.name, xml={"name": node.name, "nodeid": node.id})
@@ -73,10 +70,21 @@ def sum_amounts(draft: Draft, view: SettingView, total: dict[str, int]) -> None:
             draft.log.add_placement_difference(
                 setting.source,
                 "this amount is left out: it needs a plain name and a whole number",
-                draft.list_primitive_ids(),
+                _list_consumer_ids(draft, setting.name),
             )
         else:
             total[setting.name] = total.get(setting.name, 0) + amount
+
+
+def _list_consumer_ids(draft: Draft, name: str) -> list[str]:
+    """Return the primitives that compete for the capacity with this name."""
+    consumers = (one.id for one in draft.resources.values() if name in flatten_settings(one.utilization))
+    return draft.list_primitive_ids(*consumers)
+
+
+def _report_node_difference(draft: Draft, source: Source, name: str, text: str) -> None:
+    active = (one.resource for node in draft.cib.status if node.name == name for one in node.active)
+    draft.log.add_node_difference(source, text, filter(draft.resources.__contains__, active), name)
 
 
 def _match_node(entry: Section, nodes: dict[str, Node]) -> Node | None:
@@ -142,11 +150,10 @@ def _translate_mode(draft: Draft, node: NodeDraft, setting: Setting) -> None:
             setting.source, f"standby is not part of cluster.conf; run: standfast node standby {node.name}"
         )
     else:
-        draft.log.add_placement_difference(
-            setting.source,
-            f"a single node cannot be in maintenance, so {node.name} is managed; freeze its services instead",
-            draft.list_primitive_ids(),
+        text = (
+            f"a single node cannot be in maintenance, so {node.name} is managed; freeze its services instead"
         )
+        _report_node_difference(draft, setting.source, node.name, text)
 
 
 def _renumber_nodes(draft: Draft) -> None:

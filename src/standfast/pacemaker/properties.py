@@ -73,13 +73,17 @@ def translate_properties(draft: Draft) -> None:
         log.add_difference(
             mode.source,
             "maintenance mode is not part of cluster.conf; start every node with: standfast up --maintenance",
-            draft.list_primitive_ids(),
         )
     if (health := take("node-health-strategy")) and health.value != "none":
         log.add_placement_difference(
             health.source,
             "node-health-strategy is left out: #health attributes move nothing until you add <require> or <prefer>",
-            draft.list_primitive_ids(),
+            [
+                member.resource.id
+                for service in draft.services
+                for member in service.members
+                if not member.meta.is_true("allow-unhealthy-nodes")
+            ],
         )
     _translate_access_control(draft, take("enable-acl"))
     for name, value in flatten_settings(draft.cib.properties).items():

@@ -10,11 +10,13 @@ from standfast.pacemaker.report import render_report
 from standfast.pacemaker.tests.cib_text import (
     assert_findings,
     build_cib,
+    clone,
     device,
     find_elements,
     import_cib,
     import_text,
     pairs,
+    primitive,
 )
 
 CLUSTERS = Path(__file__).with_name("clusters")
@@ -65,24 +67,35 @@ def test_state_is_returned_instead_of_written():
     [
         (PAIR, "stop", ['<cman two_node="1" expected_votes="1" wait_for_all="1"/>'], []),
         (PAIR, "ignore", ['<cman two_node="1" expected_votes="1"/>'], []),
-        (
-            None,
-            "ignore",
-            [],
-            ["different option-no-quorum-policy: no-quorum-policy=ignore has no counterpart"],
+        *(
+            (
+                PAIR,
+                policy,
+                ['<cman two_node="1" expected_votes="1" wait_for_all="1"/>'],
+                [f"different option-no-quorum-policy: no-quorum-policy={policy} is left out: a single node"],
+            )
+            for policy in ("freeze", "demote")
         ),
-        (
-            None,
-            "freeze",
-            [],
-            ["different option-no-quorum-policy: no-quorum-policy=freeze has no counterpart"],
+        *(
+            (None, policy, [], [f"unsupported option-no-quorum-policy: no-quorum-policy={policy} is not"])
+            for policy in ("ignore", "freeze", "demote")
         ),
+        (None, "suicide", [], ["different option-no-quorum-policy: no-quorum-policy=suicide has no"]),
     ],
 )
 def test_quorum_policy(nodes, policy, cman, findings):
-    translation = import_cib(nodes=nodes, properties=f"no-quorum-policy={policy}")
+    translation = import_cib(primitive("a"), nodes=nodes, properties=f"no-quorum-policy={policy}")
+    assert "autostart" not in translation.text
     assert find_elements(translation, "cman") == cman
     assert_findings(translation, *findings)
+
+
+def test_freeze_on_two_nodes_without_two_node_is_refused_with_advice():
+    cib = build_cib(nodes=PAIR, properties="no-quorum-policy=freeze")
+    translation = import_text(cib, "totem {\nversion: 2\n}\nquorum {\nprovider: corosync_votequorum\n}\n")
+    (refusal,) = (one.text for one in translation.findings if one.verdict == "unsupported")
+    assert "Pacemaker then keeps its resources running, but Standfast stops all services" in refusal
+    assert "crm_attribute --name no-quorum-policy --update stop" in refusal
 
 
 @pytest.mark.parametrize(
@@ -167,6 +180,55 @@ def test_device_becomes_a_step_for_each_of_its_nodes(fencing, properties, steps,
     translation = import_cib(nodes=PAIR, fencing=fencing, properties=properties)
     assert find_elements(translation, "device") == [f'<device name="d" {one}'.strip() + "/>" for one in steps]
     assert_findings(translation, *findings)
+
+
+def test_shared_outlet_is_left_out_for_every_device_and_node_that_uses_it():
+    fencing = (
+        device("a", "pcmk_host_map=n1:vm1")
+        + device("b", "pcmk_host_map=n1:vm1")
+        + device("c", "pcmk_host_map=n2:vm1;n3:vm3")
+    )
+    translation = import_cib(fencing=fencing)
+    assert find_elements(translation, "device") == ['<device name="c" port="vm3"/>']
+    assert_findings(
+        translation,
+        "different : not every node has a fence device: a failover from n1, n2 waits",
+        "different a: the device is left out for n1:",
+        "different b: the device is left out for n1:",
+        "different c: the device is left out for n2:",
+    )
+
+
+def list_affected(translation, beginning):
+    (finding,) = (one for one in translation.findings if one.text.startswith(beginning))
+    return set(finding.resources)
+
+
+def test_ban_of_the_lock_manager_affects_only_what_depends_on_it():
+    resources = (
+        clone("dlm-clone", primitive("dlm", agent='class="ocf" provider="pacemaker" type="controld"'))
+        + clone("lvm-clone", primitive("lvm", agent='class="ocf" provider="heartbeat" type="lvmlockd"'))
+        + primitive("fs")
+        + primitive("other")
+    )
+    constraints = (
+        '<rsc_location id="l" rsc="dlm-clone" node="n3" score="-INFINITY"/>'
+        '<rsc_order id="o" first="dlm-clone" then="lvm-clone"/>'
+        '<rsc_colocation id="c" rsc="fs" with-rsc="lvm-clone" score="INFINITY"/>'
+    )
+    assert list_affected(import_cib(resources, constraints), "the lock manager runs") == {"fs"}
+
+
+def test_invalid_capacity_and_node_health_affect_only_the_resources_that_use_them():
+    translation = import_cib(
+        primitive("a", inside=pairs("utilization", "a", "cpu=1"))
+        + primitive("b", "allow-unhealthy-nodes=true", inside=pairs("utilization", "b", "memory=1"))
+        + primitive("c"),
+        nodes=f'<node id="1" uname="n1">{pairs("utilization", "n1", "cpu=many memory=4")}</node>',
+        properties="placement-strategy=balanced node-health-strategy=only-green",
+    )
+    assert list_affected(translation, "this amount is left out") == {"a"}
+    assert list_affected(translation, "node-health-strategy") == {"a", "c"}
 
 
 def test_ipmi_plugin_becomes_a_fence_agent():
