@@ -9,6 +9,7 @@ from standfast.conf.document import Comment, Element
 from standfast.conf.values import read_integer
 from standfast.pacemaker.cib import Operation, Resource, Role, Setting
 from standfast.pacemaker.draft import ATTRIBUTE_NAME, Attributes, Draft, Member, ServiceDraft, build_comment
+from standfast.pacemaker.old_spellings import is_misplaced_meta_attribute
 from standfast.pacemaker.settings import SettingView
 from standfast.pacemaker.values import parse_duration_ms, round_up_to_seconds
 from standfast.resources.ocf_agents import ID_ATTRIBUTE
@@ -31,6 +32,10 @@ _ADVICE = {
     ),
     **{f"ocf:{p}:{a}": _HANA for p in ("suse", "heartbeat") for a in ("SAPHana", "SAPHanaController")},
 }
+_MISPLACED = (
+    "the parameter is left out: it is a meta attribute, which Pacemaker ignores among the parameters; "
+    "if the agent declares a parameter of this name, add it to cluster.conf"
+)
 _ROLES = {Role.PROMOTED: "primary", Role.UNPROMOTED: "secondary"}
 _NOT_RUN = (
     "migrate_to",
@@ -101,7 +106,9 @@ def build_resource(
     if resource.standard == "ocf":
         name, values = f"ocf.{resource.provider}.{resource.agent}", {ID_ATTRIBUTE: resource.id}
         for setting in parameters:
-            if accept_parameter(draft, setting, ("ref",), [resource.id]):
+            if is_misplaced_meta_attribute(resource, setting.name):
+                log.add_difference(setting.source, _MISPLACED, [resource.id])
+            elif accept_parameter(draft, setting, ("ref",), [resource.id]):
                 values[setting.name] = setting.value
     else:
         name, values = _translate_system_service(draft, resource)

@@ -1,4 +1,4 @@
-"""Converts the settings that only Pacemaker 1.x understood, in a CIB of a schema before 3.0."""
+"""Handles the settings that only Pacemaker 1.x understood: converted before schema 3.0, recognized in any schema."""
 
 import re
 
@@ -20,6 +20,18 @@ _META_ATTRIBUTES = frozenset(
         *("clone-max", "clone-node-max", "master-max", "master-node-max"),
     }
 )
+_LATER_META_ATTRIBUTES = frozenset({"clone-min", "promoted-max", "promoted-node-max"})
+# No agent of these providers has a parameter with one of these names, but another agent might.
+_STANDARD_PROVIDERS = frozenset({"heartbeat", "pacemaker"})
+_ONE_WORD_META_ATTRIBUTES = frozenset({"notify", "ordered", "interleave", "promotable"})
+
+
+def is_misplaced_meta_attribute(resource: Resource, parameter: str) -> bool:
+    """Return whether an agent's parameter is really a meta attribute, which Pacemaker 2 and later ignore there."""
+    name = parameter.replace("_", "-")
+    if name in _ONE_WORD_META_ATTRIBUTES:
+        return resource.provider in _STANDARD_PROVIDERS
+    return name in _META_ATTRIBUTES or name in _LATER_META_ATTRIBUTES
 
 
 def apply_old_spellings(cib: Cib) -> Cib:

@@ -173,6 +173,20 @@ def test_schema_1_0_is_read_with_its_old_spellings():
     assert_findings(translation)
 
 
+@pytest.mark.parametrize("name", ["target_role", "target-role", "allow_migrate", "promoted_max", "notify"])
+def test_meta_attribute_among_the_parameters_is_left_out_and_has_no_effect(name):
+    translation = import_cib(primitive("a", parameters=f"{name}=Stopped state=/run/a"))
+    assert translation.text == import_cib(primitive("a", parameters="state=/run/a")).text
+    assert_findings(translation, f"different a-{name}: the parameter is left out: it is a meta attribute")
+
+
+def test_notify_stays_a_parameter_of_a_custom_agent():
+    agent = 'class="ocf" provider="site" type="backup"'
+    translation = import_cib(primitive("a", parameters="notify=root", agent=agent))
+    assert '<ocf.site.backup __id="a" notify="root">' in translation.text
+    assert_findings(translation)
+
+
 def test_members_of_a_group_are_nested_and_restart_from_the_failed_one():
     translation = import_cib(group("g", primitive("a"), primitive("b")))
     outer, inner = find_elements(translation, "ocf.heartbeat.Dummy")
