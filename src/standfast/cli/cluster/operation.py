@@ -1,6 +1,5 @@
 """The plan, confirmation, progress, rollback and result of a command that changes several machines."""
 
-import signal
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
@@ -10,6 +9,7 @@ from standfast.cli.admin.change import DRY_RUN
 from standfast.cli.cluster.remote import ACCESS_OPTIONS, NodeAccess
 from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.command_line.declaration import JSON, YES, Invocation
+from standfast.command_line.interruption import interrupt_on_termination
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
 
@@ -95,10 +95,8 @@ def run_operation(
     """Run `work`, which returns a summary. Print the result and return the exit status."""
     operation, status = Operation(args), 0
     result = operation.result = result or operation.result
-    numbers = [one for one in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(one) != signal.SIG_IGN]
-    handlers = {number: signal.signal(number, signal.default_int_handler) for number in numbers}
     try:
-        with operation.access:
+        with interrupt_on_termination(), operation.access:
             summary = work(operation)
         if not result.changed and not is_query:
             summary = f"{summary}\nNothing was changed"
@@ -116,9 +114,6 @@ def run_operation(
             map(replace_unprintable, (*text.splitlines(), *getattr(error, "__notes__", ())))
         )
         args.print_error(result.error)
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
     if args.json:
         args.print_line(json.encode(result).decode())
     return status

@@ -2,7 +2,6 @@
 
 import os
 import re
-import signal
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from textwrap import wrap
@@ -15,6 +14,7 @@ from standfast.cli.support.gathering import BundleContents, TimeWindow, collect_
 from standfast.cli.support.passwords import Passwords, collect_local_passwords
 from standfast.cli.times import TimeError, format_local_time, parse_past_time
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
+from standfast.command_line.interruption import interrupt_on_termination
 from standfast.errors import StandfastError
 from standfast.wire.ledger import DAY_MS
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -38,11 +38,11 @@ COLUMNS = 110
 )
 def main(args: Invocation, here: QueryContext | None = None) -> int:
     """Collect and write the bundle. If the command is interrupted, no files are left behind."""
-    handlers = {
-        one: signal.signal(one, signal.default_int_handler) for one in (signal.SIGTERM, signal.SIGHUP)
-    }
-    here = here or make_query_context(args.environ)
+    with interrupt_on_termination():
+        return _write_bundle(args, here or make_query_context(args.environ))
 
+
+def _write_bundle(args: Invocation, here: QueryContext) -> int:
     def say(text: str) -> None:
         args.print_line(replace_unprintable(text))
 
@@ -71,9 +71,6 @@ def main(args: Invocation, here: QueryContext | None = None) -> int:
     except (TimeError, StandfastError) as failure:
         args.print_error(failure)
         return 1
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
     args.out.writelines(f"{line}\n" for line in _render_next_steps(path))
     return 0
 
