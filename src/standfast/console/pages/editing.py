@@ -8,18 +8,18 @@ import re
 from asyncio import to_thread
 from typing import Literal, TypeVar
 
-from msgspec import json
 from starlette.responses import Response
 
 from standfast.cli.config.ccs_agents import render_agents_json
 from standfast.console.config.drafts import OFFLINE, Draft
 from standfast.console.http_errors import ConflictError, NotFoundError
-from standfast.console.pages.node_queries import run_json_query
+from standfast.console.pages.node_queries import BYTES_MAX, run_json_query
 from standfast.console.pages.page_rendering import WHOLE, render_cluster_tab, render_page
 from standfast.console.pages.template_functions import cluster_url
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.endpoint import Endpoint, RequestHandler
 from standfast.console.web.request_context import RequestContext
+from standfast.decoding import from_json
 from standfast.errors import ConfError
 from standfast.resources.agent import AgentMetadata
 from standfast.wire.ricci import Right
@@ -158,4 +158,4 @@ async def _query_agents(
         text = await to_thread(render_agents_json, name, os.environ, is_fencing=is_fencing)
     except ConfError as failure:
         return None, f"on the console's host: {failure}"
-    return json.decode(text, type=kind), ""
+    return from_json(text, kind, bytes_max=BYTES_MAX), ""
