@@ -90,7 +90,14 @@ def build_fence_instance_form(
         if normalize_option_name(field.name) in PLUG_KEYS
     )
     rest = tuple(
-        replace(field, is_required=False, is_rare=True)
+        replace(
+            field,
+            is_required=False,
+            is_rare=True,
+            effect="ignored while the fence device sets it too"
+            if normalize_option_name(field.name) in given
+            else "",
+        )
         for field in own
         if normalize_option_name(field.name) not in PLUG_KEYS | ACTION_KEYS
     )

@@ -25,11 +25,10 @@ from standfast.resources.agent import AgentMetadata, Parameter
 
 NODES = "nodes"  # the checkboxes of the rows
 _ADDRESS = frozenset({"ipaddr", "ip"})
-_BMC_COLUMNS = (
-    ("BMC address", _ADDRESS),
-    ("User name", {"login", "username"}),
-    ("Password", {"passwd", "password"}),
-)
+_LOGIN = frozenset({"login", "username"})
+_PASSWORD = frozenset({"passwd", "password"})
+_BMC_COLUMNS = (("BMC address", _ADDRESS), ("User name", _LOGIN), ("Password", _PASSWORD))
+_SYNONYMS = (_ADDRESS, _LOGIN, PLUG_KEYS, _PASSWORD | {"passwd_file", "passwd_script", "password_script"})
 _FIRST = ("ipaddr", "ip", "login", "username", "passwd", "password", "passwd_file")
 _PLUG_COLUMNS = (("Outlet or machine name", PLUG_KEYS),)
 _OTHER_COLUMNS = {
@@ -126,6 +125,24 @@ def validate_fence_setup(
         if (value := typed.get(target)) and owners.setdefault(value, row.name) != row.name:
             yield FieldMessage(
                 target, f'"{value}" is also entered for {owners[value]}; each node needs its own'
+            )
+    yield from _find_overridden_values(setup, typed)
+
+
+def _find_overridden_values(setup: FenceSetup, typed: FormSubmission) -> Iterator[FieldMessage]:
+    """Yield an error for each node's value that would be ignored, because the agent gets the shared one last."""
+
+    def has_value(field: Field) -> bool:
+        return bool(typed.get(field.name)) or (field.is_kept and field.name not in typed.forgotten)
+
+    shared = [field for field in setup.shared if has_value(field)]
+    for field in (one for row in setup.rows if row.is_selected for one in row.fields if has_value(one)):
+        parameter = field.name.rpartition("/")[2]
+        names = next((one for one in _SYNONYMS if parameter in one), {parameter})
+        if other := next((one for one in shared if one.name in names), None):
+            yield FieldMessage(
+                field.name,
+                f'The shared "{other.caption}" would override this; clear it, and fill in this column for each node',
             )
 
 

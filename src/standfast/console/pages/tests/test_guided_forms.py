@@ -198,16 +198,22 @@ def test_bmcs_of_all_nodes_are_added_and_changed_on_one_screen(visitor: Visitor)
     text = visitor.get(f"{HERE}/fence-setup?device=bmc")[1]
     assert "hush" not in text
     (form,) = html.fromstring(text).xpath("//form[@data-validate]")
+    assert visitor.send(f"{HERE}/fence-setup", **dict(form.form_values()))[0] == 303
+    assert read_draft(visitor).xpath("//fencedevice[@name='bmc']/@passwd") == ["hush hush"]
     fields = dict(form.form_values()) | {"a:vapp1/ipaddr": "10.9.0.9", "a:vapp2/passwd": "own"}
     del fields["tick:nodes:vapp3"]
+    overridden = read_messages(visitor.send(f"{HERE}/fence-setup", **fields))
+    assert 'The shared "Password" would override this' in overridden.pop("vapp2/passwd")
+    assert overridden == {}
+    fields |= {"forget:passwd": "yes", "a:vapp1/passwd": "first"}
     assert visitor.send(f"{HERE}/fence-setup", **fields)[0] == 303
     assert [
         dict(one.attrib)
         for one in read_draft(visitor).xpath("//*[self::device or self::fencedevice][@name='bmc']")
     ] == [
-        {"name": "bmc", "ipaddr": "10.9.0.9"},
+        {"name": "bmc", "ipaddr": "10.9.0.9", "passwd": "first"},
         {"name": "bmc", "ipaddr": "10.9.0.2", "passwd": "own"},
-        {"name": "bmc", "agent": "fence_ipmilan", "login": "ops", "passwd": "hush hush"},
+        {"name": "bmc", "agent": "fence_ipmilan", "login": "ops"},
     ]
 
 
