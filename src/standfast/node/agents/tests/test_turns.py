@@ -27,9 +27,9 @@ START, STOP, STATUS = AgentOperation.START, AgentOperation.STOP, AgentOperation.
 
 @pytest.fixture
 def few_descriptors() -> Iterator[None]:
-    """Let this process have 100 descriptors; most have 1024, and more services."""
+    """Leave this process 90 free descriptors, however many earlier tests have left open."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (100, hard))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (len(os.listdir("/proc/self/fd")) + 90, hard))
     yield
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
