@@ -128,9 +128,19 @@ def _list_proxy_networks(networks: tuple[IPv4Network | IPv6Network, ...]) -> lis
     return [*map(str, networks), *mapped]
 
 
+class _HttpProtocol(H11Protocol):
+    """Disconnects event streams at shutdown. Uvicorn would wait for them, and then log a traceback for each."""
+
+    def shutdown(self) -> None:
+        if self.cycle is not None and self.cycle.response_started and not self.cycle.response_complete:
+            self.transport.abort()
+        else:
+            super().shutdown()
+
+
 def _create_http_protocol(**arguments: Any) -> H11Protocol:
     """Create the HTTP protocol for one connection, which is closed if the client sends no request."""
-    connection = H11Protocol(**arguments)
+    connection = _HttpProtocol(**arguments)
 
     def look() -> None:
         if connection.cycle is None and connection.transport is not None:
