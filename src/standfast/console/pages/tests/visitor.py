@@ -92,7 +92,7 @@ class RecordedCommands(CommandRunner):
         if self.silent:
             raise NodeError("10.1.4.201:11111: timed out; check that the node is up", code="node-silent")
         typed = " ".join(arguments)
-        if typed == "standfast check --json -":
+        if typed.startswith("standfast check --json "):
             rows = build_finding_rows(load("cluster.conf", stdin.encode(), machine=LAB_FACTS))
             return json.encode(rows).decode(), "", 0
         found = max((start for start in RECORDED if typed.startswith(start)), key=len)
