@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 import uvicorn
 from msgspec import Struct
-from uvicorn.protocols.http.h11_impl import H11Protocol
+from uvicorn.protocols.http.h11_impl import H11Protocol, RequestResponseCycle
 
 from standfast.console.api.endpoints import API
 from standfast.console.api.openapi import add_documentation_endpoints
@@ -131,8 +131,9 @@ def _list_proxy_networks(networks: tuple[IPv4Network | IPv6Network, ...]) -> lis
 class _HttpProtocol(H11Protocol):
     """Disconnects event streams at shutdown. Uvicorn would wait for them, and then log a traceback for each."""
 
-    def shutdown(self) -> None:
-        if self.cycle is not None and self.cycle.response_started and not self.cycle.response_complete:
+    def shutdown(self) -> None:  # type: ignore[explicit-override]
+        cycle = cast("RequestResponseCycle | None", self.cycle)  # None before the first request
+        if cycle is not None and cycle.response_started and not cycle.response_complete:
             self.transport.abort()
         else:
             super().shutdown()
