@@ -167,5 +167,6 @@ REMEDIES = {
     "I409": "Remove one of these requirements, or turn it into a preference.",
     "I410": "Lower the `demand`, or raise the `capacity` of a node that may run the service.",
     "I141": 'Set `ordered="1"` on the failover domain, or remove the priorities.',
+    "I142": "Correct the path, or install the program on every node that may run the service.",
     "I140": "Correct the resource, or remove the address, route, mount or volume from the node's own configuration.",
 }

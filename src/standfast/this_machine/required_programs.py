@@ -1,31 +1,31 @@
-"""The programs that the built-in resource agents need, and which of them this node lacks."""
+"""The programs that services and their built-in agents need, and which of them this node lacks."""
 
+import os
+import shlex
 import shutil
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 
-from standfast.conf.model import Cluster, ResourceElement
+from standfast.conf.document import Document, list_rm_elements
+from standfast.conf.findings import Finding, warning
+from standfast.conf.model import Cluster, walk_resources
 from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.declaration import RequiredProgram
+from standfast.wire.agent_calls import PACKET_BYTES_MAX
 
 _GANESHA = RequiredProgram("nfs-ganesha nfs-ganesha-vfs", ("ganesha.nfsd",))
+_PROGRAM_ATTRIBUTES = {"cron": "command", "process": "command", "script": "file"}
 
 
 def list_required_programs(cluster: Cluster, nodename: str) -> dict[RequiredProgram, str]:
     """Return the programs of the services that may run on this node, each with the first service that needs it."""
-    rm = cluster.rm
-    excluded = {d.name for d in rm.domains if d.restricted and all(m.name != nodename for m in d.members)}
-    shared = {(element.type, element.get("name")): element for element in rm.resources}
-    defaults = {element.type: dict(element.attributes) for element in rm.resource_defaults}
     required: dict[RequiredProgram, str] = {}
-    for service in rm.services:
-        for element in () if service.domain in excluded else _walk_tree(service.element):
-            if (agent := DECLARATIONS.get(element.type)) and (program := agent.program):
-                definition = shared.get((element.type, element.get("ref") or ""), element)
-                attributes = defaults.get(element.type, {}) | dict(definition.attributes)
-                if element.type == "nfsserver" and attributes.get("server") == "ganesha":
-                    program = _GANESHA
-                if not attributes.get(program.unless):
-                    required.setdefault(program, service.name)
+    for service, kind, attributes in _iter_local_resources(cluster, nodename):
+        if (agent := DECLARATIONS.get(kind)) and (program := agent.program):
+            if kind == "nfsserver" and attributes.get("server") == "ganesha":
+                program = _GANESHA
+            if not attributes.get(program.unless):
+                required.setdefault(program, service)
     return required
 
 
@@ -41,7 +41,46 @@ def describe_missing_programs(
             )
 
 
-def _walk_tree(element: ResourceElement) -> Iterator[ResourceElement]:
-    yield element
-    for child in element.children:
-        yield from _walk_tree(child)
+def check_configured_programs(document: Document, cluster: Cluster, nodename: str) -> Iterator[Finding]:
+    """Warn about each command or script that this node cannot execute, in the services that may run on it.
+
+    A program below a mount point of the configuration is skipped, since it may appear only when its service starts.
+    """
+    used = {
+        (kind, attributes.get(_PROGRAM_ATTRIBUTES[kind]))
+        for _, kind, attributes in _iter_local_resources(cluster, nodename)
+        if kind in _PROGRAM_ATTRIBUTES
+    }
+    elements = list_rm_elements(document.root)
+    mounts = {Path(point.strip()) for one in elements if (point := one.get("mountpoint"))}
+    for element in elements:
+        kind = element.name.lower()
+        value = element.get(_PROGRAM_ATTRIBUTES[kind]) if kind in _PROGRAM_ATTRIBUTES else None
+        if not value or (kind, value) not in used or len(value) >= PACKET_BYTES_MAX:
+            continue
+        program = value.strip() if kind == "script" else _read_first_word(value)
+        if not program.startswith("/") or shutil.which(program):
+            continue
+        if mounts.isdisjoint((*Path(program).parents, *Path(os.path.realpath(program)).parents)):
+            spot = element.locate_attribute(_PROGRAM_ATTRIBUTES[kind])
+            yield warning(spot, "I142", f"{program} does not exist or is not executable on this node")
+
+
+def _read_first_word(command: str) -> str:
+    """Return the program of a command, or "" if its quoting is invalid, which another check reports."""
+    try:
+        return next(iter(shlex.split(command)), "")
+    except ValueError:
+        return ""
+
+
+def _iter_local_resources(cluster: Cluster, nodename: str) -> Iterator[tuple[str, str, dict[str, str]]]:
+    """Yield the service, type and effective attributes of each resource that may run on this node."""
+    rm = cluster.rm
+    excluded = {d.name for d in rm.domains if d.restricted and all(m.name != nodename for m in d.members)}
+    shared = {(element.type, element.get("name")): element for element in rm.resources}
+    defaults = {element.type: dict(element.attributes) for element in rm.resource_defaults}
+    for service in rm.services:
+        for element in () if service.domain in excluded else walk_resources((service.element,)):
+            definition = shared.get((element.type, element.get("ref") or ""), element)
+            yield service.name, element.type, defaults.get(element.type, {}) | dict(definition.attributes)

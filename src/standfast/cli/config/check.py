@@ -3,13 +3,17 @@
 from collections.abc import Iterator
 
 from msgspec import Struct, json
+from msgspec.structs import replace
 
 from standfast.cli.config.conf_file import read_file
-from standfast.command_line.declaration import JSON, Argument, Command, Invocation
+from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
+from standfast.conf.findings import render_finding
 from standfast.conf.load import LoadedConfig
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.remedies import REMEDIES
 from standfast.this_machine.facts import load_with_machine_facts
+from standfast.this_machine.node_settings import find_node_name
+from standfast.this_machine.required_programs import check_configured_programs
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "standfast check"
@@ -31,6 +35,7 @@ class FindingJsonRow(Struct, frozen=True):
     PROGRAM,
     Argument("[<file>]", "The file to validate (default: this node's cluster.conf)"),
     JSON,
+    Option("--programs", "Also check that the commands and scripts of services exist on this machine"),
     exit_status="0 if the file is valid, 1 for warnings, 2 for errors or a missing file, 3 for a usage error.",
     extra_argument_hint="check one file at a time",
     getopt=True,
@@ -47,6 +52,12 @@ def main(args: Invocation) -> int:
         )
         return ERRORS
     loaded = load_with_machine_facts(name, data, args.environ)
+    if args.programs and loaded.document and loaded.cluster:
+        missing = tuple(
+            check_configured_programs(loaded.document, loaded.cluster, find_node_name(args.environ))
+        )
+        lines = (render_finding(name, finding) for finding in missing)
+        loaded = replace(loaded, findings=(*loaded.findings, *missing), lines=(*loaded.lines, *lines))
     if args.json:
         args.out.write(json.encode(build_finding_rows(loaded)).decode() + "\n")
     else:

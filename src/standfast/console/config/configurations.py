@@ -66,6 +66,7 @@ class Review(Struct, frozen=True, kw_only=True):
     """A node's assessment of a change. If there is no plan, `errors` or `error` give the reason.
 
     `warnings` are caused by the change; the active version has the `known_warnings` too.
+    `missing_programs` names the nodes to which each warning about a missing program applies.
     """
 
     change: PreparedChange | None = None
@@ -73,6 +74,7 @@ class Review(Struct, frozen=True, kw_only=True):
     errors: tuple[Finding, ...] = ()
     warnings: tuple[Finding, ...] = ()
     known_warnings: tuple[Finding, ...] = ()
+    missing_programs: dict[Finding, list[str]] = {}
     error: str = ""
 
 

@@ -20,6 +20,7 @@ CONTEXT_LINES = 3
 DIFF_ROWS_MAX = 2000
 COMPARED_LINES_MAX = 20_000  # comparing is quadratic at worst, so a longer change is shown as one replacement
 PREVENT_START = frozenset({"I100", "I101", "I102", "I140"})  # warnings about a service that starts on no node
+MISSING_PROGRAM = "I142"  # applies only to the nodes that report it
 
 _FINDING = re.compile(r"[^:\s]+(?::(\d+))?(?::(\d+))?: (warning|error): (.*) \[(\w+)\]")
 _SECTIONS = re.compile(r"^(?:rm/(?:failoverdomains/|resources/)?|clusternodes/|fencedevices/)")

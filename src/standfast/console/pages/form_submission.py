@@ -10,8 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from standfast.cli.config.check import FindingJsonRow
-from standfast.conf.findings import Finding, Level, SourcePosition
+from standfast.conf.findings import Finding, Level
 from standfast.console.composer.domains import MEMBER, PRIORITY
 from standfast.console.composer.field_findings import FindingLocator
 from standfast.console.composer.fields import Field, FieldMessage, FormSubmission
@@ -19,7 +18,7 @@ from standfast.console.composer.validation import find_new_findings
 from standfast.console.config.drafts import Draft, parse_draft_text
 from standfast.console.http_errors import RequestError
 from standfast.console.pages.editing import is_offline, review_url, set_audit_action
-from standfast.console.pages.node_queries import run_json_query
+from standfast.console.pages.node_validation import check_on_node
 from standfast.console.web.request_context import RequestContext
 from standfast.errors import ConfError
 
@@ -120,15 +119,7 @@ async def _validate_text(
 
 async def _check_on_node(visit: RequestContext, text: str) -> list[Finding]:
     """Return a node's findings. They are only warnings here, since a missing program can still be installed."""
-    rows, _ = await run_json_query(
-        visit, ("standfast", "check", "--json", "-"), tuple[FindingJsonRow, ...], stdin=text
-    )
     return [
-        Finding(
-            Level.ERROR if row.code == _NODE_ADDRESS else Level.WARNING,
-            SourcePosition(row.line, row.column),
-            row.code,
-            row.text,
-        )
-        for row in rows or ()
+        replace(finding, level=Level.ERROR) if finding.code == _NODE_ADDRESS else finding
+        for finding in await check_on_node(visit, text)
     ]

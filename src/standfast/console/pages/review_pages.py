@@ -26,10 +26,11 @@ from standfast.console.http_errors import NotFoundError, RequestError
 from standfast.console.pages.badges import Badge, get_service_badge
 from standfast.console.pages.consequences import ServiceEffect, build_plan_effects
 from standfast.console.pages.editing import editor_url, load_draft, render_editor_page, review_url
+from standfast.console.pages.node_validation import find_missing_programs
 from standfast.console.pages.page_rendering import get_requested_cluster, render_page
 from standfast.console.web.request_context import RequestContext
 from standfast.ids import ServiceName
-from standfast.wire.config_plan import Plan
+from standfast.wire.config_plan import Plan, ServicePlan
 
 _URGENCY = {"bad": 0, "warn": 1, "unknown": 2, "busy": 3}  # failures are listed first
 _WILL_NOT_START = Badge("bad", "will not start")
@@ -89,11 +90,26 @@ async def _request_review(visit: RequestContext, draft: Draft) -> Review:
         return Review()
     edited = EditedConfiguration(version=draft.version, text=draft.text)
     try:
-        return await visit.console.configurations.review(visit.cluster, edited, visit.requester)
+        review = await visit.console.configurations.review(visit.cluster, edited, visit.requester)
     except ConcurrentUpdateError:
         raise
     except RequestError as failure:
         return Review(error=str(failure))
+    return await _add_missing_programs(visit, draft, review)
+
+
+async def _add_missing_programs(visit: RequestContext, draft: Draft, review: Review) -> Review:
+    """Add a warning for each program of a new or edited service that a node lacks."""
+    if review.plan is None or review.change is None:
+        return review
+    document = parse_draft_text(review.change.text)
+    edited = list_edited_services(parse_draft_text(draft.base), document)
+    if not edited:
+        return review
+    missing = await find_missing_programs(visit, review.change.text)
+    by_service = assign_findings(document, missing)
+    relevant = {finding: missing[finding] for name in edited for finding in by_service.get(name, ())}
+    return replace(review, warnings=(*review.warnings, *relevant), missing_programs=relevant)
 
 
 def _hash_review(draft: Draft, review: Review, plan: Plan) -> str:
@@ -112,7 +128,7 @@ async def _render_review(
         findings = assign_findings(document, (*review.warnings, *review.known_warnings))
         effects = [
             _apply_findings(
-                effect, step.what, findings.get(get_configured_name(ServiceName(step.service)), ())
+                effect, step, findings.get(get_configured_name(ServiceName(step.service)), ()), review
             )
             if step.after or step.what != "start"
             else replace(effect, badge=_WILL_NOT_START)
@@ -141,13 +157,17 @@ async def _render_review(
     )
 
 
-def _apply_findings(effect: ServiceEffect, what: str, findings: Sequence[Finding]) -> ServiceEffect:
+def _apply_findings(
+    effect: ServiceEffect, step: ServicePlan, findings: Sequence[Finding], review: Review
+) -> ServiceEffect:
     """Correct a predicted start with the validator's warnings, which the scheduler's plan does not consider."""
-    if what in {"stop", "release"} or not findings:
+    if step.what in {"stop", "release"} or not findings:
         return effect
     if fatal := [one for one in findings if one.code in PREVENT_START]:
         return replace(effect, badge=_WILL_NOT_START, place="", because=fatal[0].text)
-    if what == "start":
+    if absent := [one for one in findings if step.after in review.missing_programs.get(one, ())]:
+        return replace(effect, badge=_WILL_NOT_START, place="", because=absent[0].text)
+    if step.what == "start":
         return replace(effect, badge=Badge("warn", "starts, with a warning"), because=findings[0].text)
     return effect
 
