@@ -39,6 +39,11 @@ TWO_VOLUMES = """resource r0 {
   on vapp2 { address 10.1.4.202:7800; volume 0 { disk /dev/disk/shared4; } volume 1 { disk /dev/disk/shared5; } }
 }
 """
+SLOW_MKFS = """#!/bin/sh
+exec 7<"$2"; touch /run/formatting
+while test -e /run/formatting; do sleep 1; done
+exec mke2fs -t ext4 "$@"
+"""
 MANUAL = (Path(__file__).parents[2] / "docs/drbd.md").read_text()
 
 
@@ -170,6 +175,20 @@ def test_unsuitable_disks_are_refused_and_left_as_they_were(lab: StorageLab) -> 
     assert "Rolling back" in mirror(empty)  # both nodes see this disk
     lab.shell_on_all(f"test ! -e /etc/drbd.d/spare.res; cmp -n 1048576 {empty} /dev/zero")
     first.shell(f"standfast replica mirror spare vapp1={empty} vapp2={used} --dry-run")
+
+
+def test_rollback_waits_for_an_interrupted_step(lab: StorageLab) -> None:
+    first, second = lab.machines
+    second.shell("mv /usr/sbin/mkfs.ext4 /root")
+    second.write_file("/usr/sbin/mkfs.ext4", SLOW_MKFS, 0o755)
+    first.shell(f"setsid {MIRROR} --yes >/run/output 2>&1 </dev/null & echo $! >/run/pid")
+    second.wait_until("test -e /run/formatting")
+    assert "remains from an earlier mirror" in run_refused(first, f"{MIRROR} --yes")
+    first.shell("kill $(cat /run/pid)")
+    second.wait_until("grep -q -- '-> FLOCK' /proc/locks")
+    second.shell("rm /run/formatting; mv /root/mkfs.ext4 /usr/sbin")
+    first.wait_until("grep -q 'safe to repeat' /run/output")
+    lab.shell_on_all(f"test ! -e /etc/drbd.d/data.res; cmp -n 1048576 {DISK.format(1)} /dev/zero")
 
 
 def test_one_command_mirrors_two_disks(volume: Volume) -> None:

@@ -3,14 +3,15 @@
 Source: drbd.conf(5) and drbdadm(8) of DRBD 8.4 and 9.
 """
 
+import fcntl
 import os
 import re
 import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from msgspec import ValidationError, convert
@@ -36,6 +37,8 @@ from standfast.wire.node_steps import StepResult
 RUN_S_MAX = 1500  # mkfs on a large disk
 _PROBED_PORTS = range(FIRST_PORT, FIRST_PORT + 100)
 _ERASED_BYTES = 1 << 20  # at each end; enough for a disk to count as empty
+_DIRECTORY = Path("/etc/drbd.d")
+_HEADER_START = "# Created by standfast replica mirror"
 _PACKAGES = {"drbdadm": "drbd-utils", "mkfs.ext4": "e2fsprogs", "mkfs.xfs": "xfsprogs"}
 
 
@@ -43,10 +46,23 @@ def run_step(step: InspectMirrorDisk | CreateMirror | RemoveMirror) -> StepResul
     """Run one step. Raises StandfastError and OSError."""
     if isinstance(step, InspectMirrorDisk):
         return StepResult(mirror=_inspect_disk(step))
-    if isinstance(step, RemoveMirror):
-        return StepResult(changed=_remove_mirror(step.mirror))
-    _create_mirror(step.mirror)
+    with _lock_resources():
+        if isinstance(step, RemoveMirror):
+            return StepResult(changed=_remove_mirror(step.mirror))
+        _create_mirror(step.mirror)
     return StepResult(changed=True)
+
+
+@contextmanager
+def _lock_resources() -> Iterator[None]:
+    """Wait for other steps and their programs. A step or its mkfs keeps running when the command is interrupted."""
+    descriptor = os.open(_DIRECTORY, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        os.set_inheritable(descriptor, True)
+        yield
+    finally:
+        os.close(descriptor)
 
 
 def render_resource(mirror: Mirror, program: str, *, is_drbd_9: bool) -> str:
@@ -71,10 +87,13 @@ def render_resource(mirror: Mirror, program: str, *, is_drbd_9: bool) -> str:
 
 
 def _render_header(mirror: Mirror) -> str:
-    return f"# Created by standfast replica mirror ({mirror.token}). Keep it equal on both nodes.\n"
+    return f"{_HEADER_START} ({mirror.token}). Keep it equal on both nodes.\n"
 
 
 def _inspect_disk(step: InspectMirrorDisk) -> MirrorFacts:
+    if step.mount_point:
+        _require_empty_mount_point(Path(step.mount_point))
+    _require_no_earlier_mirror(step.name)
     device = require_suitable_disk(step.disk, min_size=MIN_SIZES[step.fstype])
     _find_program("drbdadm")
     if step.fstype:
@@ -100,6 +119,26 @@ def _inspect_disk(step: InspectMirrorDisk) -> MirrorFacts:
         used_minors=tuple(sorted(int(minor) for minor in minors if minor.isdecimal())),
         used_ports=tuple(sorted(ports | {n for n in _PROBED_PORTS if not _can_bind(step.address, n)})),
     )
+
+
+def _require_empty_mount_point(path: Path) -> None:
+    if path.is_mount():
+        raise _refuse(f"a file system is already mounted at {path}; choose another directory with --mount")
+    if path.exists() and (not path.is_dir() or any(path.iterdir())):
+        raise _refuse(
+            f"{path} is not an empty directory, and the new file system would hide its contents; "
+            "move them away, or choose another directory with --mount"
+        )
+
+
+def _require_no_earlier_mirror(name: str) -> None:
+    """Explain what an earlier run has left. Its file does not prove what the disk holds now, so nothing is erased."""
+    path = _locate_resource_file(name)
+    if path.exists() and path.read_bytes().startswith(_HEADER_START.encode()):
+        raise _refuse(
+            f"{path} remains from an earlier mirror, whose creation was interrupted or whose service was deleted; "
+            f"choose another name or, if nothing uses that mirror, run there: drbdadm down {name}; rm {path}"
+        )
 
 
 def _require_unused_name(name: str) -> Mapping[str, DrbdConfig]:
@@ -160,7 +199,7 @@ def _find_own_host(mirror: Mirror) -> MirrorHost:
 
 
 def _locate_resource_file(name: str) -> Path:
-    return Path(f"/etc/drbd.d/{name}.res")
+    return _DIRECTORY / f"{name}.res"
 
 
 def _is_drbd_9() -> bool:
@@ -190,6 +229,7 @@ def _run(program: str, *arguments: str) -> str:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             check=False,
+            close_fds=False,  # the program inherits the lock
             errors="replace",
             timeout=RUN_S_MAX,
             env={"PATH": AGENT_PATH},

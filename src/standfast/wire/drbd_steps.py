@@ -54,6 +54,7 @@ class InspectMirrorDisk(Struct, frozen=True, tag="inspect-mirror", forbid_unknow
     disk: str
     address: Address
     fstype: FileSystem = ""
+    mount_point: str = ""  # must be missing or an empty directory
 
 
 class CreateMirror(Struct, frozen=True, tag="create-mirror", forbid_unknown_fields=True):

@@ -29,7 +29,7 @@ from standfast.wire.drbd_steps import (
     RemoveMirror,
 )
 
-CREATE_S_MAX = 1800.0  # includes mkfs on a large disk
+CREATE_S_MAX = 1800.0  # includes mkfs on a large disk, for which a rollback also waits
 _FILE_SYSTEMS = tuple(filter(None, MIN_SIZES))
 
 
@@ -111,7 +111,7 @@ def _mirror(operation: Operation) -> str:
         return _add_services(document, mirror, args.mount).text
 
     operation.result.diff = prepare_change(args, config, edit, ())[1].diff
-    ends = " and ".join(f"{host.address} port {mirror.port}" for host in mirror.hosts)
+    ends = " and ".join(f"{host.node} ({host.address} port {mirror.port})" for host in mirror.hosts)
     plan = (
         f"write /etc/drbd.d/{args.name}.res on both nodes: /dev/drbd{mirror.minor}, replicated between {ends}",
         *(
@@ -130,7 +130,7 @@ def _mirror(operation: Operation) -> str:
 
     def remove_mirror() -> None:
         if args.name not in list_services(read_config(args)):
-            access.map(nodes, lambda node: access.run_step(node, RemoveMirror(mirror)))
+            access.map(nodes, lambda node: access.run_step(node, RemoveMirror(mirror), CREATE_S_MAX))
 
     with operation.undo_on_failure("removing the DRBD resource", remove_mirror):
         for node in nodes:  # in turn: if both see the same disk, the second finds that it is not empty
@@ -150,7 +150,7 @@ def _plan_inspections(args: Invocation, fstype: str) -> dict[str, InspectMirrorD
             names = ", ".join(one.name for one in online.values())
             raise StandfastError(f'"{name}" is not an online node; choose from: {names}', code="nodes-unfit")
         inspections[node.name] = InspectMirrorDisk(
-            args.name, node.name, disk, address or _get_address(node), fstype
+            args.name, node.name, disk, address or _get_address(node), fstype, args.mount or ""
         )
     return inspections
 

@@ -51,3 +51,22 @@ def test_step_refuses_a_regular_file(tmp_path: Path) -> None:
     step = {"type": "inspect-mirror", "name": "data", "node": "a", "address": "127.0.0.1"}
     status, text = run(tmp_path, "node step", step | {"disk": str(tmp_path / "disk")})
     assert (status, "is not a block device" in text) == (1, True), text
+
+
+@pytest.mark.parametrize(
+    ("mount_point", "message"),
+    [
+        ("/proc", "already mounted"),
+        (".", "would hide its contents"),
+        ("file", "not an empty directory"),
+        ("empty", "is not a block device"),
+        ("missing", "is not a block device"),
+    ],
+)
+def test_mount_point_must_not_hide_files(tmp_path: Path, mount_point: str, message: str) -> None:
+    (tmp_path / "file").touch()
+    (tmp_path / "empty").mkdir()
+    step = {"type": "inspect-mirror", "name": "data", "node": "a", "address": "127.0.0.1"}
+    paths = {"disk": str(tmp_path / "file"), "mount_point": str(tmp_path / mount_point)}
+    status, text = run(tmp_path, "node step", step | paths)
+    assert (status, message in text) == (1, True), text
