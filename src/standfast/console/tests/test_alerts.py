@@ -199,3 +199,6 @@ def test_fencing_and_failovers_are_reported_once_and_planned_moves_never(tmp_pat
     assert poll_after_restart() == []
     Records(visitor.database, ReportedEvents).clear()
     assert poll_after_restart() == []  # the history of a newly added cluster
+    Records(visitor.database, ReportedEvents).clear()
+    visitor.now_ms = 1_797_998_800_000  # 111 s after the fencing of vapp1, and 144 s after that of vapp2
+    assert [text[:16] for text in poll_after_restart() if "was fenced" in text] == ["vapp1 was fenced"]

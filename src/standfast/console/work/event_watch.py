@@ -21,6 +21,7 @@ INTERVAL_MS = 20_000  # minimum time between two reports of a cluster
 OVERLAP_MS = 10 * 60_000  # consecutive reports overlap, because nodes can learn of an event late
 BACK_MS_MAX = 24 * 60 * 60_000
 SAME_MS = 3000  # maximum difference between two nodes' timestamps for one event
+RECENT_MS = 2 * 60_000  # a cluster's first report is history, except for events this recent
 ANSWER_S = 60.0
 _POLLS_PER_CHANGE = 2  # the first report may come before the event is logged
 _REQUESTER = Requester(account="the console", host="", rights=frozenset({Right.VIEW}))
@@ -75,7 +76,7 @@ class EventPoller:
         return self._polls_due[cluster.id] > 0 and self._clock_ms() >= self._next_poll_ms.get(cluster.id, 0)
 
     async def _poll_cluster(self, cluster: ClusterPicture) -> list[Alert]:
-        """Return the events that were not reported yet. Those in a cluster's first report count as history."""
+        """Return the events that were not reported yet."""
         before, now_ms = self._reported.get(cluster.id), self._clock_ms()
         self._next_poll_ms[cluster.id] = now_ms + INTERVAL_MS
         elapsed_ms = min(BACK_MS_MAX, max(0, now_ms - before.polled_ms)) if before else 0
@@ -102,7 +103,10 @@ class EventPoller:
             known.setdefault(event.subject, []).append(event.ended_ms)
         with suppress(StoreError):  # with a full disk, repeating an event is better than missing it
             self._reported.put(cluster.id, ReportedEvents(polled_ms=now_ms, ended_ms=known))
-        return [_build_alert(cluster, event) for event in new] if before else []
+        # The first report may follow a failure that occurred just after the receivers were set up.
+        return [
+            _build_alert(cluster, event) for event in new if before or event.ended_ms > now_ms - RECENT_MS
+        ]
 
 
 class _Event(Struct, frozen=True):
