@@ -25,7 +25,7 @@ def trace_causes(line: LedgerLine, lines: Sequence[LedgerLine]) -> tuple[LedgerL
     at = _find_event_index(line, lines)
     while len(found) < STEPS_MAX:
         earlier = _find_direct_cause(found[0], lines, at)
-        if earlier is None:
+        if earlier is None or (earlier > at and lines[earlier] in found):
             break
         at = earlier
         found.insert(0, lines[at])
@@ -63,6 +63,10 @@ def _find_direct_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -
         if cause is None
         else _find_last_index(lines, end, lambda earlier: _matches_cause(cause, earlier, line))
     )
+    if cause is not None and cause.kind == CauseKind.SERVICE and line.event == "service.stopping":
+        # Services that stop in one decision are logged in any order.
+        later = (n for n in range(at + 1, config_end) if lines[n].event == line.event)
+        meant = next((n for n in later if lines[n].subject == cause.subject), meant)
     if meant is None and line.event.startswith("fence."):
         return _find_last_index(
             lines, at, lambda one: one.event == "fence.awaited" and one.subject == line.subject

@@ -111,3 +111,14 @@ def test_service_change_is_attributed_to_the_update_logged_with_it(cause: Cause 
         (21, "config.activated", "c", {"text": "version 3 to 4"}),
     )
     assert trace_causes(lines[2], lines) == (lines[1], lines[3], lines[2])
+
+
+def test_dependent_that_is_logged_first_is_traced_to_the_request() -> None:
+    lines = told(
+        started(0, WEB, "vapp1"),
+        started(0, "service:proxy", "vapp1"),
+        REQUEST,
+        (2, "service.stopping", "service:proxy", {"node": "vapp1", "cause": Cause(CauseKind.SERVICE, WEB)}),
+        (2, "service.stopping", WEB, {"node": "vapp1", "cause": ASKED}),
+    )
+    assert trace_causes(lines[3], lines) == (lines[2], lines[4], lines[3])
