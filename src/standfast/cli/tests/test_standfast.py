@@ -330,7 +330,7 @@ def test_check_as_json_is_the_list_of_findings(tmp_path: Path) -> None:
 def test_check_of_two_files_is_refused(argv: tuple[str, ...]) -> None:
     code, out, err = run_word("check", *argv)
     assert (code, out) == (3, "")
-    assert "usage: standfast check [--json] [<file>]" in err
+    assert "usage: standfast check [--json] [--programs] [<file>]" in err
 
 
 @pytest.mark.parametrize("word", ["history", "leave", "check", "status"])
