@@ -6,6 +6,7 @@ const SILENT_MS = 8000; // the console sends a heartbeat every two seconds
 
 export function follow(main, lost) {
   let source;
+  let isGone = false;
   let heardAt = Date.now();
   const hear = () => {
     heardAt = Date.now();
@@ -33,11 +34,20 @@ export function follow(main, lost) {
     for (const time of main.querySelectorAll("time[data-beat]")) time.dataset.at = heard[time.dataset.beat] ?? 0;
     main.dispatchEvent(new CustomEvent("standfast:beat"));
   };
+  // The page no longer exists, or is forbidden. An open dialog stays, since its task may be what removed the node or cluster.
+  const leave = () => {
+    const dialog = document.querySelector("dialog[open]");
+    if (!dialog) return location.reload(); // the reloaded page shows the error
+    isGone = true;
+    source.close();
+    dialog.addEventListener("close", () => location.assign(consoleUrl("/")));
+  };
   const listen = () => {
+    if (isGone) return;
     source = new EventSource(consoleUrl(`/live${currentPath()}${location.search}`));
     source.addEventListener("page", showPage);
     source.addEventListener("beat", showBeat);
-    source.addEventListener("gone", () => location.reload()); // the reloaded page shows the error
+    source.addEventListener("gone", leave);
     // An expired session redirects to the login page, which closes the stream.
     source.addEventListener("error", async ({ target }) => {
       if (target.readyState === EventSource.CLOSED && (await fetch(location.href)).redirected) location.reload();
@@ -57,7 +67,7 @@ export function follow(main, lost) {
   });
   setInterval(() => {
     const silentMs = Date.now() - heardAt;
-    if (document.hidden || silentMs < SILENT_MS) return;
+    if (document.hidden || isGone || silentMs < SILENT_MS) return;
     lost.textContent = `No response from the console for ${Math.floor(silentMs / 1000)} s. This page may be out of date.`;
     lost.hidden = false;
     document.documentElement.classList.add("is-lost");
