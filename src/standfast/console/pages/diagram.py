@@ -73,6 +73,7 @@ class Diagram(Struct, frozen=True, kw_only=True):
     partitions: tuple[Partition, ...]
     unplaced: ServiceList
     stranded: ServiceList
+    forecast_summary: str
 
 
 def build_diagram(
@@ -83,8 +84,9 @@ def build_diagram(
     by_node = _place_services(cluster, forecast.fates if forecast else ())
     by_target: dict[str | None, list[CardService]] = {}
     rows = {row.name: row for row in cluster.services}
-    for fate in forecast.fates if forecast else ():
-        if fate.target or not fate.is_redundant:
+    fates = [fate for fate in (forecast.fates if forecast else ()) if fate.target or not fate.is_redundant]
+    for fate in fates:
+        if fate.target is None or fate.target != fate.source:
             by_target.setdefault(fate.target, []).append(_describe_outcome(fate, rows.get(fate.service)))
     down = [*list_down_links(cluster.status.health if cluster.status else ())]
     link_count = max([link_count, *(number + 1 for _, number, _ in down)])
@@ -115,7 +117,23 @@ def build_diagram(
         partitions=tuple(partitions),
         unplaced=_shorten_list(by_node.get(None, ()), limit),
         stranded=_shorten_list(by_target.get(None, ()), limit),
+        forecast_summary=_summarize_forecast(fates),
     )
+
+
+def _summarize_forecast(fates: Sequence[ServiceForecast]) -> str:
+    """Count the services that change nodes, restart on the same node, or stay down."""
+    restarted = sum(fate.target == fate.source for fate in fates if fate.target)
+    clauses = [
+        f"{count} {'service ' + singular if count == 1 else 'services ' + plural}"
+        for count, singular, plural in (
+            (sum(bool(fate.target) for fate in fates) - restarted, "fails over", "fail over"),
+            (restarted, "restarts", "restart"),
+            (sum(not fate.target for fate in fates), "stays down", "stay down"),
+        )
+        if count
+    ]
+    return ", ".join(clauses) or "no service is interrupted"
 
 
 def _place_services(

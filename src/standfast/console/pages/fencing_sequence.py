@@ -51,7 +51,8 @@ def list_fencing_steps(node: str, explanation: FencingExplanation) -> list[Seque
         steps.append(SequenceStep(0, "busy", f"{node} is waiting to be fenced", explanation.now.text))
     elif last := explanation.last:
         ended_ms = (log and log.ended_ms) or last.ended_s * 1000
-        title = f"{node}: {HOW.get(last.how) or last.how} after {format_duration(last.took_ms)}"
+        took_ms = log.ended_ms - log.lost_ms if log and log.ended_ms else last.took_ms
+        title = f"{node}: {HOW.get(last.how) or last.how} after {format_duration(took_ms)}"
         steps.append(SequenceStep(ended_ms, "good", title, last.text))
         if last.waited:
             names = ", ".join(map(shorten_service_name, last.waited[:NAMES_MAX]))

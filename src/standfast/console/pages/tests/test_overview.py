@@ -69,7 +69,7 @@ def test_each_node_shows_its_role_and_replication_lag(tmp_path):
         "pg secondary sync, lag 1.5 MiB",
         "pg secondary seeding, 40%",
     ]
-    assert "1.5 MiB" in texts(look(visitor, "/clusters/shop/services/service:pg"), "replicas")[0]
+    assert "1,572,864 B" in texts(look(visitor, "/clusters/shop/services/service:pg"), "replicas")[0]
 
 
 def test_links_quorum_and_load_are_shown(tmp_path):
@@ -116,6 +116,16 @@ def test_forecast_separates_outages_from_redundant_copies():
     forecast = FailureForecast(kind=FailureKind.NODE, subject="vapp1", fates=fates)
     stranded = build_diagram(make_replicated_cluster(), 1, forecast).stranded
     assert [(one.label, one.note) for one in stranded.shown] == [("pg", "no standby has caught up")]
+
+
+def test_service_that_restarts_on_its_node_does_not_count_as_a_failover():
+    fates = (
+        ServiceForecast(service="service:db", source="vapp1", target="vapp2"),
+        ServiceForecast(service="service:web", source="vapp2", target="vapp2"),
+    )
+    diagram = build_diagram(HEALTHY, 1, FailureForecast(kind=FailureKind.NODE, subject="vapp1", fates=fates))
+    assert diagram.forecast_summary == "1 service fails over, 1 service restarts"
+    assert [card.arriving.total for card in diagram.partitions[0].cards] == [0, 1, 0]
 
 
 def test_forecast_of_an_earlier_state_is_never_shown_as_current(tmp_path):
@@ -194,7 +204,7 @@ def test_fencing_is_shown_as_a_sequence(tmp_path):
     assert page.xpath("//ol[@class='sequence']//b/text()")[2:5] == [
         "The cluster lost vapp1",
         "Attempt 1 by vapp2 succeeded after 0.4 s",
-        "vapp1: fenced after 0.4 s",
+        "vapp1: fenced after 0.5 s",
     ]
 
 
