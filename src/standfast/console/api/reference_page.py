@@ -23,4 +23,5 @@ def render_reference_page(visit: RequestContext, document: Mapping[str, Any]) ->
         schemas=document["components"]["schemas"],
         base_url=visit.console.url.geturl(),
         may_administer=visit.has_permission(AccessRequirement.ADMINISTRATOR),
+        may_add=visit.has_permission(AccessRequirement.ADD),
     )

@@ -157,6 +157,7 @@ def _build_error_response(visit: RequestContext, failure: StandfastError) -> Res
         text=str(failure),
         back=_get_referring_path(visit),
         may_administer=visit.has_permission(AccessRequirement.ADMINISTRATOR),
+        may_add=visit.has_permission(AccessRequirement.ADD),
     )
 
 
