@@ -37,7 +37,7 @@ def _build_fields(document: Document) -> tuple[Field, ...]:
         Field(
             name="node",
             label="Preferred node",
-            about="Replaces the current preference, but does not move a running service; to rank nodes, use a failover domain",
+            about="Replaces the current preference; a running service does not move",
             control=Control.RADIO,
             choices=nodes.choices,
             is_required=True,

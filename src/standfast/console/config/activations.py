@@ -23,6 +23,7 @@ from standfast.decoding import collapse_to_line
 
 COMMENT_CHARS_MAX = 200
 KEPT_MAX = 200  # per cluster; nodes archive fewer versions
+_STORAGE_SECTIONS = ("dlm", "clvmd", "quorumd")
 _RECHECK_S = 0.5  # a quiet cluster sends no notification
 
 
@@ -37,6 +38,7 @@ class Activation(Struct, frozen=True, kw_only=True):
     comment: str
     at_ms: int
     services: tuple[str, ...] = ()
+    changes_storage: bool = False
     is_active: bool = False
 
 
@@ -130,6 +132,7 @@ class ActivationRunner:
             comment=comment,
             at_ms=task.began_ms,
             services=tuple(services),
+            changes_storage=any(one.startswith(_STORAGE_SECTIONS) for one in change.differences),
         )
         self._records.put(task.id, activation)
         for old in self.list_activations(cluster)[:-KEPT_MAX]:

@@ -4,6 +4,8 @@ from msgspec import Struct
 from msgspec.structs import asdict
 
 from standfast.cli.admin.change import get_config_version
+from standfast.cluster.replication.feature_level import Requirement, find_config_feature_level
+from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.conf.document import Document
 from standfast.conf.edit.amend import set_config_version
 from standfast.conf.edit.ccs_tool_edits import Draft
@@ -11,6 +13,7 @@ from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.findings import Finding, Level, render_finding
 from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import redact_document
+from standfast.conf.validate import validate
 from standfast.console.config.drafts import parse_draft_text
 from standfast.console.config.masks import mask_secrets, restore_secrets
 from standfast.console.config.review import parse_findings, split_new_findings
@@ -124,6 +127,8 @@ class ConfigurationManager:
         current = await self._fetch_document(cluster, asker)
         change = _prepare_change(cluster, current, edited)
         plan, output = await self._request_plan(cluster, change.text, asker)
+        if plan and not plan.refusals and (reason := self._find_unsupported_feature(current, change)):
+            return Review(change=change, error=reason)
         findings, rest = parse_findings(output)
         warnings = [one for one in findings if one.level is Level.WARNING]
         earlier: tuple[Finding, ...] = ()
@@ -148,6 +153,19 @@ class ConfigurationManager:
         if plan is None:
             raise RequestError(f"cluster.conf was rejected: {output.strip()}", code="config-refused")
         return PlanWithWarnings(**asdict(plan), warnings=tuple(output.splitlines()))
+
+    def _find_unsupported_feature(self, current: Document, change: PreparedChange) -> str:
+        """Return why a change needs upgraded nodes, or "". Earlier releases accept settings that they cannot apply."""
+        status = self._clusters.get_status(change.cluster).status
+        if status is None or status.protocol >= PROTOCOL_VERSION:
+            return ""
+        old, new = (
+            find_config_feature_level(cluster) if (cluster := validate(document).cluster) else Requirement()
+            for document in (current, parse_draft_text(change.text))
+        )
+        if new.level <= max(old.level, status.protocol):
+            return ""
+        return f"{new.reason}, which a node's release does not support; upgrade all nodes first"
 
     async def _request_plan(self, cluster: str, text: str, asker: Requester) -> tuple[Plan | None, str]:
         """Return a node's plan, or None if it rejects the file, and its error output, which includes the warnings."""

@@ -31,9 +31,11 @@ from standfast.console.pages.page_rendering import get_requested_cluster, render
 from standfast.console.web.request_context import RequestContext
 from standfast.ids import ServiceName
 from standfast.wire.config_plan import Plan, ServicePlan
+from standfast.wire.storage_overview import build_storage_overview
 
 _URGENCY = {"bad": 0, "warn": 1, "unknown": 2, "busy": 3}  # failures are listed first
 _WILL_NOT_START = Badge("bad", "will not start")
+_RETRIED = Badge("unknown", "is retried")
 
 
 async def show_review(visit: RequestContext) -> Response:
@@ -68,14 +70,19 @@ async def activate_draft(visit: RequestContext) -> Response:
     if plan is None or change is None or plan.refusals:
         visit.audit_outcome = "config-refused"
         return await _render_review(visit, draft, review)
-    if fields.get("plan") != plan.id and fields.get("reviewed") != _hash_review(draft, review, plan):
+    retried = _list_retried_services(visit, draft)
+    if fields.get("plan") != plan.id and fields.get("reviewed") != _hash_review(draft, review, plan, retried):
         visit.audit_outcome = "config-changed"
         return await _render_review(visit, draft, review, is_outdated=True)
     visit.audit_action = (
         f"activate version {plan.new} of cluster.conf{f' ({draft.comment})' if comment else ''}"
     )
     services = {
-        *(get_configured_name(ServiceName(one.service)) for one in plan.services),
+        *(
+            get_configured_name(ServiceName(one.service))
+            for one in plan.services
+            if one.service not in retried
+        ),
         *list_edited_services(parse_draft_text(draft.base), draft.document),
     }
     task = visit.console.activations.start(
@@ -112,9 +119,20 @@ async def _add_missing_programs(visit: RequestContext, draft: Draft, review: Rev
     return replace(review, warnings=(*review.warnings, *relevant), missing_programs=relevant)
 
 
-def _hash_review(draft: Draft, review: Review, plan: Plan) -> str:
+def _list_retried_services(visit: RequestContext, draft: Draft) -> set[str]:
+    """Return the services that already fail to start and are not edited. Every new version retries them."""
+    failing = {row.name for row in get_requested_cluster(visit).services if row.waits_for == "retry"}
+    edited = set(list_edited_services(parse_draft_text(draft.base), draft.document)) if failing else set()
+    return {name for name in failing if get_configured_name(ServiceName(name)) not in edited}
+
+
+def _hash_review(draft: Draft, review: Review, plan: Plan, retried: set[str]) -> str:
     """Return a digest of what the user approves. Unlike the plan's id, it ignores unrelated activity in the cluster."""
-    steps = [(one.service, one.what, one.before, one.after, one.stops) for one in plan.services]
+    steps = [
+        (one.service, one.what, one.before, one.after, one.stops)
+        for one in plan.services
+        if one.service not in retried
+    ]
     warnings = [one.text for one in review.warnings]
     return sha256(json.encode([draft.shown, plan.changes, plan.needs, steps, warnings])).hexdigest()[:16]
 
@@ -123,11 +141,13 @@ async def _render_review(
     visit: RequestContext, draft: Draft, review: Review, *, is_outdated: bool = False
 ) -> Response:
     document = parse_draft_text(review.change.text) if review.change else draft.document
-    plan, effects = review.plan, []
+    plan, effects, retried = review.plan, [], _list_retried_services(visit, draft)
     if plan:
         findings = assign_findings(document, (*review.warnings, *review.known_warnings))
         effects = [
-            _apply_findings(
+            replace(effect, badge=_RETRIED, place="", because="its last start failed, and it is not edited")
+            if step.what == "start" and step.service in retried
+            else _apply_findings(
                 effect, step, findings.get(get_configured_name(ServiceName(step.service)), ()), review
             )
             if step.after or step.what != "start"
@@ -151,7 +171,7 @@ async def _render_review(
         diff=await to_thread(
             compare_texts, mask_secrets(parse_draft_text(draft.base)), mask_secrets(document)
         ),
-        reviewed=_hash_review(draft, review, plan) if plan else "",
+        reviewed=_hash_review(draft, review, plan, retried) if plan else "",
         is_outdated=is_outdated,
         comment_max=COMMENT_CHARS_MAX,
     )
@@ -188,6 +208,7 @@ def show_result(visit: RequestContext, layout: str) -> Response:
         tab="Configuration",
         activation=activation,
         task=task,
+        storage=build_storage_overview(cluster.status).items if cluster.status and is_reported else (),
         printed=visit.console.tasks.get_output(task.id),
         services=sorted(rows, key=lambda one: _URGENCY.get(get_service_badge(one).tone, len(_URGENCY))),
     )

@@ -4,7 +4,9 @@ from pathlib import Path
 
 import pytest
 from lxml import html
+from msgspec.structs import replace
 
+from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.console.pages.tests.example_clusters import ALL, NOW_MS
 from standfast.console.pages.tests.visitor import Visitor
 
@@ -123,3 +125,19 @@ def test_pending_draft_is_shown_on_other_pages_and_blocks_a_rollback(visitor: Vi
 
 def test_version_list_names_the_authors_from_the_event_log(visitor: Visitor) -> None:
     assert html.fromstring(visitor.get(HERE)[1]).find_class("author")[0].text == "root"
+
+
+@pytest.mark.parametrize("protocol", [0, PROTOCOL_VERSION])
+@pytest.mark.parametrize(
+    "text", ['<clone><service name="c"/></clone>', '<service name="c"><after service="web"/></service>']
+)
+def test_review_refuses_what_an_earlier_release_would_ignore(
+    tmp_path: Path, protocol: int, text: str
+) -> None:
+    clusters = tuple(
+        replace(one, status=one.status and replace(one.status, protocol=protocol)) for one in ALL
+    )
+    visitor = Visitor(tmp_path, clusters, NOW_MS)
+    add_text(visitor, open_editor(visitor), text)
+    page = visitor.get(f"{HERE}/plan")[1]
+    assert ("upgrade all nodes first" in page, ">Activate<" in page) == (not protocol, bool(protocol))
