@@ -121,7 +121,11 @@ async def _add_missing_programs(visit: RequestContext, draft: Draft, review: Rev
 
 def _list_retried_services(visit: RequestContext, draft: Draft) -> set[str]:
     """Return the services that already fail to start and are not edited. Every new version retries them."""
-    failing = {row.name for row in get_requested_cluster(visit).services if row.waits_for == "retry"}
+    failing = {
+        row.name
+        for row in get_requested_cluster(visit).services
+        if row.waits_for == "retry" or (row.fail_count and row.state != "started")  # or during a retry
+    }
     edited = set(list_edited_services(parse_draft_text(draft.base), draft.document)) if failing else set()
     return {name for name in failing if get_configured_name(ServiceName(name)) not in edited}
 
