@@ -197,7 +197,7 @@ class BatchRunner(Struct, eq=False):
                 build_command_call(turn.arguments, asker),
                 progress,
                 node=turn.node,
-                before=f"{turn.about}: ",
+                before="" if len(turn.subjects) > 1 else f"{turn.about}: ",
             )
         except NodeError as failure:
             return TaskOutcome(TaskState.FAILED, str(failure))

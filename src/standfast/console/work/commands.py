@@ -69,7 +69,7 @@ class CommandRunner:
     ) -> TaskOutcome:
         """Run a command as a task, or as a part of one; `before` comes before what it prints. Raises NodeError."""
         connection = await self._clusters.connect_to_node(cluster, node)
-        said = _PrefixedOutput(progress, before)
+        said = PrefixedOutput(progress, before)
         try:
             if not before:
                 await progress.update(replace(progress.task, node=connection.greeting.nodename))
@@ -106,15 +106,17 @@ class CommandRunner:
         )
 
 
-class _PrefixedOutput:
+class PrefixedOutput:
     """Forwards command output. With a prefix, it buffers whole lines and prefixes each."""
 
     def __init__(self, progress: RunningTask, before: str) -> None:
+        """`before` is the prefix."""
         self._progress = progress
         self._before = before
         self._rests = {False: "", True: ""}
 
     async def print(self, text: str, *, is_error: bool) -> None:
+        """Forward a chunk of output."""
         if self._before:
             text = self._rests[is_error] + text
             if len(text) > LINE_CHARS_MAX and "\n" not in text:
@@ -125,6 +127,7 @@ class _PrefixedOutput:
             await self._progress.print(text, is_error=is_error)
 
     async def flush(self) -> None:
+        """Forward the incomplete last lines."""
         for is_error, rest in self._rests.items():
             if rest:
                 await self.print("\n", is_error=is_error)

@@ -17,7 +17,7 @@ from standfast.console.nodes.connection import AgentAddress, ClientIdentity, con
 from standfast.console.nodes.pairing import PairedNode
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records
-from standfast.console.work.commands import Requester
+from standfast.console.work.commands import PrefixedOutput, Requester
 from standfast.console.work.job import (
     Job,
     JobStep,
@@ -118,18 +118,19 @@ class JobStepRunner:
 
     async def _run_command(self, step: JobStep, call: ricci.RunCommand, progress: RunningTask) -> None:
         connection = await connect(self._identity, step.node.address, step.node.fingerprint)
-        said = ""
+        said, output = "", PrefixedOutput(progress, f"{step.node.name}: ")
         try:
             async for answer in connection.stream_responses(call, COMMAND_S):
                 if isinstance(answer, ricci.Output):
                     said = (said + answer.text)[-_SAID_CHARS_MAX:]
-                    await progress.print(f"{step.node.name}: {answer.text}", is_error=answer.is_error)
+                    await output.print(answer.text, is_error=answer.is_error)
                 elif isinstance(answer, ricci.CommandExited) and answer.status > _STATUS_MAX.get(
                     step.deed, 0
                 ):
                     because = said.strip() or f"exit status {answer.status}"
                     raise NodeError(f"{step.node.name} could not {step.deed}: {because}", code="step-failed")
         finally:
+            await output.flush()
             await connection.close()
 
     async def send_file_request(self, node: PairedNode, call: ricci.Call, kind: type[A]) -> A:
