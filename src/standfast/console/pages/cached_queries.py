@@ -4,6 +4,7 @@ import asyncio
 
 from standfast.conf.findings import Finding
 from standfast.conf.parse import parse_or_report
+from standfast.conf.redact import HIDDEN
 from standfast.conf.validate import validate
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.config_outline import ConfigOutline, build_config_outline
@@ -31,7 +32,8 @@ def get_config_outline(visit: RequestContext, cluster: ClusterPicture) -> Cached
 
 
 def _parse_config_outline(text: str) -> ConfigOutline:
-    document = parse_or_report(text.encode())
+    # The node has masked the passwords, and the validator rejects the mask.
+    document = parse_or_report(text.replace(HIDDEN, "masked").encode())
     config = None if isinstance(document, Finding) else validate(document).cluster
     if config is None:
         raise QueryError("cannot read cluster.conf; install the same release on node and console")

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from standfast.conf.parse import parse_or_report
 from standfast.conf.policy_model import Constraint, Relation
 from standfast.conf.validate import validate
+from standfast.console.pages.cached_queries import _parse_config_outline
 from standfast.console.pages.config_outline import ConfigOutline, ServiceOutline, build_config_outline
 from standfast.console.pages.constraint_graph import (
     BOX_WIDTH,
@@ -155,6 +156,12 @@ CONF = b"""<cluster name="c" config_version="1"><clusternodes><clusternode name=
 <service name="web" depend="service:db" depend_mode="soft"><ip ref="10.1.4.9"/></service>
 <service name="proxy"><colocate service="web"/><separate service="db" required="0"/></service>
 <service name="reports"><require attribute="site" equals="a"/></service></rm></cluster>"""
+
+
+def test_configuration_with_a_masked_password_has_an_outline():
+    device = '<fencedevices><fencedevice name="bmc" agent="fence_ipmilan" passwd="****"/></fencedevices>'
+    outline = _parse_config_outline(CONF.replace("<rm>", f"{device}<rm>"))
+    assert outline.services["service:web"].addresses == ("10.1.4.9",)
 
 
 def test_graph_places_each_service_after_those_that_it_names():
