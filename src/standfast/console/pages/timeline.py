@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
+from standfast.console.config.review import shorten_change
 from standfast.console.pages.badges import Badge, get_storage_badge, make_natural_key, shorten_service_name
 from standfast.console.pages.service_table import WORDS_MAX
 from standfast.ledger.absences import Absence
@@ -105,6 +106,7 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
     length = max(1, report.until_ms - since_ms)
     names = sorted(
         {bar.label for row in report.timeline if ":" in row.name for bar in row.stretches if bar.is_up}
+        | {row.name for row in report.timeline if ":" not in row.name}
     )
     hues = {name: number % HUES for number, name in enumerate(names)}
     rows = [row for row in report.timeline if _contains_words(shorten_service_name(row.name), search)]
@@ -244,7 +246,7 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
             subject="cluster.conf",
             text=config.text,
             badge=Badge("hint", "Configuration"),
-            why="; ".join(filter(None, (config.changes, config.operator))),
+            why="; ".join(filter(None, (*map(shorten_change, config.changes.split("; ")), config.operator))),
         )
     for action in report.deeds:
         yield Event(
