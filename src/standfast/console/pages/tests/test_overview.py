@@ -160,7 +160,7 @@ CONF = b"""<cluster name="c" config_version="1"><clusternodes><clusternode name=
 
 def test_configuration_with_a_masked_password_has_an_outline():
     device = '<fencedevices><fencedevice name="bmc" agent="fence_ipmilan" passwd="****"/></fencedevices>'
-    outline = _parse_config_outline(CONF.replace("<rm>", f"{device}<rm>"))
+    outline = _parse_config_outline(CONF.decode().replace("<rm>", f"{device}<rm>"))
     assert outline.services["service:web"].addresses == ("10.1.4.9",)
 
 
