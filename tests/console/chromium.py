@@ -45,6 +45,7 @@ class Chromium:
 
     def __init__(self, to_browser: int, from_browser: int) -> None:
         self.complaints: list[str] = []
+        self.answer_s_max = ANSWER_S_MAX
         self._to, self._from = to_browser, from_browser
         self._rest = b""
         self._count = 0
@@ -204,7 +205,7 @@ class Chromium:
 
     def _hear(self) -> dict[str, Any]:
         while b"\0" not in self._rest:
-            if not select.select([self._from], [], [], ANSWER_S_MAX)[0]:
+            if not select.select([self._from], [], [], self.answer_s_max)[0]:
                 raise AssertionError("the browser is silent")
             data = os.read(self._from, 1 << 20)
             assert data, "the browser has ended"

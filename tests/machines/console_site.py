@@ -134,6 +134,7 @@ class User:
 
     def __init__(self, page: Chromium, url: str) -> None:
         self.page, self.url, self.clicks = page, url, 0
+        page.answer_s_max = WAIT_S
         page.show(WIDTHS["wide"], 900)
 
     def open(self, path: str = ONE) -> None:

@@ -56,7 +56,7 @@ def test_adoption_switchover_and_reseed(tmp_path: Path) -> None:
         await_primary("vapp2")
 
         move = {"arguments": ["standfast", "move", "postgresql", "vapp1"]}
-        for right, status in (("view", 403), ("service_cmd", 202)):
+        for right, status in (("view", 403), ("service_cmd", 200)):
             client = site.api.another()
             grants = {"clusters": {"vmcluster": [right]}}
             client.bearer = site.api.call("/api/tokens", name=right, grants=grants).json["secret"]
