@@ -326,9 +326,26 @@ def _reason_to_stop(
     unmet = find_unmet_dependency(service, context.placement, hard_only=True)
     if unmet and not _is_dependency_unreported(service, context):
         return Intent(goal=Goal.RECONFIGURE, origin=owner), ReasonCode.DEPENDENCY_DOWN(service=str(unmet))
-    if because := explain_eviction(service.name, owner, context.placement):
+    because = explain_eviction(service.name, owner, context.placement)
+    if because and not _awaits_new_leader(service, because, context):
         return Intent(goal=Goal.RELOCATE, origin=owner), because
     return None
+
+
+def _awaits_new_leader(service: Service, eviction: Reason, context: SchedulerContext) -> bool:
+    """Return True if the service lacks a leader that is new, and is placed as soon as the probes have finished.
+
+    The leader may start on the service's own node, so the order in which the nodes report must not decide whether it stops.
+    """
+    cause = eviction.arguments.get("reason")
+    if not (context.is_probing and isinstance(cause, Reason) and cause.code is ReasonCode.NEEDS_COLOCATION):
+        return False
+    counts = get_counts(context.placement)
+    return any(
+        r.is_new and r.state is ServiceState.STOPPED and context.reachable.issuperset(r.may_run_on)
+        for rule in counts.rules.units[service.name].leaders
+        for r in counts.targets.list_records(counts.get_record, rule.service, rule.role)
+    )
 
 
 def _is_dependency_unreported(service: Service, context: SchedulerContext) -> bool:

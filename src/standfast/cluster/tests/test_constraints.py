@@ -132,6 +132,19 @@ def test_service_follows_a_required_attribute(value):
         assert cluster.placed.get("web") == placed
 
 
+@pytest.mark.parametrize("follower_node", [1, 2, 3])
+@pytest.mark.parametrize("leader_node", [1, 2, 3, None])
+def test_running_follower_stops_only_if_its_new_leader_starts_elsewhere(follower_node, leader_node):
+    cluster = ConstrainedCluster(define("app"))
+    cluster.tell(f"ask -r service:app by=1 on={follower_node}")
+    if leader_node:
+        cluster.write(leader_node, "uplink", "1")
+    generation = cluster.state.service("service:app").generation
+    cluster.update(define("app", WITH_DB), define("db", UPLINK), define("other"))
+    assert (cluster.placed.get("app"), cluster.placed.get("db")) == (leader_node, leader_node)
+    assert (cluster.state.service("service:app").generation == generation) == (follower_node == leader_node)
+
+
 @pytest.mark.parametrize("rule", [UPLINK, UPLINK.replace("require", "prefer")])
 def test_new_health_check_moves_nothing_before_its_first_result(rule):
     cluster = ConstrainedCluster(define("web"))
