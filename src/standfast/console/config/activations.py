@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from standfast.cli.services.wait import DEFAULT_TIMEOUT_S, SettleTracker, WaitOutcome
 from standfast.console.changes import ChangeNotifier
 from standfast.console.config.configurations import PreparedChange
-from standfast.console.config.drafts import DraftStore
+from standfast.console.config.drafts import DraftStore, hash_text
 from standfast.console.config.review import shorten_change
 from standfast.console.http_errors import RequestError, TooLargeError
 from standfast.console.nodes.clusters import ClusterRegistry
@@ -28,7 +28,10 @@ _RECHECK_S = 0.5  # a quiet cluster sends no notification
 
 
 class Activation(Struct, frozen=True, kw_only=True):
-    """An attempt to activate `version`. `services` are those that it affects; `is_active` is set on success."""
+    """An attempt to activate `version`. `services` are those that it affects; `is_active` is set on success.
+
+    `text_hash` identifies the new file, and `draft_hash` the draft that it was made from.
+    """
 
     task: str
     cluster: str
@@ -39,6 +42,8 @@ class Activation(Struct, frozen=True, kw_only=True):
     at_ms: int
     services: tuple[str, ...] = ()
     changes_storage: bool = False
+    text_hash: str = ""
+    draft_hash: str = ""
     is_active: bool = False
 
 
@@ -104,12 +109,7 @@ class ActivationRunner:
             outcome = await self._commands.run_streaming(cluster, call, progress)
             if outcome.state is not TaskState.DONE:
                 return outcome
-            with suppress(StoreError):  # the cluster has changed, whether or not the console can record it
-                self._records.put(activation.task, replace(activation, is_active=True))
-                draft = self._drafts.get(cluster, asker.account)
-                if draft and draft.text == draft_text:
-                    self._drafts.discard(cluster, asker.account)
-            self._changes.notify(f"task {activation.task}")
+            self._record_success(activation)
             if not services:
                 return outcome
             return await _report_services(progress, change.new, await self._wait_for_services(activation))
@@ -132,12 +132,34 @@ class ActivationRunner:
             comment=comment,
             at_ms=task.began_ms,
             services=tuple(services),
+            text_hash=hash_text(change.text),
+            draft_hash=hash_text(draft_text),
             changes_storage=any(one.startswith(_STORAGE_SECTIONS) for one in change.differences),
         )
         self._records.put(task.id, activation)
         for old in self.list_activations(cluster)[:-KEPT_MAX]:
             self._records.remove(old.task)
         return task
+
+    def list_unconfirmed(self, cluster: str) -> list[Activation]:
+        """Return the activations whose task was interrupted before the cluster's answer."""
+        lost = {task.id for task in self._tasks.all() if task.state is TaskState.LOST}
+        return [one for one in self.list_activations(cluster) if one.task in lost and not one.is_active]
+
+    def confirm(self, activation: Activation, active_text: str) -> bool:
+        """Record an interrupted activation as successful if its file is the active one, and return whether it is."""
+        if activation.text_hash != hash_text(active_text):
+            return False
+        self._record_success(activation)
+        return True
+
+    def _record_success(self, activation: Activation) -> None:
+        with suppress(StoreError):  # the cluster has changed, whether or not the console can record it
+            self._records.put(activation.task, replace(activation, is_active=True))
+            draft = self._drafts.get(activation.cluster, activation.account)
+            if draft and hash_text(draft.text) == activation.draft_hash:
+                self._drafts.discard(activation.cluster, activation.account)
+        self._changes.notify(f"task {activation.task}")
 
     async def _wait_for_services(self, activation: Activation) -> WaitOutcome:
         """Wait as `standfast wait` does, using the status that the nodes report to the console."""

@@ -1,7 +1,7 @@
 """Reads cluster.conf, and validates and plans changes to it without overwriting concurrent ones."""
 
 from msgspec import Struct
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from standfast.cli.admin.change import get_config_version
 from standfast.cluster.replication.feature_level import Requirement, find_config_feature_level
@@ -128,7 +128,7 @@ class ConfigurationManager:
         change = _prepare_change(cluster, current, edited)
         plan, output = await self._request_plan(cluster, change.text, asker)
         if plan and not plan.refusals and (reason := self._find_unsupported_feature(current, change)):
-            return Review(change=change, error=reason)
+            return Review(change=change, plan=replace(plan, refusals=(reason,)))
         findings, rest = parse_findings(output)
         warnings = [one for one in findings if one.level is Level.WARNING]
         earlier: tuple[Finding, ...] = ()

@@ -5,6 +5,7 @@ can read. Browsers receive only masked text.
 """
 
 from collections.abc import Callable, Iterable
+from hashlib import sha256
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -115,6 +116,11 @@ class DraftStore:
 
 def _build_record_key(cluster: str, account: str) -> str:
     return f"{cluster}\n{account}"
+
+
+def hash_text(text: str) -> str:
+    """Return a short digest that identifies a text."""
+    return sha256(text.encode()).hexdigest()[:16]
 
 
 def restore_draft_secrets(draft: Draft, text: str) -> str:

@@ -1,7 +1,6 @@
 """Pages to edit a draft as text, discard it, and merge a concurrent change into it."""
 
 from asyncio import to_thread
-from hashlib import sha256
 
 from msgspec.structs import replace
 from starlette.responses import Response
@@ -9,7 +8,7 @@ from starlette.responses import Response
 from standfast.conf.edit.diff import diff_configurations
 from standfast.console.composer.merge import merge
 from standfast.console.config.configurations import renumber_text
-from standfast.console.config.drafts import OFFLINE, Draft, parse_draft_text, restore_draft_secrets
+from standfast.console.config.drafts import OFFLINE, Draft, hash_text, parse_draft_text, restore_draft_secrets
 from standfast.console.config.review import shorten_change
 from standfast.console.http_errors import ConflictError, RequestError
 from standfast.console.pages.composer_pages import TEXT, build_editor_url
@@ -35,14 +34,14 @@ async def show_text_editor(visit: RequestContext) -> Response:
     """Show the draft in the text editor."""
     draft = await load_draft(visit)
     text = draft.shown
-    return render_editor_page(visit, "text.html", TEXT, draft, text=text, seen=_hash_text(text), error="")
+    return render_editor_page(visit, "text.html", TEXT, draft, text=text, seen=hash_text(text), error="")
 
 
 async def change_text(visit: RequestContext) -> Response:
     """Save submitted text as the draft. Text that cannot be saved stays in the editor."""
     set_audit_action(visit, "text edited")
     fields, stored, base = await visit.read_form(), get_stored_draft(visit), await read_base_version(visit)
-    typed, current = fields.get("text", "").replace("\r\n", "\n"), _hash_text(stored.shown) if stored else ""
+    typed, current = fields.get("text", "").replace("\r\n", "\n"), hash_text(stored.shown) if stored else ""
     draft = stored
     try:
         if draft is None or (base not in {None, draft.version} and not is_offline(visit)):
@@ -66,10 +65,6 @@ async def change_text(visit: RequestContext) -> Response:
     if page == TEXT:
         return visit.redirect(editor_url(visit, "configuration/text"))
     return visit.redirect(build_editor_url(visit, page) if page else review_url(visit))
-
-
-def _hash_text(text: str) -> str:
-    return sha256(text.encode()).hexdigest()[:16]
 
 
 async def confirm_discard(visit: RequestContext) -> Response:

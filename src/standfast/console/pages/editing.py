@@ -11,10 +11,16 @@ from typing import Literal, TypeVar
 from starlette.responses import Response
 
 from standfast.cli.config.ccs_agents import render_agents_json
+from standfast.console.config.activations import Activation
 from standfast.console.config.drafts import OFFLINE, Draft
-from standfast.console.http_errors import ConflictError, NotFoundError
+from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
 from standfast.console.pages.node_queries import BYTES_MAX, run_json_query
-from standfast.console.pages.page_rendering import WHOLE, render_cluster_tab, render_page
+from standfast.console.pages.page_rendering import (
+    WHOLE,
+    get_requested_cluster,
+    render_cluster_tab,
+    render_page,
+)
 from standfast.console.pages.template_functions import cluster_url
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.endpoint import Endpoint, RequestHandler
@@ -87,6 +93,19 @@ async def create_draft(visit: RequestContext, version: int | None) -> Draft:
         raise NotFoundError("no file is open; open or create one first", code="address-unknown")
     found = await visit.console.configurations.fetch_unmasked(visit.cluster, visit.requester, version)
     return Draft(version=found.version, text=found.text, base=found.text)
+
+
+async def confirm_interrupted_activation(visit: RequestContext) -> Activation | None:
+    """Return the interrupted activation that turns out to have produced the active version, after recording that."""
+    activations, version = visit.console.activations, get_requested_cluster(visit).config_version
+    candidates = [one for one in activations.list_unconfirmed(visit.cluster) if one.version == version]
+    if not candidates or Right.CONFIG not in visit.grants.get_cluster_rights(visit.cluster):
+        return None
+    try:
+        active = await visit.console.configurations.fetch_unmasked(visit.cluster, visit.requester)
+    except RequestError:
+        return None
+    return next((one for one in candidates if activations.confirm(one, active.text)), None)
 
 
 async def read_base_version(visit: RequestContext) -> int | None:

@@ -25,7 +25,14 @@ from standfast.console.config.review import (
 from standfast.console.http_errors import NotFoundError, RequestError
 from standfast.console.pages.badges import Badge, get_service_badge
 from standfast.console.pages.consequences import ServiceEffect, build_plan_effects
-from standfast.console.pages.editing import editor_url, load_draft, render_editor_page, review_url
+from standfast.console.pages.editing import (
+    confirm_interrupted_activation,
+    editor_url,
+    get_stored_draft,
+    load_draft,
+    render_editor_page,
+    review_url,
+)
 from standfast.console.pages.node_validation import find_missing_programs
 from standfast.console.pages.page_rendering import get_requested_cluster, render_page
 from standfast.console.web.request_context import RequestContext
@@ -40,6 +47,9 @@ _RETRIED = Badge("unknown", "is retried")
 
 async def show_review(visit: RequestContext) -> Response:
     """Show the draft's warnings, its effects on services and its diff."""
+    confirmed = await confirm_interrupted_activation(visit)
+    if confirmed and confirmed.account == visit.account and get_stored_draft(visit) is None:
+        return visit.redirect(editor_url(visit, f"configuration/result/{confirmed.task}"))
     draft = await load_draft(visit)
     try:
         review = await _request_review(visit, draft)
@@ -107,7 +117,7 @@ async def _request_review(visit: RequestContext, draft: Draft) -> Review:
 
 async def _add_missing_programs(visit: RequestContext, draft: Draft, review: Review) -> Review:
     """Add a warning for each program of a new or edited service that a node lacks."""
-    if review.plan is None or review.change is None:
+    if review.plan is None or review.change is None or review.plan.refusals:
         return review
     document = parse_draft_text(review.change.text)
     edited = list_edited_services(parse_draft_text(draft.base), document)
@@ -177,6 +187,7 @@ async def _render_review(
         ),
         reviewed=_hash_review(draft, review, plan, retried) if plan else "",
         is_outdated=is_outdated,
+        is_unchanged=draft.text == draft.base,
         comment_max=COMMENT_CHARS_MAX,
     )
 

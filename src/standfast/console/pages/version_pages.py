@@ -11,7 +11,13 @@ from standfast.cli.config.config import StoredVersionInfo
 from standfast.console.config.configurations import renumber_text
 from standfast.console.config.review import compare_texts, shorten_change, split_lines
 from standfast.console.http_errors import ConflictError, RequestError
-from standfast.console.pages.editing import create_draft, get_stored_draft, review_url, save_edit
+from standfast.console.pages.editing import (
+    confirm_interrupted_activation,
+    create_draft,
+    get_stored_draft,
+    review_url,
+    save_edit,
+)
 from standfast.console.pages.node_queries import run_json_query, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
 from standfast.console.web.request_context import RequestContext
@@ -29,6 +35,7 @@ class _ConfigEvents(Struct, frozen=True):
 
 async def show_versions(visit: RequestContext) -> Response:
     """List the versions of cluster.conf with their authors, comments and changes."""
+    await confirm_interrupted_activation(visit)
     (found, error), (events, _) = await gather(
         run_json_query(visit, ("standfast", "config", "history", "--json"), tuple[StoredVersionInfo, ...]),
         run_json_query(

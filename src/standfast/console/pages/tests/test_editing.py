@@ -1,5 +1,6 @@
 """The text editor, the review, and concurrent changes to a draft."""
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -7,8 +8,12 @@ from lxml import html
 from msgspec.structs import replace
 
 from standfast.cluster.state import PROTOCOL_VERSION
+from standfast.console.config.activations import Activation
+from standfast.console.config.drafts import hash_text
 from standfast.console.pages.tests.example_clusters import ALL, NOW_MS
 from standfast.console.pages.tests.visitor import Visitor
+from standfast.console.work.task import TaskState
+from standfast.console.work.tasks import RunningTask, TaskOutcome
 
 HERE = "/clusters/votus/configuration"
 FORMS = "/clusters/votus/compose"
@@ -141,3 +146,42 @@ def test_review_refuses_what_an_earlier_release_would_ignore(
     add_text(visitor, open_editor(visitor), text)
     page = visitor.get(f"{HERE}/plan")[1]
     assert ("upgrade all nodes first" in page, ">Activate<" in page) == (not protocol, bool(protocol))
+
+
+def set_active_version(visitor: Visitor, version: int) -> None:
+    visitor.console.configurations.version = version
+    visitor.console.clusters.shown = tuple(replace(one, config_version=version) for one in ALL)
+
+
+def test_editor_says_that_a_draft_is_outdated(visitor: Visitor) -> None:
+    add_text(visitor, open_editor(visitor), '<service name="one"/>')
+    for version in (2, 3):
+        set_active_version(visitor, version)
+        assert ("was activated after" in visitor.get(f"{FORMS}/services")[1]) == (version == 3)
+
+
+@pytest.mark.parametrize("is_own_file", [True, False])
+def test_interrupted_activation_is_confirmed_only_by_its_own_file(
+    visitor: Visitor, is_own_file: bool
+) -> None:
+    async def interrupt(_: RunningTask) -> TaskOutcome:
+        return TaskOutcome(TaskState.LOST)
+
+    async def run_task() -> str:
+        async with asyncio.TaskGroup() as group:
+            visitor.console.tasks.set_task_group(group)
+            return visitor.console.tasks.start(
+                interrupt, cluster="votus", title="t", account="jo", host=""
+            ).id
+
+    add_text(visitor, open_editor(visitor), '<service name="one"/>')
+    task, active = asyncio.run(run_task()), Path(__file__).with_name("recorded") / "config-show-3.txt"
+    activation = Activation(
+        task=task, cluster="votus", old=2, version=3, account="jo", comment="", at_ms=NOW_MS,
+        text_hash=hash_text(active.read_text() if is_own_file else "another"),
+        draft_hash=hash_text(visitor.console.drafts.get("votus", "jo").text),
+    )  # fmt: skip
+    visitor.console.activations._records.put(task, activation)
+    set_active_version(visitor, 3)
+    assert visitor.get(f"{HERE}/plan") == (303, f"{HERE}/result/{task}" if is_own_file else f"{FORMS}/merge")
+    assert (visitor.console.drafts.get("votus", "jo") is None) == is_own_file
