@@ -53,7 +53,7 @@ class Console:
         self.tasks = TaskManager(database, self.changes, clock_ms)
         self.commands = CommandRunner(self.clusters, self.tasks)
         self.series = BatchRunner(self.clusters, self.commands, self.tasks, self.changes)
-        self._fencing = FenceReportPoller(self.clusters, self.commands, clock_ms)
+        self._fencing = FenceReportPoller(self.clusters, self.commands, self.tasks, clock_ms)
         self.queries = QueryCache(self.changes, clock_ms)
         self.boot_servers = BootServerRegistry(database, self.clusters, self.changes, clock_ms)
         self.hooks = WebhookManager(database)
