@@ -198,7 +198,7 @@ def _describe_outcome(fate: ServiceForecast, row: ServiceStatus | None) -> CardS
     else:
         seconds = max(1, -(-fate.after_ms // 1000))
         badge = badges.Badge("busy", "restarts" if fate.target == fate.source else f"→ {fate.target}")
-        note = f"after {seconds} s or more" if fate.is_bound else f"after about {seconds} s"
+        note = f"after at least {seconds} s" if fate.is_bound else f"after about {seconds} s"
     if row is None:
         label = badges.shorten_service_name(fate.service)
         return CardService(name="", label=label, badge=badge, note=note)

@@ -181,6 +181,8 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
     for outage in merge_repeated_outages(report.outages):
         repeats = f" ({outage.count} failures)" if outage.count > 1 else ""
         lasted = "(ongoing)" if outage.until_ms is None else f"for {format_duration(outage.ms)}"
+        if outage.until_ms is not None and outage.unsure_ms >= max(QUIET_MS, outage.ms):
+            lasted = f"for up to {format_duration(outage.ms + outage.unsure_ms)}"
         yield Event(
             at_ms=outage.from_ms,
             subject=shorten_service_name(outage.service),
@@ -203,7 +205,7 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
             subject=fencing.node,
             text="was not fenced" if fencing.is_cancelled else took,
             badge=Badge("bad" if ended_ms is None else "warn", "Fencing"),
-            why="; ".join(filter(None, (fencing.why, fencing.how))),
+            why="; ".join(filter(None, (fencing.why, fencing.how.removeprefix(f"{fencing.node} was ")))),
             steps=_omit_single_step(fencing.attempts),
         )
     for blackout in report.blackouts:
