@@ -92,6 +92,16 @@ def test_command_is_a_task_with_its_output(admin: Browser, nodes: StandIns) -> N
     admin.call(f"/api/clusters/{cluster}/forget")
 
 
+def test_command_for_an_unknown_node_fails_only_its_task(admin: Browser, nodes: StandIns) -> None:
+    cluster = add(admin, nodes.add("vapp1", status_of("solo", ("vapp1",), "vapp1")))
+    task = admin.call(f"/api/clusters/{cluster}/run", arguments=["clustat"], node="zz").json
+    with admin.events(f"/api/tasks/{task['id']}/events") as events:
+        *_, (_, last) = events
+    assert json.loads(last)["state"] == "failed"
+    assert '"zz" is not paired' in json.loads(last)["text"]
+    assert admin.call(f"/api/clusters/{cluster}/forget").status == 200
+
+
 def test_unknown_command_is_refused(admin: Browser, nodes: StandIns) -> None:
     cluster = add(admin, nodes.add("vapp1", status_of("solo", ("vapp1",), "vapp1")))
     answer = admin.call(f"/api/clusters/{cluster}/run", arguments=["reboot"])

@@ -170,7 +170,9 @@ def build_command_call(arguments: Sequence[str], asker: Requester, stdin: str = 
         )
     if right not in asker.rights:
         text = (
-            f'"{asker.account}" lacks the permission "{right}" on this cluster; an administrator can grant it'
+            f'the token or its account lacks the permission "{right}" on this cluster; use another token'
+            if asker.token_id
+            else f'"{asker.account}" lacks the permission "{right}" on this cluster; an administrator can grant it'
         )
         raise ForbiddenError(text, code="forbidden")
     return RunCommand(

@@ -1,6 +1,7 @@
 """Runs tasks, which are single commands or multi-step operations, and stores them with their output."""
 
 import asyncio
+import logging
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
@@ -9,7 +10,7 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.console.changes import ChangeNotifier
-from standfast.console.http_errors import NodeError, NotFoundError, TooManyRequestsError
+from standfast.console.http_errors import NotFoundError, RequestError, TooManyRequestsError
 from standfast.console.store.audit import AuditLine, AuditLog
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
@@ -22,6 +23,8 @@ KEPT_MAX = 1000  # tasks that are over; then the oldest go
 PRINTED_CHARS_MAX = 1024 * 1024  # of one task; the rest is left out
 RESTARTED = "the console was restarted"
 _FLUSH_S = 1.0  # how long a piece may be in memory only
+
+logger = logging.getLogger(__name__)
 
 
 class TaskOutcome(Struct, frozen=True):
@@ -222,8 +225,11 @@ class TaskManager:
                 flushing = tasks.create_task(_flush_periodically(progress))
                 try:
                     outcome = await work(progress)
-                except NodeError as failure:
+                except RequestError as failure:
                     outcome = TaskOutcome(TaskState.FAILED, str(failure))
+                except Exception:  # it would otherwise end the console
+                    logger.exception("task.crashed", extra={"task": progress.task.id})
+                    outcome = TaskOutcome(TaskState.FAILED, "internal error; see the console's log")
                 flushing.cancel()
             ended = replace(
                 progress.task,
