@@ -1,6 +1,7 @@
 """Pages that confirm a single or bulk action, start it as a task, and show the progress of tasks."""
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Mapping, Sequence
 
 from starlette.responses import Response
 
@@ -20,6 +21,7 @@ from standfast.console.work.batches import BatchCommand
 from standfast.console.work.task import TaskState
 
 PLAN_S = 12.0
+PLANS_AT_ONCE = 4
 CHECKS_S = 50.0  # for dry runs that probe all nodes; below the 60 s timeout of reverse proxies
 TASKS_MAX = 200  # on the page
 TICK = "on:"  # prefix of the selection checkboxes
@@ -162,6 +164,10 @@ async def show_bulk_confirmation(visit: RequestContext) -> Response:
     if "resume" in fields:
         fields = _build_resume_fields(visit, fields["resume"])
     key, several = fields.get("do", ""), _plan_requested_action(visit, fields)
+    found = await predict_consequences(visit, several.plan, PLAN_S) if several.plan else None
+    if several.service_plans:
+        predictions = await _predict_separately(visit, several.service_plans)
+        several, found = bulk_actions.apply_predictions(several, predictions, fields.get("target", ""))
     return render_page(
         visit,
         "bulk_action.html",
@@ -169,10 +175,22 @@ async def show_bulk_confirmation(visit: RequestContext) -> Response:
         key=key,
         selection={name: value for name, value in fields.items() if name != "target"},
         target=fields.get("target", ""),
-        found=await predict_consequences(visit, several.plan, PLAN_S) if several.plan else None,
+        found=found,
         cluster=get_requested_cluster(visit),
         back=cluster_url(visit.cluster, "services" if key in bulk_actions.BULK_SERVICE_ACTIONS else "nodes"),
     )
+
+
+async def _predict_separately(
+    visit: RequestContext, plans: Sequence[Sequence[str]]
+) -> list[PredictedEffects]:
+    slots = asyncio.Semaphore(PLANS_AT_ONCE)
+
+    async def predict(plan: Sequence[str]) -> PredictedEffects:
+        async with slots:
+            return await predict_consequences(visit, plan, PLAN_S)
+
+    return await asyncio.gather(*map(predict, plans))
 
 
 async def start_bulk_action(visit: RequestContext) -> Response:

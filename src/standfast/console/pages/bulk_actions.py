@@ -3,7 +3,7 @@
 Pure.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -11,9 +11,11 @@ from msgspec.structs import replace
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages import actions
 from standfast.console.pages.badges import find_node_status, shorten_service_name
+from standfast.console.pages.consequences import PredictedEffects
 from standfast.console.work.batches import BatchCommand, format_names
 
 JOINT_DRAIN_SINCE = 3  # the protocol version of the first release whose `standfast drain` takes several nodes
+PREVIEWS_MAX = 12  # each service needs its own dry run
 
 
 class BulkActionKind(Struct, frozen=True, kw_only=True):
@@ -116,6 +118,7 @@ class BulkAction(Struct, frozen=True, kw_only=True):
     commands: tuple[BatchCommand, ...]
     notes: tuple[str, ...]
     plan: tuple[str, ...] = ()
+    service_plans: tuple[tuple[str, ...], ...] = ()  # instead of `plan`: a dry run for each command
     targets: tuple[str, ...] = ()  # the nodes to which services can be moved
 
 
@@ -178,13 +181,55 @@ def plan_bulk_service_action(
         () if names is None else _describe_skipped([shorten_service_name(one.name) for one in chosen], meant)
     )
     targets = {node for action in offered for node in action.targets} if key == "move" else set()
+    plans = tuple(action.plan for action in eligible) if key in {"move", "stop", "restart"} else ()
+    if len(plans) > PREVIEWS_MAX:
+        plans, skipped = (), (f"The effects are predicted only for up to {PREVIEWS_MAX} services.", *skipped)
     return BulkAction(
         way=way,
-        title=f"{way.title} {format_names(meant)}{f' to {target}' if target else ''}",
+        title=_format_title(way, commands, target),
         commands=commands,
         notes=(way.note, *lifetime, *skipped),
+        service_plans=plans,
         targets=tuple(node.name for node in cluster.nodes if node.name in targets),
     )
+
+
+def apply_predictions(
+    action: BulkAction, predictions: Sequence[PredictedEffects], target: str
+) -> tuple[BulkAction, PredictedEffects]:
+    """Combine the results of `service_plans`, and drop the commands that would be refused or miss their target."""
+    kept, skipped = [], []
+    for command, found in zip(action.commands, predictions, strict=True):
+        if reason := found.refusal or (_find_move_obstacle(command, found, target) if action.targets else ""):
+            skipped.append(f"{command.about} is skipped: {reason}")
+        else:
+            kept.append((command, found))
+    if not kept:
+        return action, PredictedEffects(refusal="; ".join(skipped))
+    commands = tuple(command for command, _ in kept)
+    effects = {effect.service: effect for _, found in kept for effect in found.effects}
+    combined = PredictedEffects(
+        effects=tuple(effects.values()),
+        notes=tuple(skipped),
+        unknown=next((found.unknown for _, found in kept if found.unknown), ""),
+    )
+    return replace(action, title=_format_title(action.way, commands, target), commands=commands), combined
+
+
+def _find_move_obstacle(command: BatchCommand, found: PredictedEffects, target: str) -> str:
+    """Return why a move would interrupt its service without bringing it to the target, or ""."""
+    for effect in found.effects:
+        if effect.service in {command.about, f"primary:{command.about}"}:
+            if not effect.moves_to:
+                return effect.because or "no other node can run it"
+            if target and effect.moves_to != target:
+                return f"it would move to {effect.moves_to} instead of {target}"
+    return ""
+
+
+def _format_title(way: BulkActionKind, commands: Iterable[BatchCommand], target: str) -> str:
+    names = format_names([command.about for command in commands])
+    return f"{way.title} {names}{f' to {target}' if target else ''}"
 
 
 def _build_command(action: actions.Action, way: BulkActionKind) -> BatchCommand:

@@ -25,6 +25,7 @@ class ServiceEffect(Struct, frozen=True):
     badge: Badge  # its word is "moves", "stops", ...
     place: str = ""
     because: str = ""
+    moves_to: str = ""  # the new node, if a dry run of an operation moves the service
 
 
 class PredictedEffects(Struct, frozen=True, kw_only=True):
@@ -121,6 +122,7 @@ def _describe_move(move: Move) -> ServiceEffect:
         Badge("good" if keeps_running else "warn", "moves"),
         f"{move.source} → {move.target}",
         move.because,
+        move.target,
     )
 
 

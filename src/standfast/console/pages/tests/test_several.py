@@ -4,11 +4,21 @@ from pathlib import Path
 
 import pytest
 
-from standfast.console.pages.bulk_actions import plan_bulk_node_action, plan_bulk_service_action
+from standfast.console.pages.bulk_actions import (
+    apply_predictions,
+    plan_bulk_node_action,
+    plan_bulk_service_action,
+)
+from standfast.console.pages.consequences import build_plan_effects
 from standfast.console.pages.tests.example_clusters import ALL, IN_TROUBLE, NOW_MS, WELL
 from standfast.console.pages.tests.visitor import Visitor
+from standfast.wire.control import Move, Moves
 
 ONE = f"/clusters/{IN_TROUBLE.id}"
+
+
+def predict_move(name: str, target: str | None) -> Moves:
+    return Moves((Move(service=f"service:{name}", source="bill-a", target=target),))
 
 
 @pytest.fixture
@@ -49,6 +59,34 @@ def test_only_the_selected_services_are_moved_and_those_on_the_target_are_skippe
     found = plan_bulk_service_action(WELL, "move", {"service:ledger", "service:invoices"}, "bill-b")
     assert [one.arguments for one in found.commands] == [("standfast", "move", "service:ledger", "bill-b")]
     assert found.notes[-1] == "Skipped because the action is not available: invoices."
+
+
+@pytest.mark.parametrize(
+    ("target", "outcome", "reason"),
+    [
+        ("bill-c", Moves((), refusal="it must run with invoices"), "it must run with invoices"),
+        ("bill-c", predict_move("ledger", "bill-b"), "it would move to bill-b instead of bill-c"),
+        ("", predict_move("ledger", "bill-a"), "no other node can run it"),
+        ("", predict_move("ledger", None), "no other node can run it"),
+    ],
+)
+def test_move_that_would_miss_its_target_is_skipped(target: str, outcome: Moves, reason: str) -> None:
+    planned = plan_bulk_service_action(WELL, "move", {"service:ledger", "service:invoices"})
+    outcomes = {"ledger": outcome, "invoices": predict_move("invoices", "bill-c")}
+    predictions = [build_plan_effects(outcomes[command.about]) for command in planned.commands]
+    action, found = apply_predictions(planned, predictions, target)
+    assert [command.about for command in action.commands] == ["invoices"]
+    assert [effect.service for effect in found.effects] == ["invoices"]
+    assert found.notes == (f"ledger is skipped: {reason}",)
+    assert (
+        reason in apply_predictions(planned, [build_plan_effects(Moves((), reason))] * 2, target)[1].refusal
+    )
+
+
+def test_bulk_restart_shows_its_effects(visitor: Visitor) -> None:
+    assert (
+        'class="effects"' in visitor.get(f"/clusters/{WELL.id}/several?do=restart&on:service:ledger=yes")[1]
+    )
 
 
 def test_ticked_nodes_are_asked_about_first(visitor: Visitor) -> None:
