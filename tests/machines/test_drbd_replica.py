@@ -305,7 +305,13 @@ def test_replaced_disk_is_overwritten_only_by_a_reseed(volume: Volume) -> None:
     primary, secondary = volume.wait_until_safe()
     index, copy = int(secondary.name == "vapp2"), f"copy:data@{secondary.name}"
     erase = f"dd if=/dev/zero of={DISK.format(index)} bs=1M count={DISKS_MIB[index]} oflag=direct"
-    secondary.shell(f"clusvcadm -d {copy}; {erase}; clusvcadm -e {copy}")
+    secondary.shell(f"clusvcadm -d {copy}; {erase}; mkswap {DISK.format(index)}; clusvcadm -e {copy}")
+    wait_for_status(primary, f"{secondary.name} +standby +empty .*type swap and cannot be reseeded")
+    data_id = secondary.shell("md5sum /var/lib/standfast/drbd-replica/data")
+    primary.shell(f"standfast replica reseed data {secondary.name} --yes")
+    secondary.wait_until(f"test \"$(md5sum /var/lib/standfast/drbd-replica/data)\" != '{data_id}'")
+    assert secondary.shell(f"blkid -p -o value -s TYPE {DISK.format(index)}") == "swap"
+    secondary.shell(erase)
     wait_for_status(primary, f"{secondary.name} +standby +empty .*no DRBD metadata")
     primary.shell(f"standfast replica reseed data {secondary.name} --yes")
     volume.wait_until_safe()

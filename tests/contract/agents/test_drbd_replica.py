@@ -204,6 +204,16 @@ def test_only_a_reseed_replaces_data(copy: Copy, state: dict[str, object]) -> No
     assert copy.bench.state["calls"] == ["down", "create-md --force", "adjust"]
 
 
+def test_reseed_is_canceled_unless_the_new_disk_is_known_to_be_empty(copy: Copy, tmp_path: Path) -> None:
+    copy.change(role="", metadata="none", backing=str(tmp_path / "missing"))
+    assert copy.call("start")[0] == 0
+    order = {"source": "vapp2", "may_rebuild": True, "discard": copy.report().data_id}
+    report = copy.report(**order)
+    assert (report.state, "missing does not exist" in report.problem) == ("empty", True)
+    assert report.data_id != order["discard"]
+    assert "create-md --force" not in copy.bench.state["calls"]
+
+
 def test_data_id_survives_a_restart_but_not_new_metadata(copy: Copy) -> None:
     data_id = copy.report().data_id
     for metadata in ("", "new"):

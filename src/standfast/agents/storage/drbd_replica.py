@@ -17,6 +17,7 @@ from standfast.agents.storage import drbd, drbd_report, drbd_state
 from standfast.agents.storage.drbd_copy import CopyMode, DrbdCopy
 from standfast.agents.storage.drbd_state import UP_TO_DATE, DrbdState
 from standfast.decoding import from_json
+from standfast.linux.block_device import DiskError, read_signatures
 from standfast.wire.replica_agent import (
     ORDER_VARIABLE,
     REPORT_PREFIX,
@@ -93,7 +94,25 @@ def _bring_up(copy: DrbdCopy, env: Mapping[str, str]) -> bool:
 
 
 def _describe_missing_metadata(copy: DrbdCopy) -> str:
-    return f"a disk of {copy.name} has no DRBD metadata; overwrite it with: standfast replica reseed"
+    return (
+        _describe_foreign_data(copy)
+        or f"a disk of {copy.name} has no DRBD metadata; overwrite it with: standfast replica reseed"
+    )
+
+
+def _describe_foreign_data(copy: DrbdCopy) -> str:
+    """Return why a disk without metadata must not be overwritten, or "". Its path in the resource file may be wrong."""
+    for disk in drbd_state.list_disks_with_internal_metadata(copy.name):
+        try:
+            signatures = read_signatures(disk)
+        except DiskError as error:
+            return str(error)
+        if signatures and all(signature.kind != "drbd" for signature in signatures):
+            return (
+                f"{disk} contains {signatures[0].describe()} and cannot be reseeded; "
+                "correct its path in /etc/drbd.d, or erase it first"
+            )
+    return ""
 
 
 def _stop(copy: DrbdCopy, env: Mapping[str, str], _out: TextIO) -> None:
@@ -184,7 +203,10 @@ def _converge_secondary(copy: DrbdCopy, env: Mapping[str, str], order: ReplicaOr
     if order.may_rebuild and order.discard == copy.load_data_id():
         copy.set_mode(CopyMode.DOWN)
         _run_drbdadm(env, "down", copy.name)
-        _run_drbdadm(env, "create-md", "--force", copy.name)
+        if drbd_state.read_generations(copy.name) is None and _describe_foreign_data(copy):
+            copy.renew_data_id()  # cancels the reseed, which could otherwise start while the disk is being erased
+        else:
+            _run_drbdadm(env, "create-md", "--force", copy.name)
     if copy.read_mode() is CopyMode.DOWN and not _bring_up(copy, env):
         return ReplicaReport(state=ReplicaState.EMPTY, problem=_describe_missing_metadata(copy))
     is_forced = order.force == copy.load_data_id()

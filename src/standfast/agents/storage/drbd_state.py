@@ -205,6 +205,15 @@ def parse_generations(text: str) -> tuple[Generation, ...]:
     return tuple(Generation(int(current, 16) & ~1, int(bitmap, 16) & ~1) for current, bitmap in pairs)
 
 
+def list_disks_with_internal_metadata(name: str) -> list[str]:
+    """Return this host's backing disks that are configured to hold their own metadata. Raises OperationError."""
+    disks, locations = (
+        run_checked(("drbdadm", query, name), package=PACKAGE).splitlines()
+        for query in ("sh-ll-dev", "sh-md-idx")
+    )
+    return [disk for disk, location in zip(disks, locations, strict=False) if location == "internal"]
+
+
 def is_standalone(name: str) -> bool:
     """Return whether DRBD has stopped trying to connect. Raises OperationError."""
     return "StandAlone" in run_checked(("drbdadm", "cstate", name), package=PACKAGE).split()
