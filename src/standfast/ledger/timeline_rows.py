@@ -6,6 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.instances import is_copy
+from standfast.ledger.absences import Absence
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.report import Outage
 from standfast.ledger.service_state import UP
@@ -57,7 +58,9 @@ def build_service_rows(
     return tuple(rows)
 
 
-def build_node_rows(lines: Sequence[LedgerLine], since_ms: int, until_ms: int) -> tuple[TimelineRow, ...]:
+def build_node_rows(
+    lines: Sequence[LedgerLine], since_ms: int, until_ms: int, absences: Iterable[Absence] = ()
+) -> tuple[TimelineRow, ...]:
     """Return a row for each node, showing when it was an active member, lost or off."""
     turns: dict[str, list[tuple[int, bool, str]]] = {}
     for line in lines:
@@ -66,6 +69,11 @@ def build_node_rows(lines: Sequence[LedgerLine], since_ms: int, until_ms: int) -
         elif line.event in ("member.lost", "member.left"):
             word = "lost" if line.event == "member.lost" else "left"
             turns.setdefault(line.subject, []).append((line.at_ms - line.silent_ms, False, word))
+    for absence in absences:  # when all nodes lose power, none of them logs the loss of another
+        known = turns.get(absence.node, [])
+        before = [turn for turn in known if absence.until_ms is None or turn[0] < absence.until_ms]
+        if before and before[-1][1] and before[-1][0] < absence.from_ms:
+            known.insert(len(before), (absence.from_ms, False, "offline"))
     rows = []
     for name, known in sorted(turns.items()):
         ends = [at_ms for at_ms, _, _ in known[1:]] + [until_ms]

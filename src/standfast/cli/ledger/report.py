@@ -180,7 +180,7 @@ def _as_json(past: ReportDocument, gap: Gap | None) -> dict[str, object]:
     page = past.page
     lines = (
         *build_service_rows(past.lines, page.services, page.outages, page.since_ms, page.until_ms),
-        *build_node_rows(past.lines, page.since_ms, page.until_ms),
+        *build_node_rows(past.lines, page.since_ms, page.until_ms, page.absences),
     )
     return {
         **to_builtins(page),

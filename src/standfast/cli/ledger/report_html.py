@@ -106,7 +106,7 @@ def render_html(
 
 def _render_chart(report: Report, lines: Sequence[LedgerLine]) -> str:
     since_ms, until_ms = report.since_ms, report.until_ms
-    nodes = build_node_rows(lines, since_ms, until_ms)
+    nodes = build_node_rows(lines, since_ms, until_ms, report.absences)
     services = build_service_rows(lines, report.services, report.outages, since_ms, until_ms)
     labels = {s.label for row in services for s in row.stretches if s.is_up} | {row.name for row in nodes}
     hues = {name: HUES[number % len(HUES)] for number, name in enumerate(sorted(labels))}

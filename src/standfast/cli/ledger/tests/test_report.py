@@ -9,7 +9,14 @@ from standfast.cli.ledger.query_context import QueryContext
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
 from standfast.ledger.tests.nights import START_MS, UNANSWERED, night, started, told
-from standfast.wire.ledger import DAY_MS, STATES_FILE, LedgerLine, encode_line, make_log_file_name
+from standfast.wire.ledger import (
+    DAEMON_STARTED,
+    DAY_MS,
+    STATES_FILE,
+    LedgerLine,
+    encode_line,
+    make_log_file_name,
+)
 from standfast.wire.paths import paths_under
 
 
@@ -173,3 +180,13 @@ def test_only_the_requested_move_is_planned(tmp_path: Path) -> None:
     report = json.decode(run(keep(tmp_path, list(night())), "--json")[1])
     assert [outage["is_planned"] for outage in report["outages"]] == [True, False, False]
     assert list(report["times"].values()) == [START_MS]
+
+
+def test_timeline_shows_a_power_loss_that_no_other_node_logged(tmp_path: Path) -> None:
+    lines = told(
+        (0, "member.online", "vapp1", {}),
+        (40, DAEMON_STARTED, "vapp1", {"node": "vapp1", "silent_ms": 20_000, "unsure_ms": 5000}),
+        (41, "member.online", "vapp1", {}),
+    )
+    (row,) = json.decode(run(keep(tmp_path, lines), "--json")[1])["timeline"]
+    assert [one["is_up"] for one in row["stretches"]] == [True, False, True]
