@@ -9,7 +9,7 @@ from starlette.responses import Response
 from standfast.alerting.problem_causes import find_agent_failure
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.http_errors import NodeError, NotFoundError
-from standfast.console.pages.badges import count_badges
+from standfast.console.pages.badges import SILENT_MS, count_badges
 from standfast.console.pages.cached_queries import get_config_outline, get_node_forecast
 from standfast.console.pages.config_outline import ConfigOutline
 from standfast.console.pages.consequences import build_plan_effects
@@ -70,12 +70,13 @@ def show_overview(visit: RequestContext, layout: str) -> Response:
     failures = result.value.failures if result.value else ()
     forecast = next((one for one in failures if one.kind is FailureKind.NODE), None)
     tasks = (task for task in visit.console.tasks.all() if task.cluster == cluster.id)
+    is_stale = cluster.status is not None and visit.console.clock_ms() - cluster.seen_ms > SILENT_MS
     return _render_cluster_page(
         visit,
         "cluster.html",
         layout,
         "Overview",
-        diagram=build_diagram(cluster, outline.link_count, forecast),
+        diagram=build_diagram(cluster, outline.link_count, forecast, is_stale=is_stale),
         failing=failing,
         forecast=forecast,
         forecast_result=result,

@@ -77,9 +77,13 @@ class Diagram(Struct, frozen=True, kw_only=True):
 
 
 def build_diagram(
-    cluster: ClusterPicture, link_count: int, forecast: FailureForecast | None = None
+    cluster: ClusterPicture,
+    link_count: int,
+    forecast: FailureForecast | None = None,
+    *,
+    is_stale: bool = False,
 ) -> Diagram:
-    """Build the diagram of a cluster whose nodes have `link_count` links."""
+    """Build the diagram of a cluster whose nodes have `link_count` links. A stale status has no partitions."""
     limit = SERVICES_MAX if len(cluster.nodes) <= NODES_MANY else SERVICES_MAX_OF_MANY
     by_node = _place_services(cluster, forecast.fates if forecast else ())
     by_target: dict[str | None, list[CardService]] = {}
@@ -107,10 +111,15 @@ def build_diagram(
 
     online = {node.name for node in cluster.status.nodes if node.online} if cluster.status else set()
     partitions = []
-    for names in _group_into_partitions(cluster, online):
+    groups = (
+        [tuple(node.name for node in cluster.nodes)] if is_stale else _group_into_partitions(cluster, online)
+    )
+    for names in groups:
         nodes = sorted((node for node in cluster.nodes if node.name in names), key=lambda node: node.nodeid)
         is_heard = any(node.hears for node in nodes) or not online.isdisjoint(names)
         label, tone = _label_partition(cluster, names, is_heard=is_heard)
+        if is_stale:
+            label, tone, is_heard = "Last known state", "unknown", False
         cards = tuple(build_card(node, is_heard=is_heard) for node in nodes)
         partitions.append(Partition(label=label, tone=tone, is_heard=is_heard, cards=cards))
     return Diagram(

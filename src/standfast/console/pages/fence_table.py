@@ -47,6 +47,8 @@ def summarize_fencing(cluster: ClusterPicture) -> Badge:
     rows = fence_rows(cluster.fencing) if cluster.fencing else ()
     if len(cluster.nodes) == 1:
         return Badge("off", "Not needed")
+    if cluster.status and cluster.status.maintenance:
+        return Badge("unknown", "Suspended")
     if not rows:
         return Badge("unknown", "Not checked yet")
     worst = min((row.badge for row in rows), key=lambda badge: TONES.index(badge.tone))

@@ -220,3 +220,8 @@ def test_time_from_an_earlier_release_is_labelled(tmp_path):
         "04:04:50 (node time)"
         in Visitor(tmp_path, (HEALTHY,), NOW_MS).get("/clusters/shop/services/service:web/why")[1]
     )
+
+
+def test_stale_status_is_not_drawn_as_partitions(tmp_path):
+    page = look(Visitor(tmp_path, (HEALTHY,), NOW_MS + 60_000), "/clusters/shop")
+    assert texts(page, "label") == ["Last known state"]
