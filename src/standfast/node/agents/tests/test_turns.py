@@ -29,7 +29,7 @@ START, STOP, STATUS = AgentOperation.START, AgentOperation.STOP, AgentOperation.
 def few_descriptors() -> Iterator[None]:
     """Leave this process 90 free descriptors, however many earlier tests have left open."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (len(os.listdir("/proc/self/fd")) + 90, hard))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (len(list(Path("/proc/self/fd").iterdir())) + 90, hard))
     yield
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
