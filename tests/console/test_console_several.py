@@ -108,7 +108,7 @@ def test_failure_leaves_the_others_as_they_are(admin: Browser, nodes: StandIns) 
         node.outputs["standfast drain vapp1"] = ("one\nservice stays", 1)
     task = begin(admin, "drain", "vapp1", "vapp2")
     found = ended(admin, task)
-    assert (found["state"], found["text"]) == ("failed", "failed: vapp1; skipped: vapp2")
+    assert (found["state"], found["text"]) == ("failed", "not completed: vapp1; skipped: vapp2")
     assert "vapp1: one\nvapp1: service stays\n" in admin.get(f"/tasks/{task}").text
     assert not any("standfast drain vapp2" in asked(nodes, name) for name in NAMES)
 
@@ -117,7 +117,10 @@ def test_failure_of_one_service_does_not_stop_the_others(admin: Browser, nodes: 
     for node in nodes.nodes.values():
         node.outputs["clusvcadm -R service:web1"] = ("it failed", 1)
     found = ended(admin, begin(admin, "restart", "service:web1", "service:web3"))
-    assert (found["text"], [step["state"] for step in found["steps"]]) == ("failed: web1", ["failed", "done"])
+    assert (found["text"], [step["state"] for step in found["steps"]]) == (
+        "not completed: web1",
+        ["failed", "done"],
+    )
 
 
 def test_bulk_action_can_be_resumed_after_a_restart_of_the_console(tmp_path: Path) -> None:

@@ -198,16 +198,22 @@ def apply_predictions(
     action: BulkAction, predictions: Sequence[PredictedEffects], target: str
 ) -> tuple[BulkAction, PredictedEffects]:
     """Combine the results of `service_plans`, and drop the commands that would be refused or miss their target."""
-    kept, skipped = [], []
+    kept, obstacles = [], {}
     for command, found in zip(action.commands, predictions, strict=True):
         if reason := found.refusal or (_find_move_obstacle(command, found, target) if action.targets else ""):
-            skipped.append(f"{command.about} is skipped: {reason}")
+            obstacles[command.about] = reason
         else:
             kept.append((command, found))
+    effects = {effect.service: effect for _, found in kept for effect in found.effects}
+    skipped = [
+        f"{name} moves with another selected service."
+        if name in effects and effects[name].moves_to
+        else f"{name} is skipped: {reason}"
+        for name, reason in obstacles.items()
+    ]
     if not kept:
         return action, PredictedEffects(refusal="; ".join(skipped))
     commands = tuple(command for command, _ in kept)
-    effects = {effect.service: effect for _, found in kept for effect in found.effects}
     combined = PredictedEffects(
         effects=tuple(effects.values()),
         notes=tuple(skipped),

@@ -251,7 +251,7 @@ class _RunningBatch:
         if not failed:
             return DONE
         rest = f"; skipped: {format_names(left)}" if left else ""
-        return TaskOutcome(TaskState.FAILED, f"failed: {format_names(failed)}{rest}")
+        return TaskOutcome(TaskState.FAILED, f"not completed: {format_names(failed)}{rest}")
 
     async def follow_rollout(self, reboot: RollingReboot) -> str:
         """Show a rollout's progress in the task. Return why it did not complete, or ""."""
