@@ -135,6 +135,9 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
             else "no downtime"
         )
         unknown_ms = sum(one.ms for one in report.unknown if one.service == row.name)
+        unknown_ms += sum(
+            one.unsure_ms for one in report.absences if one.node == row.name and _is_uncertain(one)
+        )
         if unknown_ms >= QUIET_MS:
             word = f"{f'{word}, ' if down_ms else ''}unknown {format_duration(unknown_ms)}"
         lanes.append(
@@ -146,6 +149,13 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
         AxisTick(at, round(100 * (at - since_ms) / length, 3)) for at in range(first, report.until_ms, step)
     )
     return Chart(tuple(lanes), tuple(ticks), max(0, len(services) - LANES_MAX))
+
+
+def _is_uncertain(absence: Absence) -> bool:
+    """Whether most of an absence may lie before its known start, as after a power loss of all nodes."""
+    return absence.until_ms is not None and absence.unsure_ms >= max(
+        QUIET_MS, absence.until_ms - absence.from_ms
+    )
 
 
 def _sum_unplanned_ms(row: TimelineRow) -> int:
@@ -235,6 +245,8 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
     for absence in report.absences:
         until_ms = absence.until_ms
         lasted = "(ongoing)" if until_ms is None else f"for {format_duration(until_ms - absence.from_ms)}"
+        if absence.until_ms is not None and _is_uncertain(absence):
+            lasted = f"for up to {format_duration(absence.until_ms - absence.from_ms + absence.unsure_ms)}"
         yield Event(
             at_ms=absence.from_ms,
             subject=absence.node,

@@ -21,6 +21,9 @@ from standfast.console.pages.diagram import build_diagram
 from standfast.console.pages.tests.example_clusters import IN_TROUBLE, NOW_MS, cluster, node, service
 from standfast.console.pages.tests.test_cluster_pages import look, texts
 from standfast.console.pages.tests.visitor import Visitor
+from standfast.console.pages.timeline import TimelineReport, build_chart, list_events
+from standfast.ledger.absences import Absence
+from standfast.ledger.timeline_rows import TimelineRow, TimelineSegment
 from standfast.node.corosync.knet_links import _describe_down_links
 from standfast.wire.control import CloneStatus
 from standfast.wire.forecast import FailureForecast, FailureKind, ServiceForecast
@@ -225,3 +228,11 @@ def test_time_from_an_earlier_release_is_labelled(tmp_path):
 def test_stale_status_is_not_drawn_as_partitions(tmp_path):
     page = look(Visitor(tmp_path, (HEALTHY,), NOW_MS + 60_000), "/clusters/shop")
     assert texts(page, "label") == ["Last known state"]
+
+
+def test_power_loss_at_an_unknown_time_is_not_shown_as_brief():
+    absence = Absence(node="vapp1", from_ms=50_000, until_ms=50_100, why="lost power", unsure_ms=29_900)
+    row = TimelineRow("vapp1", (TimelineSegment(from_ms=50_000, until_ms=50_100, is_up=False, label=""),))
+    report = TimelineReport(since_ms=0, until_ms=60_000, absences=(absence,), timeline=(row,))
+    assert [event.text for event in list_events(report)] == ["was offline for up to 30 s"]
+    assert "unknown" in build_chart(report).lanes[0].word
