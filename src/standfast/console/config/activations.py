@@ -31,6 +31,7 @@ class Activation(Struct, frozen=True, kw_only=True):
     """An attempt to activate `version`. `services` are those that it affects; `is_active` is set on success.
 
     `text_hash` identifies the new file, and `draft_hash` the draft that it was made from.
+    `fail_counts` has the services' failures before it.
     """
 
     task: str
@@ -42,6 +43,7 @@ class Activation(Struct, frozen=True, kw_only=True):
     at_ms: int
     services: tuple[str, ...] = ()
     changes_storage: bool = False
+    fail_counts: dict[str, int] = {}
     text_hash: str = ""
     draft_hash: str = ""
     is_active: bool = False
@@ -104,6 +106,8 @@ class ActivationRunner:
             )
         cluster, comment = change.cluster, collapse_to_line(comment, COMMENT_CHARS_MAX).strip()
         call = build_command_call(("standfast", "apply", "--plan", plan, "-"), asker, change.text)
+        rows = self._clusters.get_status(cluster).services if services else ()
+        fail_counts: dict[str, int] = {row.name: row.fail_count for row in rows if row.fail_count}
 
         async def work(progress: RunningTask) -> TaskOutcome:
             outcome = await self._commands.run_streaming(cluster, call, progress)
@@ -132,6 +136,7 @@ class ActivationRunner:
             comment=comment,
             at_ms=task.began_ms,
             services=tuple(services),
+            fail_counts=fail_counts,
             text_hash=hash_text(change.text),
             draft_hash=hash_text(draft_text),
             changes_storage=any(one.startswith(_STORAGE_SECTIONS) for one in change.differences),
@@ -159,6 +164,8 @@ class ActivationRunner:
             draft = self._drafts.get(activation.cluster, activation.account)
             if draft and hash_text(draft.text) == activation.draft_hash:
                 self._drafts.discard(activation.cluster, activation.account)
+            elif draft and draft.comment:  # it describes this version, not the later edits
+                self._drafts.put(activation.cluster, activation.account, replace(draft, comment=""))
         self._changes.notify(f"task {activation.task}")
 
     async def _wait_for_services(self, activation: Activation) -> WaitOutcome:

@@ -1,5 +1,7 @@
 """Reads cluster.conf, and validates and plans changes to it without overwriting concurrent ones."""
 
+from contextlib import suppress
+
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
@@ -27,6 +29,7 @@ from standfast.wire.ricci import ClusterFiles, ReadFiles
 
 FILE = "cluster.conf"
 ANSWER_S = 90.0  # a plan may take a minute
+_NO_DAEMON = "the daemon is not running"
 _PLAN_BYTES_MAX = 8 * 1024 * 1024
 
 
@@ -180,7 +183,20 @@ class ConfigurationManager:
 
     async def _run_plan_command(self, cluster: str, text: str, asker: Requester) -> tuple[str, str, int]:
         command = ("standfast", "plan", "--json", "-")
-        return await self._commands.run(cluster, command, asker, within_s=ANSWER_S, stdin=text)
+        picture = self._clusters.get_status(cluster)
+        out, err, status = await self._commands.run(cluster, command, asker, within_s=ANSWER_S, stdin=text)
+        others = [
+            one.name for one in picture.nodes if one.daemon is not None and one.name != picture.spokesman
+        ]
+        for node in others[:2]:
+            if out or _NO_DAEMON not in err:
+                break
+            with suppress(NodeError):
+                out, err, status = await self._commands.run(
+                    cluster, command, asker, within_s=ANSWER_S, node=node, stdin=text
+                )
+                err = err.replace("start this node", f"start {node}")
+        return out, err, status
 
     async def _fetch_document(self, cluster: str, asker: Requester, version: int | None = None) -> Document:
         connection = await self._clusters.connect_to_node(cluster)

@@ -224,6 +224,12 @@ def show_result(visit: RequestContext, layout: str) -> Response:
         activation=activation,
         task=task,
         storage=build_storage_overview(cluster.status).items if cluster.status and is_reported else (),
+        failed_since=[
+            row.name
+            for row in rows
+            if cluster.config_version == activation.version
+            and row.fail_count not in {0, activation.fail_counts.get(row.name)}
+        ],
         printed=visit.console.tasks.get_output(task.id),
         services=sorted(rows, key=lambda one: _URGENCY.get(get_service_badge(one).tone, len(_URGENCY))),
     )
