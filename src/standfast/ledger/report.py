@@ -58,7 +58,7 @@ class Fencing(Struct, frozen=True, kw_only=True):
     why: str
     how: str
     attempts: tuple[Step, ...]
-    is_cancelled: bool = False  # the node joined or left in time, and was not fenced
+    is_cancelled: bool = False  # the node joined or left in time, or rejoined without a recorded result
 
 
 class QuorumLoss(Struct, frozen=True, kw_only=True):
@@ -109,6 +109,7 @@ class Report(Struct, frozen=True, kw_only=True):
 
 _LOCK_LOSSES = frozenset({"lock.lost", "lock.killed"})
 _TROUBLES = frozenset({"service.recoverable", "service.failed"})
+UNRECORDED_FENCING = "it rejoined, and no result of the fencing is recorded"
 _PLANNED_CAUSES = OPERATOR_EVENTS | {"member.online", "node.undrained"}
 _UNPLANNED_STEPS = FAILURE_EVENTS | _TROUBLES | {"member.lost", "fence.done"}
 
@@ -204,19 +205,27 @@ def _build_outage(one: Interruption, lines: Sequence[LedgerLine], until_ms: int)
 
 
 def _list_fencings(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Fencing, ...]:
-    found: list[Fencing] = []
+    """List the fencings. One without a recorded result, as after a restart of all nodes, ends when its node rejoins."""
+    ended: list[tuple[list[LedgerLine], LedgerLine | None]] = []
     open_ones: dict[str, list[LedgerLine]] = {}
+    rejoined: dict[str, LedgerLine] = {}
     for line in lines:
         if line.event in ("fence.victim", "fence.awaited"):
+            if line.subject in rejoined:
+                ended.append((open_ones[line.subject], rejoined.pop(line.subject)))
             open_ones[line.subject] = [line]
+        elif line.event == "member.online" and line.subject in open_ones:
+            rejoined.setdefault(line.subject, line)
         elif line.event.startswith("fence.") and line.subject in open_ones:
             open_ones[line.subject].append(line)
             if line.event == "fence.done":
-                told = open_ones.pop(line.subject)
-                if line.at_ms >= since_ms and _should_report_fencing(told):
-                    found.append(_build_fencing(told, ended=line))
-    found.extend(
-        _build_fencing(told, ended=None) for told in open_ones.values() if _should_report_fencing(told)
+                ended.append((open_ones.pop(line.subject), line))
+                rejoined.pop(line.subject, None)
+    ended += [(told, rejoined.get(node)) for node, told in open_ones.items()]
+    found = (
+        _build_fencing(told, end)
+        for told, end in ended
+        if (end is None or end.at_ms >= since_ms) and _should_report_fencing(told)
     )
     return tuple(sorted(found, key=lambda fencing: fencing.from_ms))
 
@@ -227,14 +236,18 @@ def _should_report_fencing(told: Sequence[LedgerLine]) -> bool:
 
 
 def _build_fencing(told: Sequence[LedgerLine], ended: LedgerLine | None) -> Fencing:
-    first = told[0]
+    first, how, is_cancelled = told[0], "", False
+    if ended is not None and ended.event == "fence.done":
+        how, is_cancelled = describe_event(ended), get_fence_outcome(ended)[0] in ("member", "left")
+    elif ended is not None:
+        how, is_cancelled = UNRECORDED_FENCING, True
     return Fencing(
         node=first.subject,
         from_ms=first.at_ms,
         ended_ms=None if ended is None else ended.at_ms,
         why=first.text,
-        is_cancelled=ended is not None and get_fence_outcome(ended)[0] in ("member", "left"),
-        how="" if ended is None else describe_event(ended),
+        is_cancelled=is_cancelled,
+        how=how,
         attempts=tuple(
             Step(
                 line.at_ms,

@@ -12,7 +12,15 @@ from standfast.console.pages.badges import Badge, get_storage_badge, make_natura
 from standfast.console.pages.service_table import WORDS_MAX
 from standfast.ledger.absences import Absence
 from standfast.ledger.incidents import merge_repeated_outages
-from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Step
+from standfast.ledger.report import (
+    UNRECORDED_FENCING,
+    Fencing,
+    NewConfig,
+    OperatorAction,
+    Outage,
+    QuorumLoss,
+    Step,
+)
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.timeline_rows import TimelineRow
 from standfast.ledger.unknown_time import UnknownPeriod
@@ -205,15 +213,16 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
         )
     for fencing in report.fencings:
         ended_ms = fencing.ended_ms
-        took = (
-            "is waiting to be fenced"
-            if ended_ms is None
-            else f"was fenced within {format_duration(ended_ms - fencing.from_ms)}"
-        )
+        if ended_ms is None:
+            text = "is waiting to be fenced"
+        elif fencing.is_cancelled:
+            text = "was to be fenced" if fencing.how == UNRECORDED_FENCING else "was not fenced"
+        else:
+            text = f"was fenced within {format_duration(ended_ms - fencing.from_ms)}"
         yield Event(
             at_ms=fencing.from_ms,
             subject=fencing.node,
-            text="was not fenced" if fencing.is_cancelled else took,
+            text=text,
             badge=Badge("bad" if ended_ms is None else "warn", "Fencing"),
             why="; ".join(filter(None, (fencing.why, fencing.how.removeprefix(f"{fencing.node} was ")))),
             steps=_omit_single_step(fencing.attempts),

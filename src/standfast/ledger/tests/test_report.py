@@ -1,4 +1,4 @@
-from standfast.ledger.report import Report, build_report
+from standfast.ledger.report import UNRECORDED_FENCING, Report, build_report
 from standfast.ledger.tests.nights import START_MS, night, told
 from standfast.ledger.timeline_rows import build_node_rows, build_service_rows
 from standfast.wire.ledger import DAEMON_STARTED, MISSED
@@ -14,6 +14,28 @@ def test_each_interruption_has_its_reason() -> None:
         ("service:db", "vapp1 was lost: its machine does not answer"),
         ("service:web", "web.sh status returned 1: no answer on port 80"),
     ]
+
+
+def test_fencing_without_a_result_ends_when_its_node_rejoins() -> None:
+    lines = told(
+        (10, "fence.victim", "vapp1", {}),
+        (10, "fence.victim", "vapp2", {}),
+        (10, "fence.victim", "vapp3", {}),
+        (20, "member.online", "vapp1", {}),
+        (20, "member.online", "vapp2", {}),
+        (30, "fence.victim", "vapp1", {}),
+        (31, "member.online", "vapp1", {}),
+        (32, "fence.done", "vapp1", {"text": "agent method single, agent fence_ipmilan"}),
+    )
+    fencings = build_report(lines, START_MS, START_MS + 60_000).fencings
+    assert {
+        (one.node, one.ended_ms, one.how == UNRECORDED_FENCING, one.is_cancelled) for one in fencings
+    } == {
+        ("vapp1", START_MS + 20_000, True, True),
+        ("vapp2", START_MS + 20_000, True, True),
+        ("vapp3", None, False, False),
+        ("vapp1", START_MS + 32_000, False, False),
+    }
 
 
 def test_fencing_has_all_attempts() -> None:
