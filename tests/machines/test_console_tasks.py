@@ -472,6 +472,28 @@ def test_ban_and_clone(site: Site, admin: User) -> None:
     )
 
 
+def test_bulk_move_respects_domains_and_constraints(site: Site, admin: User) -> None:
+    services = """<service name="leader" domain="pair"><process name="leader" command="/bin/sleep 9999"/></service>
+        <service name="follower"><process name="follower" command="/bin/sleep 9999"/></service></rm>"""
+    site.run("vapp1", "standfast", "domain", "add", "pair", "vapp2", "vapp3", "restricted=1", "--yes")
+    admin.open(f"{ONE}/configuration/text")
+    admin.edit_text("</rm>", services.replace('"follower">', '"follower"><colocate service="leader"/>'))
+    admin.press("Review and activate")
+    admin.activate()
+    eventually(lambda: "follower" in site.list_owners(), within_s=WAIT_S)
+    other = "vapp2" if site.list_owners()["leader"] == "vapp3" else "vapp3"
+    selection = f"{ONE}/several?do=move&on:service:leader=yes&on:service:follower=yes"
+    admin.open(f"{selection}&target=vapp1")
+    admin.see(".deed", "This action would be rejected")
+    admin.open(selection)
+    admin.see(".deed", "follower moves with another selected service")
+    admin.see(".effects", "follower")
+    admin.confirm("Move")
+    eventually(lambda: site.list_owners().get("follower") == other, within_s=WAIT_S)
+    site.run("vapp1", "standfast", "service", "delete", "follower", "--yes")
+    site.run("vapp1", "standfast", "service", "delete", "leader", "--yes")
+
+
 def test_storage_form_reports_a_missing_disk(admin: User) -> None:
     admin.open()
     admin.press("Storage", ".tabs")
