@@ -105,8 +105,8 @@ def test_service_is_shown_with_what_it_is_made_of(visitor: Visitor) -> None:
 
 def test_machines_without_disks_are_shown_by_their_boot_server(visitor: Visitor) -> None:
     page = shown(visitor.get(f"{ONE}/nodes/vapp1/boots"))
-    assert "vapp5runningis in the cluster14 min ago 3 next: 4" in page, "cells have no spaces between them"
-    assert "vapp7not booted none next: 4" in page
+    assert "vapp5runningis in the cluster14 min ago 3 (next: 4)" in page, "cells have no spaces between them"
+    assert "vapp7not booted none (next: 4)" in page
     assert "Never booted: vapp7." in page
 
 
