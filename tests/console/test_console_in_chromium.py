@@ -139,11 +139,7 @@ def test_page_of_a_service_stays_while_the_nodes_agree_on_who_is_left(
     page.run("window.isSamePage = true")
     untold = replace(before, services=None, unavailable="Temporary failure; try again")
     nodes.tell(first, replace(first.report, status=untold))
-    page.run("""(async () => {
-      while ((await (await fetch("/api/clusters/votus")).json()).services.length) {
-        await new Promise((done) => setTimeout(done, 20));
-      }
-    })()""")
+    page.until("document.querySelector('.facts-list dt').textContent === 'Last known state'")
     nodes.tell(
         first, replace(first.report, status=status_of("votus", NAMES, "vapp1", down=frozenset({"vapp3"})))
     )
@@ -208,7 +204,7 @@ def test_resource_is_moved_by_its_buttons_and_by_dragging_it(page: Chromium) -> 
 
 def test_no_script_has_failed_and_the_policy_has_refused_nothing(page: Chromium) -> None:
     assert page.run("document.documentElement.className").split() == ["can-copy", "can-drag"]
-    # The browser notes what other tests mean, too: a form that is refused, a service's page while no node tells of services.
+    # Other tests cause these: a refused form, and the parts of a service's page while no node reports services.
     meant = re.compile(r"status of 400|status of 502 .*/services/service(:|%3A)web3")
     assert [text for text in page.complaints if not meant.search(text)] == []
 

@@ -16,6 +16,7 @@ from standfast.console.nodes.connection import AgentAddress, ClientIdentity, Nod
 from standfast.console.nodes.follower import NodeSubscription
 from standfast.console.nodes.pairing import PairedNode
 from standfast.console.nodes.unassigned_nodes import UnassignedNodes
+from standfast.console.status_source import NodeObservation
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records
 from standfast.wire.fencing import FenceReport
@@ -85,6 +86,11 @@ class ClusterRegistry:
         watched = self._find(key)
         heard = [follower.observation for follower in watched.followers.values()]
         return build_cluster_status_view(key, watched.cluster.name, heard, watched.fencing, self._clock_ms())
+
+    def find_last_service_report(self, key: str) -> NodeObservation | None:
+        """Return the latest report that listed a cluster's services, or None; raises NotFoundError."""
+        reports = (follower.last_with_services for follower in self._find(key).followers.values())
+        return max(filter(None, reports), key=lambda one: one.heard_ms, default=None)
 
     def update_fence_report(self, key: str, report: FenceReport) -> None:
         """Update a cluster's fence report."""

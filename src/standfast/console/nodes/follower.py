@@ -57,6 +57,7 @@ class NodeSubscription(Struct, eq=False):
     heard_ms: int = 0
     fault: str = "not contacted yet"
     fault_code: str = ""
+    last_with_services: NodeObservation | None = None  # the latest report that listed the services
 
     async def run(self) -> None:
         """Follow the node for ever."""
@@ -101,6 +102,8 @@ class NodeSubscription(Struct, eq=False):
         """Record a report from the node."""
         is_news = bool(self.fault) or _strip_timestamps(report) != _strip_timestamps(self.report)
         self.report, self.heard_ms, self.fault, self.fault_code = report, self._clock_ms(), "", ""
+        if report.status is not None and report.status.services is not None:
+            self.last_with_services = self.observation
         if is_news:
             self._changed()
 

@@ -34,7 +34,7 @@ from standfast.console.work.query_cache import CachedResult
 from standfast.wire.capacity import describe_capacity
 from standfast.wire.control import ServiceStatus
 from standfast.wire.forecast import FailureKind
-from standfast.wire.status_rows import collect_node_attributes
+from standfast.wire.status_rows import collect_node_attributes, list_all_rows
 from standfast.wire.storage import DISK_KINDS, StorageKind
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
@@ -164,7 +164,10 @@ def show_storage(visit: RequestContext, layout: str) -> Response:
 
 def show_service(visit: RequestContext, layout: str) -> Response:
     """Show one service, clone or instance."""
-    service = get_requested_service(visit)
+    try:
+        service = get_requested_service(visit)
+    except NodeError:
+        return _show_unreported_service(visit, layout)
     entries = _list_services(visit, get_requested_cluster(visit))
     entry = next((one for one in entries if one.service.name == (service.service or service.name)), None)
     return _render_cluster_page(
@@ -177,6 +180,21 @@ def show_service(visit: RequestContext, layout: str) -> Response:
         failure=find_agent_failure(service.because)
         if service.state != "started" or service.partial
         else None,
+    )
+
+
+def _show_unreported_service(visit: RequestContext, layout: str) -> Response:
+    """Show a service's last known state, if there is one, while no node reports services."""
+    name, last = visit.path_params["service"], visit.console.clusters.find_last_service_report(visit.cluster)
+    rows = list_all_rows(last.status) if last and last.status else ()
+    return _render_cluster_page(
+        visit,
+        "service_unreported.html",
+        layout,
+        "Services",
+        name=name,
+        service=next((row for row in rows if row.name == name), None),
+        reported_ms=last.heard_ms if last else 0,
     )
 
 

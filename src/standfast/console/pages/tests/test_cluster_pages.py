@@ -156,7 +156,7 @@ def test_service_is_not_said_to_be_gone_while_nobody_tells_of_services(tmp_path:
     assert IN_TROUBLE.status
     untold = replace(IN_TROUBLE, services=(), status=replace(IN_TROUBLE.status, services=None))
     status, text = Visitor(tmp_path, (untold,), NOW_MS).get("/clusters/votus/services/service:web")
-    assert (status, "try again shortly" in text) == (502, True)
+    assert (status, "current state is unknown" in text, "no earlier state" in text) == (200, True, True)
 
 
 def test_every_state_has_a_word_and_a_symbol(visitor: Visitor) -> None:

@@ -28,6 +28,7 @@ from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.nodes.connection import ClientIdentity
 from standfast.console.permissions import EVERYTHING, Grants
 from standfast.console.serving import ROUTES
+from standfast.console.status_source import NodeObservation
 from standfast.console.store.database import Database
 from standfast.console.web.endpoint import Endpoint
 from standfast.console.web.request_context import get_cookie_name
@@ -72,6 +73,9 @@ class ShownClusters(ClusterRegistry):
     def get_status(self, key: str) -> ClusterPicture:
         found = [cluster for cluster in self.shown if cluster.id == key]
         return found[0] if found else super().get_status(key)
+
+    def find_last_service_report(self, key: str) -> NodeObservation | None:
+        return None if key in self.ids() else super().find_last_service_report(key)
 
 
 class RecordedCommands(CommandRunner):
