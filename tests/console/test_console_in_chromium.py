@@ -88,7 +88,7 @@ def page(
             "code": "k7qf-29xm",
         }.items():
             browser.run(f"document.querySelector('[name={field}]').value = {json.dumps(value)}")
-        browser.click("form.deed button")
+        browser.click("form.dialog-content button")
         browser.until("document.querySelector('h1')?.textContent === 'votus'")
         browser.until("document.querySelectorAll('.map .node-card').length === 3")
         yield browser

@@ -42,9 +42,9 @@ def seen(admin: Browser) -> Any:
     return admin.get("/api/clusters/votus").json["nodes"]
 
 
-def begin(admin: Browser, deed: str, *names: str) -> str:
+def begin(admin: Browser, action: str, *names: str) -> str:
     """Do something with these nodes by the page's form; return the task."""
-    fields = {"do": deed, **{f"on:{name}": "yes" for name in names}}
+    fields = {"do": action, **{f"on:{name}": "yes" for name in names}}
     assert admin.get(f"/clusters/votus/several?{urlencode(fields)}").status == 200
     answer = admin.send("/clusters/votus/several", **fields)
     assert answer.status == 303, answer.text

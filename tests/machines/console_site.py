@@ -190,7 +190,7 @@ class User:
 
     def confirm(self, label: str, within_s: float = WAIT_S) -> str:
         """Start the dialog's action, close the dialog when it has succeeded, and return its output."""
-        self.press(label, ".deed")
+        self.press(label, ".dialog-content")
         self.page.until("document.querySelector('.task .verdict:not(.tone-busy)')", within_s)
         output = self.read(".task")
         assert self.read(".task .verdict") == "Done", output

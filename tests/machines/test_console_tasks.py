@@ -434,7 +434,7 @@ def test_move_without_scripts(site: Site, admin: User, guest: User) -> None:
     sign_in(guest, "admin")
     with guest.count_clicks(3):
         guest.choose_action("service:first", "Move")
-        guest.press("Move", "main > .deed")
+        guest.press("Move", "main > .dialog-content")
         guest.see("main > .task")
     eventually(lambda: site.list_owners().get("first", before) != before, within_s=WAIT_S)
 
@@ -484,9 +484,9 @@ def test_bulk_move_respects_domains_and_constraints(site: Site, admin: User) -> 
     other = "vapp2" if site.list_owners()["leader"] == "vapp3" else "vapp3"
     selection = f"{ONE}/several?do=move&on:service:leader=yes&on:service:follower=yes"
     admin.open(f"{selection}&target=vapp1")
-    admin.see(".deed", "This action would be rejected")
+    admin.see(".dialog-content", "This action would be rejected")
     admin.open(selection)
-    admin.see(".deed", "follower moves with another selected service")
+    admin.see(".dialog-content", "follower moves with another selected service")
     admin.see(".effects", "follower")
     admin.confirm("Move")
     eventually(lambda: site.list_owners().get("follower") == other, within_s=WAIT_S)
@@ -515,7 +515,7 @@ def test_resume_after_a_console_crash(site: Site, admin: User) -> None:
     admin.open(f"{ONE}/services")
     admin.click("[name='on:service:slow']")
     admin.press("Restart", "#several")
-    admin.press("Restart", ".deed")
+    admin.press("Restart", ".dialog-content")
     eventually(lambda: "slow" not in site.list_owners(), within_s=WAIT_S)
     site.stop_console(signal.SIGKILL)
     hold.unlink()

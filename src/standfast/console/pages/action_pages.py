@@ -40,7 +40,7 @@ async def show_confirmation(visit: RequestContext) -> Response:
     return render_page(
         visit,
         "action.html" if is_previewed and not is_rejected else "action_form.html",
-        deed=action,
+        operation=action,
         entered=values,
         found=found,
         action=f"{cluster_url(visit.cluster, 'do')}/{action.key}",
@@ -75,7 +75,7 @@ async def start_action(visit: RequestContext) -> Response:
 def _get_requested_action(visit: RequestContext, fields: Mapping[str, str]) -> Action:
     cluster, name, target = get_requested_cluster(visit), fields.get("name", ""), fields.get("target", "")
     values = {key: value.strip() for key, value in fields.items()}
-    action = _find_action(cluster, visit.path_params["deed"], name, values)
+    action = _find_action(cluster, visit.path_params["action"], name, values)
     if action is None or (target and target not in action.targets):
         raise ConflictError(
             f'this action is no longer available for "{name or cluster.name}"; reload the page',

@@ -109,8 +109,8 @@ _CLUSTER = (
     Endpoint(
         "GET", f"/live{ONE}/story", Right.VIEW, make_live_update_handler(lambda *_: Response(), Right.VIEW)
     ),  # only heartbeats
-    Endpoint("GET", f"{ONE}/do/{{deed}}", Right.VIEW, action_pages.show_confirmation),
-    Endpoint("POST", f"{ONE}/do/{{deed}}", Right.VIEW, action_pages.start_action),
+    Endpoint("GET", f"{ONE}/do/{{action}}", Right.VIEW, action_pages.show_confirmation),
+    Endpoint("POST", f"{ONE}/do/{{action}}", Right.VIEW, action_pages.start_action),
 )
 
 _BOOT_SERVERS = (

@@ -52,7 +52,7 @@ CLIENTS = [  # the account's permissions, and those of its token
 VIEWER_POSTS = {  # POST routes that a read-only token reaches, and why that is safe
     "/login": "needs credentials",
     "/logout": "ends only the client's own session",
-    "/clusters/{cluster}/do/{deed}": "the command determines the permission",
+    "/clusters/{cluster}/do/{action}": "the command determines the permission",
     "/clusters/{cluster}/several": "the commands determine the permission",
     "/api/clusters/{cluster}/run": "the command determines the permission",
 }

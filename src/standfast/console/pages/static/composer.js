@@ -11,7 +11,7 @@ async function send(address, body, { way = "", name = "" } = {}) {
   composer.removeAttribute("aria-busy");
   const said = document.getElementById("said");
   if (!fresh) {
-    const why = page.querySelector(".deed p")?.textContent ?? "Request failed.";
+    const why = page.querySelector(".dialog-content p")?.textContent ?? "Request failed.";
     showRefusal(why);
     return;
   }

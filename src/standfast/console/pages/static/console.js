@@ -41,7 +41,7 @@ document.addEventListener("keydown", (event) => {
 });
 
 // Return to a rejected form through the history, which preserves its input.
-document.querySelector("main > .deed [data-back]")?.addEventListener("click", (event) => {
+document.querySelector("main > .dialog-content [data-back]")?.addEventListener("click", (event) => {
   if (history.length < 2) return;
   event.preventDefault();
   history.back();

@@ -14,7 +14,7 @@ export function openDialogs(dialog) {
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     if (number !== asked) return; // superseded by a later request
     dialog.removeAttribute("aria-busy");
-    const content = page.querySelector(".deed");
+    const content = page.querySelector(".dialog-content");
     if (!content) return location.assign(answer.url); // it is done, and leads to another page
     if (content.matches(".login")) return location.reload(); // the session has expired
     if (form && reason(page)) return showFormError(form, reason(page));

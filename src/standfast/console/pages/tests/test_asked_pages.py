@@ -64,7 +64,7 @@ def test_page_of_a_silent_node_says_so_and_stays(visitor: Visitor, path: str) ->
 
 
 @pytest.mark.parametrize(
-    ("deed", "texts"),
+    ("action", "texts"),
     [
         (
             "drain?name=vapp2",
@@ -79,9 +79,9 @@ def test_page_of_a_silent_node_says_so_and_stays(visitor: Visitor, path: str) ->
     ],
 )
 def test_dialog_names_consequences_and_the_same_command(
-    visitor: Visitor, deed: str, texts: tuple[str, ...]
+    visitor: Visitor, action: str, texts: tuple[str, ...]
 ) -> None:
-    page = shown(visitor.get(f"{ONE}/do/{deed}"))
+    page = shown(visitor.get(f"{ONE}/do/{action}"))
     assert [text for text in texts if text not in page] == []
 
 
@@ -94,7 +94,7 @@ def test_dialog_names_consequences_and_the_same_command(
         "/do/move?name=service:web&target=x",
     ],
 )
-def test_deed_that_cannot_be_done_now_is_refused(visitor: Visitor, path: str) -> None:
+def test_action_that_cannot_be_done_now_is_refused(visitor: Visitor, path: str) -> None:
     assert visitor.get(ONE + path)[0] == 409
 
 

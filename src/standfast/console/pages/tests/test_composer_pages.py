@@ -130,7 +130,7 @@ def test_password_is_in_no_page(visitor: Visitor) -> None:
     assert not any("hush" in text for text in shown)
     wrong = visitor.send(f"{HERE}/part", at=place, **{"a:name": "", "a:passwd": "other"})[1]
     assert "other" not in html.tostring(
-        html.fromstring(wrong).find(".//form[@class='deed']")
+        html.fromstring(wrong).find(".//form[@class='dialog-content']")
     ).decode().replace("Another", "")
 
 

@@ -31,6 +31,6 @@ def test_dialog_shows_command_and_lifetime(tmp_path: Path, protocol: int, page: 
 
 def test_problems_keep_their_buttons() -> None:
     commands = {
-        deed.command for problem in UPGRADED.problems for deed in list_remedy_actions(UPGRADED, problem)
+        action.command for problem in UPGRADED.problems for action in list_remedy_actions(UPGRADED, problem)
     }
     assert {"standfast service unfreeze service:backup", "clusvcadm -d service:reports"} <= commands
