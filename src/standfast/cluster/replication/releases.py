@@ -43,6 +43,12 @@ REASONS_SINCE = 3  # reasons are encoded as codes instead of English strings
 STORAGE_SINCE = 3  # DLM, shared LVM, the quorum disk and fencing by disk
 STORE_SINCE = 3  # the durable store
 TWO_NODE_TIMERS_SINCE = 3  # a short consensus timeout for two nodes
+CONFIRMED_STOP_SINCE = 4  # an operator confirms a stop, and a service causes at most one fencing
+DEFINITION_SINCE = 4  # a copy's definition includes the settings of its clone
+NODE_REMOVAL_SINCE = 4  # a removed node takes its records with it, and a renamed service keeps its decisions
+STORED_RECORDS_SINCE = 4  # blocks, paused changes and passed-over nodes survive a restart of all daemons
+SUSPENSION_SINCE = 4  # a freeze and maintenance mode end with a probe of all roles
+UNIT_PLACEMENT_SINCE = 4  # services that must run together are placed as one unit
 
 FIELDS_SINCE: dict[str, int] = {
     "Barrier.packed": 2,

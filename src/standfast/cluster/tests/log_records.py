@@ -16,6 +16,7 @@ from standfast.cluster.entry import Entry
 RELEASED = {
     1: Path(__file__).with_name("released_records.json"),
     2: Path(__file__).with_name("released_records_2.json"),
+    3: Path(__file__).with_name("released_records_3.json"),
 }
 
 
