@@ -7,7 +7,7 @@ released commands accept, and it needs every subcommand to be loaded.
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TextIO
+from typing import NamedTuple, TextIO
 
 from standfast.command_line.declaration import (
     HELP,
@@ -62,6 +62,27 @@ def dispatch_command(
         return 1
 
 
+class GivenParameter(NamedTuple):
+    """One use of an option or argument, with its unconverted value; "" if it has none."""
+
+    parameter: Parameter
+    value: str
+
+
+def read_parameters(
+    name: str, argv: Sequence[str], *, is_getopt: bool
+) -> tuple[Command, list[GivenParameter]]:
+    """Return the command that `argv` selects and the parameters that it gives, without running anything.
+
+    `is_getopt` is for the RHCS programs, which parse their own command lines with getopt(3). Missing parameters and
+    invalid values are left for the command to report. Raises UsageError.
+    """
+    args = Invocation(load_command(name), sys.stdout, sys.stderr, None, {})
+    parser = _CommandLineParser(args, argv, is_getopt=is_getopt)
+    given = parser.list_parameters()
+    return args.command, given
+
+
 def _get_usage_status(command: Command) -> int:
     return next(
         (one.usage_status for one in reversed(command.list_ancestors_and_self()) if one.usage_status), 2
@@ -71,8 +92,9 @@ def _get_usage_status(command: Command) -> int:
 class _CommandLineParser:
     """Reads one command line into an Invocation."""
 
-    def __init__(self, args: Invocation, argv: Sequence[str]) -> None:
+    def __init__(self, args: Invocation, argv: Sequence[str], *, is_getopt: bool = False) -> None:
         self._args = args
+        self._is_getopt_forced = is_getopt
         self._words = list(reversed(argv))  # unread; the next one is last
         self._positional: list[str] = []
         self._options: list[tuple[Option, str, str | None]] = []
@@ -81,7 +103,7 @@ class _CommandLineParser:
 
     @property
     def _is_getopt(self) -> bool:
-        return self._args.command.list_ancestors_and_self()[0].getopt
+        return self._is_getopt_forced or self._args.command.list_ancestors_and_self()[0].getopt
 
     def parse(self) -> bool:
         """Return True if the command can run, or False if its help is to be shown. Raises UsageError."""
@@ -102,12 +124,32 @@ class _CommandLineParser:
         self._bind_arguments()
         return True
 
-    def _read_words(self) -> list[UsageError]:
+    def list_parameters(self) -> list[GivenParameter]:
+        """Return the options and arguments of the command line. Raises UsageError."""
+        self._args.values["help"] = False
+        errors = self._read_words()
+        if self._args.command.raw_after == 0:  # the command passes all its words to an RHCS program
+            self._words, self._positional = self._positional[::-1], []
+            self._is_getopt_forced = True
+            errors += self._read_words(honours_raw_after=False)
+        if errors or self._settings:
+            raise errors[0] if errors else UsageError("settings cannot follow an option here")
+        return [
+            *(GivenParameter(option, text or "") for option, _, text in self._options),
+            *(
+                GivenParameter(argument, word)
+                for argument, words in self._split_arguments()
+                for word in words
+            ),
+        ]
+
+    def _read_words(self, *, honours_raw_after: bool = True) -> list[UsageError]:
         """Select the subcommand and collect its words. Errors are deferred, because the subcommand sets their status."""
         args, errors, has_options = self._args, [], True
         while self._words:
             word = self._words.pop()
-            has_options = has_options and len(self._positional) != args.command.raw_after
+            if honours_raw_after and len(self._positional) == args.command.raw_after:
+                has_options = False
             subcommands = {} if self._positional else list_subcommands(args.command.name, with_hidden=True)
             if has_options and word == "--" and args.command.name != MAIN_PROGRAM:
                 has_options = False
@@ -194,15 +236,20 @@ class _CommandLineParser:
             raise UsageError(f"{conflicting[0]} cannot be combined with {conflicting[1]}")
 
     def _bind_arguments(self) -> None:
+        for argument, words in self._split_arguments():
+            if argument.is_required and not words:
+                raise UsageError(f"missing argument <{argument.placeholder}>")
+            values = [_convert_value(argument, argument.key, word) for word in words]
+            self._args.values[argument.key] = _resolve_parameter_value(argument, values)
+
+    def _split_arguments(self) -> Iterator[tuple[Parameter, list[str]]]:
+        """Yield each declared argument with its words. Raises UsageError if words remain."""
         command, words = self._args.command, self._positional
         spare = max(0, len(words) - sum(argument.is_required for argument in command.arguments))
         for argument in command.arguments:
-            if argument.is_required and not words:
-                raise UsageError(f"missing argument <{argument.placeholder}>")
             extra = spare if argument.is_repeatable else min(spare, not argument.is_required)
             count = argument.is_required + extra
-            values = [_convert_value(argument, argument.key, word) for word in words[:count]]
-            self._args.values[argument.key] = _resolve_parameter_value(argument, values)
+            yield argument, words[:count]
             words, spare = words[count:], spare - extra
         if words:
             hint = command.extra_argument_hint

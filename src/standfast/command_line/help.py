@@ -1,6 +1,6 @@
 """Renders --help output and usage errors from a command's declaration."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from textwrap import fill
 
 from standfast.command_line.declaration import HELP, Command, Parameter
@@ -59,7 +59,7 @@ def list_visible_parameters(command: Command) -> list[Parameter]:
     return [one for one in (*command.arguments, *command.list_options()) if one.text]
 
 
-def group_subcommands(command: Command) -> dict[str, dict[str, str]]:
+def group_subcommands(command: Command) -> dict[str, Mapping[str, str]]:
     """Return the summaries of a command's subcommands, by section title and name."""
     found = list_subcommands(command.name)
     if command.name != MAIN_PROGRAM:

@@ -2,7 +2,11 @@
 
 To add a command, add a row here and decorate its function with `declaration.Command`. A module is imported only when its
 command runs. A row without a module is declared in its parent's module, and a row without a summary is not listed.
+A command runs through the console only if `remote_table.py` lists it.
 """
+
+from collections.abc import Mapping
+from functools import cache
 
 MAIN_PROGRAM = "standfast"
 
@@ -300,7 +304,8 @@ def get_module_name(name: str) -> str:
     return row[2] if len(row) > 2 else get_module_name(name.rpartition(" ")[0])
 
 
-def list_subcommands(name: str, *, with_hidden: bool = False) -> dict[str, str]:
+@cache
+def list_subcommands(name: str, *, with_hidden: bool = False) -> Mapping[str, str]:
     """Return the summaries of a command's direct subcommands, by the last word of their names; for "", the programs."""
     rows = ((*full_name.rpartition(" "), row[1]) for full_name, row in _ROWS.items())
     return {word: summary for parent, _, word, summary in rows if parent == name and (summary or with_hidden)}

@@ -66,7 +66,7 @@ def _list_contexts(command: Command) -> Iterator[CompletionContext]:
         if one.text
     ]
     keywords = {one.syntax.split()[0]: one for one in reversed(command.arguments) if one.syntax[0].isalpha()}
-    words = list_subcommands(command.name) | {word: one.text for word, one in keywords.items()}
+    words = dict(list_subcommands(command.name)) | {word: one.text for word, one in keywords.items()}
     arguments = [] if keywords else [_find_value_kind(one) or "" for one in command.arguments]
     yield CompletionContext(command.name, words, options, arguments)
     for word, one in keywords.items():

@@ -12,25 +12,23 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
-from itertools import pairwise
 from pathlib import Path
 
 from msgspec import Struct
 
+from standfast.command_line.remote_access import (
+    RemoteAccessError,
+    RemoteCommand,
+    authorize_remote_command,
+    load_remote_commands,
+)
 from standfast.decoding import collapse_to_line
 from standfast.errors import StandfastError
 from standfast.node.control.caller_identity import ASKED_BY_VARIABLE, NAME_CHARS_MAX
-from standfast.wire.command_rights import (
-    allows_slashes_in_arguments,
-    get_required_permission,
-    takes_file_argument,
-)
 from standfast.wire.node_steps import STEP_COMMAND
 from standfast.wire.ricci import CommandExited, Output, Right, RunCommand
 
 RUNNING_MAX = 32  # concurrent commands, including those whose console has disconnected
-ARGUMENTS_MAX = 64
-ARGUMENT_BYTES_MAX = 4096
 PIECE_BYTES = 32 * 1024  # maximum size of one Output
 UNTAKEN_MAX = 16  # queued output chunks; when the queue is full, the command blocks
 GIVEN_FILE = "cluster.conf"  # replaces `-`, so that messages show this name
@@ -67,10 +65,11 @@ class CommandRunner:
         self._running = 0
         self._changing: set[asyncio.Task[None]] = set()  # commands that are not read-only
         shutil.rmtree(directory, ignore_errors=True)  # left over if the agent was killed
+        load_remote_commands()
 
     async def start_command(self, call: RunCommand, asker: Requester) -> "RunningCommand":
         """Start a command. Raises RefusedCommandError, OSError."""
-        right = _authorize_command(call)
+        command = _authorize_command(call)
         if self._running >= RUNNING_MAX:
             text = f"{RUNNING_MAX} console commands are already running on this node; try again later"
             raise RefusedCommandError(text, code="ricci-busy")
@@ -78,13 +77,10 @@ class CommandRunner:
         directory: Path | None = None
         self._running += 1
         try:
-            if takes_file_argument(call.arguments):
+            if command.reads_file:
                 directory = self._create_private_directory()
                 (directory / GIVEN_FILE).write_text(call.stdin, encoding="utf-8")
-                arguments = [  # after --html, "-" is standard output
-                    GIVEN_FILE if word == "-" and before != "--html" else word
-                    for before, word in pairwise(["", *arguments])
-                ]
+                arguments = [GIVEN_FILE if word == "-" else word for word in arguments]
             process = await asyncio.create_subprocess_exec(
                 Path(sys.executable).with_name(program),
                 *arguments,
@@ -98,10 +94,10 @@ class CommandRunner:
         except BaseException:
             self._release_slot(directory)
             raise
-        running = RunningCommand(process, only_looks=right is Right.VIEW)
+        running = RunningCommand(process, only_looks=command.right is Right.VIEW)
         text = "" if directory is not None else call.stdin
         task = self._tasks.create_task(self._relay_io_and_release_slot(running, text.encode(), directory))
-        if right is not Right.VIEW:
+        if command.right is not Right.VIEW:
             self._changing.add(task)
             task.add_done_callback(self._changing.discard)
         return running
@@ -203,31 +199,23 @@ def build_requester_environment(asker: Requester) -> dict[str, str]:
     return {ASKED_BY_VARIABLE: f"{user}{where} by the console at {asker.console}"}
 
 
-def _authorize_command(call: RunCommand) -> Right:
-    """Check that the user has the permission the command requires, and return it. Raises RefusedCommandError."""
-    if call.arguments == STEP_COMMAND and call.rights == frozenset(Right):
-        return Right.MEMBERSHIP  # for paired nodes; consoles do not offer it to their users
-    right = get_required_permission(call.arguments)
-    shown = " ".join(call.arguments[:2])[:60]
-    if right is None:
-        text = f'"{shown}" cannot be run from a console; run it on the node'
-        raise RefusedCommandError(text, code="ricci-command")
-    if right not in call.rights:
+def _authorize_command(call: RunCommand) -> RemoteCommand:
+    """Check that the command line is permitted, and that the user has its permission. Raises RefusedCommandError."""
+    words = call.arguments
+    if words == STEP_COMMAND and call.rights == frozenset(
+        Right
+    ):  # for paired nodes; consoles do not offer it
+        return RemoteCommand(right=Right.MEMBERSHIP, reads_file=False, dry_run_option="")
+    shown = " ".join(words[:2])[:60]
+    try:
+        command = authorize_remote_command(words)
+    except RemoteAccessError as error:
+        text = f'"{shown}" cannot be run from a console: {error}; run it on the node'
+        raise RefusedCommandError(text, code="ricci-command") from error
+    if command.right not in call.rights:
         text = (
-            f'{call.user or "this user"} lacks the "{right}" permission for "{shown}"; ask a console '
+            f'{call.user or "this user"} lacks the "{command.right}" permission for "{shown}"; ask a console '
             "administrator"
         )
         raise RefusedCommandError(text, code="ricci-right")
-    words = call.arguments
-    if len(words) > ARGUMENTS_MAX or any("\0" in w or len(w.encode()) > ARGUMENT_BYTES_MAX for w in words):
-        text = (
-            f"a command has at most {ARGUMENTS_MAX} arguments of {ARGUMENT_BYTES_MAX} bytes each, and no NUL"
-        )
-        raise RefusedCommandError(text, code="ricci-command")
-    if not allows_slashes_in_arguments(words) and any("/" in word for word in words):
-        text = (
-            f'"{shown}" cannot read files on the node for a console; send the contents, and use - as the '
-            "file name"
-        )
-        raise RefusedCommandError(text, code="ricci-command")
-    return right
+    return command

@@ -159,7 +159,7 @@ class _AcceptanceTest:
         try:
             with NodeAccess(self._args) as access:
                 access.connect([peer])
-                access.run(peer, "cluster", "test", "--help")
+                access.run(peer, "cluster", "test", "--peer=record", "--help")  # an agent refuses --peer
         except StandfastError as error:
             error.add_note(
                 f"fencing {local} needs ssh to {peer}; use --ssh-user, or skip it: --without {local}"

@@ -180,7 +180,7 @@ class NodeAccess:
     def run(self, node: str, *arguments: str, stdin: str = "", timeout_s: float | None = STEP_S_MAX) -> str:
         """Run `standfast ARGUMENTS` on a connected node and return its output. Raises StandfastError if it fails.
 
-        A management agent accepts only the commands in wire/command_rights.py.
+        A management agent accepts only the commands in command_line/remote_table.py.
         """
         result = self._run_on_route(node, self._routes[node], arguments, stdin, timeout_s)
         if result.returncode:

@@ -114,6 +114,7 @@ RhcsCommand(
     "ccs",
     "[-f FILE | -h localhost] [-i] [--show-secrets] VERB [WORD]...",
     {
+        "[<word>...]": "",
         "-f, --file <file>": "Edit this file instead of the running cluster's configuration",
         "-h, --host <name>": "Edit the running cluster (the default); the host must be this node",
         "-i, --ignore": "Write the file despite validation errors; with --createcluster, overwrite it",

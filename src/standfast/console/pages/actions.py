@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem import Problem
 from standfast.cluster.replication.releases import CLEANUP_SINCE, MAINTENANCE_SINCE
+from standfast.command_line.remote_access import get_required_permission
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages.badges import find_node_status
 from standfast.wire.bans import list_bans
-from standfast.wire.command_rights import get_required_permission
 from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.operations import PERMANENT_SINCE, Operation
 from standfast.wire.ricci import Daemon, Right

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.command_line.remote_access import RemoteAccessError, authorize_remote_command
 from standfast.console.http_errors import ForbiddenError, NodeError, TooLargeError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.nodes.connection import NodeConnection
 from standfast.console.work.task import Task, TaskState
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
-from standfast.wire.command_rights import get_required_permission
 from standfast.wire.ricci import CommandExited, Output, Right, RunCommand
 
 SILENCE_S_MAX = 3600.0  # some commands wait long, such as for a machine that boots
@@ -162,12 +162,13 @@ def build_command_call(arguments: Sequence[str], asker: Requester, stdin: str = 
             f"the command exceeds {COMMAND_CHARS_MAX} characters; pass a file as stdin instead",
             code="too-large",
         )
-    right = get_required_permission(arguments)
-    if right is None:
+    try:
+        right = authorize_remote_command(arguments).right
+    except RemoteAccessError as error:
         raise ForbiddenError(
-            f'"{shlex.join(arguments[:2])}" cannot be run from the console; run it on the node',
+            f'"{shlex.join(arguments[:2])}" cannot be run from the console: {error}; run it on the node',
             code="command-unknown",
-        )
+        ) from error
     if right not in asker.rights:
         text = (
             f'the token or its account lacks the permission "{right}" on this cluster; use another token'

@@ -7,9 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.command_line.table import list_subcommands
 from standfast.ricci.commands import CommandRunner, RefusedCommandError, Requester, RunningCommand
-from standfast.wire.command_rights import get_required_permission
 from standfast.wire.ricci import CommandExited, Output, Right, RunCommand
 
 ANNA = Requester("anna", "", "10.1.4.5")
@@ -64,6 +62,9 @@ def test_file_of_the_console_is_read_under_a_name_that_says_nothing_of_the_node(
         (("standfast", "check", "/etc/shadow"), frozenset(Right), "ricci-command"),
         (("standfast", "check", "../etc/shadow"), frozenset(Right), "ricci-command"),
         (("standfast", "report", "--html", "/etc/motd"), frozenset(Right), "ricci-command"),
+        (("standfast", "config", "show", "--show-secrets"), frozenset(Right), "ricci-command"),
+        (("standfast", "config", "--show-s", "show"), frozenset({Right.VIEW}), "ricci-command"),
+        (("standfast", "history", "--o=web"), frozenset({Right.VIEW}), "ricci-right"),
         (("standfast", "keygen"), frozenset(Right), "ricci-command"),
         (("clustat", "a\0b"), frozenset(Right), "ricci-command"),
         (("clustat", *"x" * 100), frozenset(Right), "ricci-command"),
@@ -114,12 +115,6 @@ def test_what_changes_something_goes_on_however_much_it_says(tmp_path: Path) -> 
 
     asyncio.run(story())
     assert (tmp_path / "result").read_text() == "done\n"
-
-
-def test_new_fence_subcommand_does_not_inherit_a_permission_unnoticed() -> None:
-    words = list_subcommands("standfast fence", with_hidden=True)
-    allowed = {word for word in words if get_required_permission(("standfast", "fence", word))}
-    assert allowed == {"check", "confirm", "drill", "history", "node", "test", "why"}
 
 
 def test_html_report_goes_to_standard_output(tmp_path: Path) -> None:

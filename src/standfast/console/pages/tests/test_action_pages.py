@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from standfast.alerting.status_problems import find_status_problems
 from standfast.command_line.declaration import Invocation, load_command
 from standfast.command_line.dispatch import _CommandLineParser
+from standfast.command_line.remote_access import get_required_permission
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages import actions
 from standfast.console.pages.clone_actions import list_clone_actions
@@ -19,7 +20,6 @@ from standfast.console.pages.tests.example_clusters import NOW_MS, WELL, cluster
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.permissions import ROLES, Grants
 from standfast.wire.bans import Ban, build_ban_write
-from standfast.wire.command_rights import allows_slashes_in_arguments, get_required_permission
 from standfast.wire.maintenance import Maintenance
 from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 
@@ -84,9 +84,8 @@ def list_all_actions(shop: ClusterPicture) -> list[actions.Action]:
 def test_nodes_accept_every_command(status: dict[str, object]) -> None:
     for action in list_all_actions(make_cluster(**status)):
         for words in (action.arguments, action.plan):
+            assert not words or get_required_permission(words), words
             if words[:1] == ("standfast",):
-                assert get_required_permission(words), words
-                assert allows_slashes_in_arguments(words) or "/" not in "".join(words), words
                 invocation = Invocation(load_command("standfast"), None, None, None, {})
                 assert _CommandLineParser(invocation, words[1:]).parse(), words
 

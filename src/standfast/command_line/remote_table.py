@@ -1,0 +1,135 @@
+"""What may be run through a management agent: each command's permission, options and arguments. The rest is denied.
+
+A command can have several forms; the first that fits a command line applies. Any flag of an option stands for all its
+spellings. Omit options that print secrets, run a program, log in to another machine or write a file.
+"""
+
+from standfast.wire.ricci import Right
+
+
+class RemoteForm:
+    """One permitted form of a command.
+
+    `allows` and `requires` list options by flag, and arguments as `<placeholder>`. `dry_run` is the option with which
+    this form changes nothing; it is also allowed.
+    """
+
+    def __init__(self, right: Right, allows: str = "", *, requires: str = "", dry_run: str = "") -> None:
+        self.right, self.dry_run = right, dry_run
+        self.required = frozenset(requires.split())
+        self.allowed = frozenset(f"{allows} {requires} {dry_run}".split())
+
+
+_VIEW, _CONFIG, _NODE, _SERVICE = Right.VIEW, Right.CONFIG, Right.NODE_CMD, Right.SERVICE_CMD
+_CHANGE = "--yes --json --wait --timeout"
+_CLUSTAT = "-i -I -l -m -s -v -x -Q -f --json"
+_ANY_CONFIG = "-n --json --yes"  # every subcommand of `standfast config` accepts these
+_ANY_FENCE = "--json --last --yes"
+_SERVICE_OPERATION = RemoteForm(_SERVICE, f"<service> {_CHANGE}", dry_run="-n")
+_DRAIN = RemoteForm(_NODE, "<node> --yes --json --wait", dry_run="-n")
+
+# fmt: off
+REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
+    ("clustat", RemoteForm(_VIEW, _CLUSTAT)),
+    ("ccs", RemoteForm(_VIEW, "<word>", requires="--json --lsfenceopts")),
+    ("ccs", RemoteForm(_VIEW, "<word>", requires="--json --lsresourceopts")),
+    ("standfast status", RemoteForm(_VIEW, f"--watch {_CLUSTAT}")),
+    ("standfast wait", RemoteForm(_VIEW, "<service> --timeout --json")),
+    ("standfast doctor", RemoteForm(_VIEW, "--json")),
+    ("standfast report", RemoteForm(_VIEW, "--since --until --service --json --html")),
+    ("standfast history", RemoteForm(_VIEW, "-n --json")),
+    ("standfast why", RemoteForm(_VIEW, "<service> --at --json")),
+    ("standfast why-not", RemoteForm(_VIEW, "<service> <node> --at --json")),
+    ("standfast why-fenced", RemoteForm(_VIEW, "<node> --at --json")),
+    ("standfast forecast", RemoteForm(_VIEW, "<node> --json")),
+    ("standfast version", RemoteForm(_VIEW, "--back-to")),
+    ("standfast locks", RemoteForm(_VIEW, "--json")),
+    ("standfast replica status", RemoteForm(_VIEW, "<service> --json")),
+    ("standfast replica history", RemoteForm(_VIEW, "<service> --json")),
+    ("standfast attribute list", RemoteForm(_VIEW, "--node --cluster --json")),
+    ("standfast attribute get", RemoteForm(_VIEW, "<name> --node --cluster --json")),
+    ("standfast fence history", RemoteForm(_VIEW, f"<node> {_ANY_FENCE}")),
+    ("standfast fence check", RemoteForm(_VIEW, f"<node> {_ANY_FENCE}", requires="--last")),
+    ("standfast check", RemoteForm(_VIEW, "<file> --json --programs")),
+    ("standfast plan", RemoteForm(_VIEW, "<file> --json")),
+    ("standfast place", RemoteForm(_VIEW, "<file> --online --running --attribute --json")),
+    ("standfast ports", RemoteForm(_VIEW, "<file> --nftables --firewalld --metrics --json")),
+    ("standfast config history", RemoteForm(_VIEW, _ANY_CONFIG)),
+    ("standfast config show", RemoteForm(_VIEW, f"<version> {_ANY_CONFIG}")),
+    ("standfast config diff", RemoteForm(_VIEW, f"<old> <new> {_ANY_CONFIG}")),
+    ("standfast config example", RemoteForm(_VIEW, _ANY_CONFIG)),
+    ("standfast storage status", RemoteForm(_VIEW, "--json")),
+    ("standfast boot status", RemoteForm(_VIEW, "--json")),
+
+    ("clusvcadm", RemoteForm(_SERVICE, "-d -e -F -r -R -M -s -Z -U -c -m -q -v --json", dry_run="--plan")),
+    ("clusvcadm", RemoteForm(_SERVICE, "-l -u -S -q --json")),
+    # A script may print secrets that cluster.conf does not name.
+    ("standfast history", RemoteForm(_SERVICE, "-n --json", requires="--output")),
+    ("standfast move", RemoteForm(_SERVICE, f"<service> <node> -m {_CHANGE}", dry_run="-n")),
+    ("standfast service enable", RemoteForm(_SERVICE, f"<service> --node {_CHANGE}", dry_run="-n")),
+    ("standfast service disable", _SERVICE_OPERATION),
+    ("standfast service restart", _SERVICE_OPERATION),
+    ("standfast service cleanup", _SERVICE_OPERATION),
+    ("standfast service freeze", _SERVICE_OPERATION),
+    ("standfast service unfreeze", _SERVICE_OPERATION),
+    ("standfast service ban", RemoteForm(_SERVICE, f"<service> <node> --for {_CHANGE}", dry_run="-n")),
+    ("standfast service clear", RemoteForm(_SERVICE, f"<service> <node> {_CHANGE}", dry_run="-n")),
+
+    ("fence_node", RemoteForm(_NODE, "<node> -U -v -O --json")),
+    ("fence_ack_manual", RemoteForm(_NODE, "<node> -n -O -e --json")),
+    ("standfast up", RemoteForm(_NODE, "--name --engine --wait-quorum --maintenance --no-wait --membership-only --json")),
+    ("standfast down", RemoteForm(_NODE, "--remove --force --services-only --keep-services --json")),
+    ("standfast leave", RemoteForm(_NODE, "--json")),
+    ("standfast reboot", RemoteForm(_NODE)),
+    ("standfast drain", _DRAIN),
+    ("standfast undrain", _DRAIN),
+    ("standfast daemon restart", RemoteForm(_NODE)),
+    ("standfast maintenance on", RemoteForm(_NODE, "--yes --json", dry_run="-n")),
+    ("standfast maintenance off", RemoteForm(_NODE, f"--force {_CHANGE}", dry_run="-n")),
+    ("standfast cluster test", RemoteForm(_NODE, "--without --result --timeout --yes --json", dry_run="-n")),
+    ("standfast rollout", RemoteForm(_NODE, requires="--json --redact")),
+    ("standfast rollout", RemoteForm(_NODE, "--without --may-stop --limit", requires="--reboot --no-wait", dry_run="-n")),
+    ("standfast fence check", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
+    ("standfast fence drill", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
+    ("standfast fence node", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
+    ("standfast fence confirm", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
+    ("standfast fence why", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
+
+    ("standfast apply", RemoteForm(_CONFIG, f"<file> --plan --auto-version {_CHANGE}", dry_run="-n")),
+    ("standfast reconfigure", RemoteForm(_CONFIG, "<file> --yes")),
+    ("standfast config get", RemoteForm(_CONFIG, f"<key> {_ANY_CONFIG}")),
+    ("standfast config set", RemoteForm(_CONFIG, f"<setting> --force {_CHANGE}", dry_run="-n")),
+    ("standfast config declare", RemoteForm(_CONFIG, f"<definition> --force {_CHANGE}", dry_run="-n")),
+    ("standfast config rollback", RemoteForm(_CONFIG, "<version> --yes --json", dry_run="-n")),
+    # It runs the agents and password scripts that the file names.
+    ("standfast fence test", RemoteForm(_CONFIG, f"<file> --node --device --may-be-off {_ANY_FENCE}")),
+    ("standfast service clone", RemoteForm(_CONFIG, f"<service> <setting> {_CHANGE}", dry_run="-n")),
+    ("standfast service unclone", RemoteForm(_CONFIG, f"<service> {_CHANGE}", dry_run="-n")),
+    ("standfast attribute set", RemoteForm(_CONFIG, "<name> <value> --node --cluster --transient")),
+    ("standfast attribute delete", RemoteForm(_CONFIG, "<name> --node --cluster --transient")),
+    ("standfast replica adopt", RemoteForm(
+        _CONFIG, "<server> --replicas --address --read-address --replication --health-port --name --data --yes --json",
+        dry_run="-n",
+    )),
+    ("standfast replica mirror", RemoteForm(
+        _CONFIG, "<name> <node=disk> --mount --fstype --addresses --yes --json", dry_run="-n",
+    )),
+    ("standfast replica promote", RemoteForm(_CONFIG, "<service> <node> --force --yes")),
+    ("standfast replica reseed", RemoteForm(_CONFIG, "<service> <node> --yes")),
+    ("standfast storage check", RemoteForm(_CONFIG, "<device>")),
+    ("standfast storage create", RemoteForm(
+        _CONFIG, "<name> <device> <mountpoint> --lvm --journals --options --overwrite --yes", dry_run="-n",
+    )),
+    ("standfast storage enable", RemoteForm(_CONFIG, "<feature> --label --device --yes", dry_run="-n")),
+    ("standfast storage disable", RemoteForm(_CONFIG, "<feature> --yes", dry_run="-n")),
+)
+# fmt: on
+
+FILE_PLACEHOLDERS = frozenset({"file", "definition"})
+"""Values that name a file. Only "-" is accepted: the caller sends the text, or receives it."""
+
+SLASH_PLACEHOLDERS = frozenset(
+    {"address", "device", "directory", "label", "mountpoint", "name", "node=disk", "options"}
+    | {"node:name=value", "service", "service=node", "setting", "value"}
+)
+"""Values that may contain a slash, because the command does not show or run a file of that name."""

@@ -1,0 +1,209 @@
+from collections.abc import Iterator
+
+import pytest
+
+from standfast.command_line.declaration import Option, load_command
+from standfast.command_line.remote_access import (
+    RemoteAccessError,
+    authorize_remote_command,
+    convert_to_dry_run,
+    get_required_permission,
+)
+from standfast.command_line.remote_table import REMOTE_FORMS
+from standfast.command_line.table import list_subcommands
+from standfast.wire.ricci import Right
+
+REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
+
+
+@pytest.mark.parametrize(
+    ("command", "right"),
+    [
+        ("clustat -x", Right.VIEW),
+        ("clusvcadm -r web", Right.SERVICE_CMD),
+        ("standfast move web", Right.SERVICE_CMD),
+        ("standfast service freeze web", Right.SERVICE_CMD),
+        ("standfast service delete web", None),
+        ("standfast up", Right.NODE_CMD),
+        ("standfast fence drill vapp2", Right.NODE_CMD),
+        ("standfast fence check", Right.NODE_CMD),
+        ("standfast fence check --last --json", Right.VIEW),
+        ("standfast fence test - --json", Right.CONFIG),
+        ("standfast fence --json test -", Right.CONFIG),
+        ("standfast fence history", Right.VIEW),
+        ("standfast history --json", Right.VIEW),
+        ("standfast history -n 5 --out web", Right.SERVICE_CMD),
+        ("standfast config show 7", Right.VIEW),
+        ("standfast config --js show", Right.VIEW),
+        ("standfast config show --help", Right.VIEW),
+        ("standfast config show --show-secrets", None),
+        ("standfast config show --help --s", None),
+        ("standfast config --show-secrets show", None),
+        ("standfast config get -f cluster.conf", None),
+        ("standfast config set token=5000", Right.CONFIG),
+        ("standfast config set token@-", Right.CONFIG),
+        ("standfast config set token@vmlinuz", None),
+        ("standfast config declare vmlinuz", None),
+        ("standfast status -ls web", Right.VIEW),
+        ("standfast status --js", Right.VIEW),
+        ("standfast status --show-secrets", None),
+        ("standfast status web", None),
+        ("standfast report --html -", Right.VIEW),
+        ("standfast report --ht=page", None),
+        ("standfast check cluster.conf", None),
+        ("standfast move a/b", Right.SERVICE_CMD),
+        ("clusvcadm -e a/b", Right.SERVICE_CMD),
+        ("clusvcadm -l --plan", None),
+        ("fence_node -U", Right.NODE_CMD),
+        ("ccs --json --lsfenceopts /tmp/fence_x", None),
+        ("ccs --json --lsfenceopts -h vapp2", None),
+        ("ccs --getconf", None),
+        ("standfast rollout --reboot --no-wait --limit -- --limit=60", None),
+        ("standfast cluster test --peer=record --help", None),
+        ("standfast config rollback 7", Right.CONFIG),
+        ("ccs --json --lsfenceopts fence_apc", Right.VIEW),
+        ("ccs --json --lsresourceopts a --createcluster", None),
+        ("standfast boot status --json", Right.VIEW),
+        ("standfast boot image build", None),
+        ("standfast rollout --reboot --no-wait --without=a,b --limit=60", Right.NODE_CMD),
+        ("standfast rollout --reboot --no-wait -- true", None),
+        ("standfast rollout --reboot --no-wait --before=unit", None),
+        ("standfast rollout --continue", None),
+        ("standfast rollout --json --redact", Right.NODE_CMD),
+        ("standfast rollout --json", None),
+        ("standfast support", None),
+        ("standfast fence disk init sdb", None),
+        ("standfast fence --json disk init sdb", None),
+        ("standfast fence device set pdu ip=10.1.4.9", None),
+        ("standfast fence --json device remove pdu", None),
+        ("standfast fence --json", None),
+        ("standfast node step", None),
+        ("standfast maintenance off --force --yes", Right.NODE_CMD),
+        ("standfast storage create a /dev/sdb /srv --lvm=vg --yes", Right.CONFIG),
+        ("standfast storage enable dlm", Right.CONFIG),
+        ("standfast cluster test --without=a --yes", Right.NODE_CMD),
+        ("standfast cluster test --html=report", None),
+        ("standfast cluster test --peer=resume", None),
+        ("standfast cluster test --ssh-user root", None),
+        ("standfast cluster backup", None),
+        ("standfast replica status --json", Right.VIEW),
+        ("standfast replica reseed db vapp2 --yes", Right.CONFIG),
+        ("standfast replica promote db vapp2 --force --yes", Right.CONFIG),
+        ("standfast service ban web vapp1 --for 30m", Right.SERVICE_CMD),
+        ("standfast service clone web copies=2", Right.CONFIG),
+        ("standfast service clone web copies@/etc/motd", None),
+        ("standfast service unclone web -f /etc/motd", None),
+        ("standfast service unclone web -nf/etc/motd", None),
+        ("standfast service unclone web --fil=/etc/motd", None),
+        ("standfast lock a -- true", None),
+        ("mkqdisk -c sdb -l q", None),
+        ("standfast fence drill disk", Right.NODE_CMD),
+        ("standfast", None),
+        ("/bin/clustat", None),
+        ("bash", None),
+        ("", None),
+    ],
+)
+def test_command_needs_the_right_to_what_it_does(command: str, right: Right | None) -> None:
+    assert get_required_permission(command.split()) is right
+
+
+def iter_commands(parent: str = "") -> Iterator[str]:
+    for word in list_subcommands(parent, with_hidden=True):
+        yield (name := f"{parent} {word}".lstrip())
+        yield from iter_commands(name)
+
+
+def test_undeclared_commands_are_denied() -> None:
+    undeclared = set(iter_commands()) - set(REMOTE_COMMANDS)
+    assert "standfast fence device list" in undeclared
+    assert [name for name in undeclared if get_required_permission(name.split())] == []
+
+
+@pytest.mark.parametrize("name", REMOTE_COMMANDS)
+def test_table_lists_only_parameters_that_the_command_declares(name: str) -> None:
+    command = load_command(name)
+    declared = {flag for option in command.list_options() for flag in option.flags}
+    declared |= {f"<{argument.placeholder}>" for argument in command.arguments}
+    assert {one for other, form in REMOTE_FORMS if other == name for one in form.allowed} <= declared
+
+
+def iter_spellings(option: Option) -> Iterator[list[str]]:
+    for flag in option.flags:
+        for end in range(min(3, len(flag)), len(flag) + 1):
+            yield [flag[:end], "-"] if option.placeholder else [flag[:end]]
+            yield [f"{flag[:end]}=-" if flag.startswith("--") else f"{flag}-"]
+
+
+@pytest.mark.parametrize("name", REMOTE_COMMANDS)
+def test_no_spelling_of_an_unlisted_option_is_allowed(name: str) -> None:
+    forms = [form for other, form in REMOTE_FORMS if other == name]
+    listed = {"-h", *(one for form in forms for one in form.allowed)}
+    *group, last = name.split()
+    lines = [
+        line
+        for option in load_command(name).list_options()
+        if listed.isdisjoint(option.flags)
+        for words in iter_spellings(option)
+        if words[0].partition("=")[0] not in listed  # an abbreviation that is another option's full name
+        for form in forms
+        for line in ([*group, last, *form.required, *words], [*group, *words, last, *form.required])
+    ]
+    assert [line for line in lines if get_required_permission(line)] == []
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        (
+            "standfast config show --show",
+            '--show-secrets of "standfast config show" is not available remotely',
+        ),
+        ("standfast support", '"standfast support" is not available remotely'),
+        ("standfast plan new.conf", "<file> cannot read files on the node"),
+        ("standfast drain --jsno", 'standfast drain: unknown option "--jsno"'),
+    ],
+)
+def test_refusal_names_the_denied_part(command: str, message: str) -> None:
+    with pytest.raises(RemoteAccessError, match=message):
+        authorize_remote_command(command.split())
+
+
+def test_only_a_file_argument_is_replaced_by_the_sent_text() -> None:
+    commands = [
+        "standfast plan -",
+        "standfast check",
+        "standfast report --html -",
+        "standfast config declare -",
+    ]
+    assert [authorize_remote_command(one.split()).reads_file for one in commands] == [
+        True,
+        False,
+        False,
+        False,
+    ]
+
+
+@pytest.mark.parametrize(
+    ("command", "dry_run"),
+    [
+        ("standfast service disable db", "standfast service disable db -n"),
+        ("standfast service disable -- db", "standfast service disable -n -- db"),
+        ("clusvcadm -d db", "clusvcadm -d db --plan"),
+        ("standfast history -n 5", "standfast history -n 5"),
+        ("clusvcadm -l", None),
+        ("fence_ack_manual -O vapp1", None),
+        ("standfast reboot", None),
+    ],
+)
+def test_dry_run_of_a_command(command: str, dry_run: str | None) -> None:
+    assert convert_to_dry_run(command.split()) == (dry_run and tuple(dry_run.split()))
+
+
+def test_every_declared_dry_run_is_an_option_that_changes_nothing() -> None:
+    texts = {
+        next(one.text for one in load_command(name).list_options() if form.dry_run in one.flags)
+        for name, form in REMOTE_FORMS
+        if form.dry_run
+    }
+    assert [text for text in texts if not text.endswith("change nothing")] == []
