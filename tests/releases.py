@@ -12,6 +12,8 @@ COMMITS = {1: "24afcb7", 2: "2de0d760", 3: "580965e1"}
 
 CURRENT = PROTOCOL_VERSION
 ALL_RELEASES = (*COMMITS, CURRENT)
+EARLY_RELEASES = (1, 2)
+"""The releases without the durable store, clones, locks, maintenance mode and shared storage."""
 
 
 def has_history() -> bool:

@@ -2,14 +2,16 @@
 
 from collections.abc import Iterator
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 from tests.corosync.mixed_town import MixedTown, mixed_town
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_town import SERVICE, now_ms
 from tests.corosync.waiting import eventually
-from tests.releases import COMMITS, CURRENT
+from tests.releases import COMMITS, CURRENT, EARLY_RELEASES
 
+from standfast.cluster.replication.releases import STORE_SINCE
 from standfast.lab.client_protocol import DaemonAction
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -56,12 +58,13 @@ def _mixed(keeper: ClusterKeeper, request: pytest.FixtureRequest) -> Iterator[Mi
         keeper.close()
 
 
-def find_release(mixed: MixedTown, name: str) -> int:
-    """Return the release of a node's running daemon, judging by the fields that its status has."""
+def runs_release(mixed: MixedTown, name: str, release: int) -> bool:
+    """Return whether a node's daemon behaves like that release, judging by the fields of its status."""
     status = mixed.town.status(name)
-    return (
-        CURRENT if status.protocol else 2 if any(node.local and node.release for node in status.nodes) else 1
-    )
+    if release not in EARLY_RELEASES:
+        return status.protocol == min(mixed.installed.values())
+    has_release = any(node.local and node.release for node in status.nodes)
+    return not status.protocol and has_release == (release == 2)
 
 
 @pytest.mark.parametrize("first", range(len(NODES)))
@@ -75,7 +78,8 @@ def test_upgrade_and_downgrade_touch_no_service(mixed: MixedTown, old: int, firs
             owner, since_ms = town.owner(), now_ms()
             server = town.web_server(owner)
             mixed.install(name, release)
-            assert not mixed.releases.are_distinct or find_release(mixed, name) == release
+            if mixed.releases.are_distinct:
+                eventually(partial(runs_release, mixed, name, release), what=f"release {release} on {name}")
             assert (town.owner(on=name), town.web_server(owner), town.silences(since_ms)) == (
                 owner,
                 server,
@@ -96,6 +100,7 @@ def test_upgrade_and_downgrade_touch_no_service(mixed: MixedTown, old: int, firs
         ((CURRENT, 1, 2), "vapp1"),
         ((CURRENT, 1, 2), "vapp3"),
         ((CURRENT, CURRENT, 1), "vapp3"),
+        ((3, CURRENT, 3), "vapp1"),
     ],
     ids=str,
 )
@@ -117,7 +122,7 @@ def test_lost_node_is_fenced_by_another_release(
     )
 
 
-@pytest.mark.parametrize("old", COMMITS)
+@pytest.mark.parametrize("old", EARLY_RELEASES)
 def test_old_node_limits_the_protocol_only_while_it_is_a_member(mixed: MixedTown, old: int) -> None:
     """After it has left, new features work. It is refused while one is in use, and admitted again afterwards."""
     town = mixed.town
@@ -133,7 +138,7 @@ def test_old_node_limits_the_protocol_only_while_it_is_a_member(mixed: MixedTown
     mixed.typed("vapp1", f"standfast service freeze {SERVICE}")
 
     start_daemon(mixed, "vapp3")
-    town.logs(f"standfastd: it speaks protocol version {old}, but the cluster requires version {CURRENT}")
+    town.logs(f"standfastd: it speaks protocol version {old}, but the cluster requires version {STORE_SINCE}")
     status = eventually(
         lambda: (seen := town.status("vapp2")) and seen.services and seen, what="the next view"
     )
@@ -146,7 +151,7 @@ def test_old_node_limits_the_protocol_only_while_it_is_a_member(mixed: MixedTown
     assert "fence.began" not in town.log()
 
 
-@pytest.mark.parametrize("old", COMMITS)
+@pytest.mark.parametrize("old", EARLY_RELEASES)
 def test_shared_storage_and_clones_cannot_be_enabled_during_an_upgrade(mixed: MixedTown, old: int) -> None:
     """The old node coordinates, and does not see the new settings."""
     mixed.install_all((old, CURRENT, CURRENT))

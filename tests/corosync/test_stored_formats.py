@@ -67,6 +67,7 @@ STORED_SINCE = {
     "/var/lib/standfast/ledger/*": 2,
     "/var/lib/standfast/record/*": 2,
     "/run/standfast/workplaces/*": 2,
+    "/var/lib/standfast/store.json": 3,
 }
 
 QUESTIONS = ("config history", "fence history", "history -n 1000", "status", "why-fenced vapp3")

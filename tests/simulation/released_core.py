@@ -22,11 +22,11 @@ from standfast.cluster.participant_events import (
     WorkDelayed,
     WorkEnded,
 )
-from standfast.cluster.replication.releases import get_record_name
+from standfast.cluster.replication.releases import EXCLUSION_SINCE, REASONS_SINCE, get_record_name
 from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.state import ClusterState, digest
 from standfast.conf.model import Cluster
-from standfast.wire.reason_encoding import decode_reason_hook, to_legacy_text
+from standfast.wire.reason_encoding import decode_reason_hook, encode_reason, to_legacy_text
 
 EFFECTS = {get_record_name(kind): kind for kind in get_args(Effect)}
 # The fields that the simulated worlds read, with their current types.
@@ -61,14 +61,20 @@ class ReleasedCore:
             self._events = {get_record_name(kind): kind for kind in get_args(self._core.Event)}
             for kind in (self._core.Participant, self._entry.Entry, *self._events.values()):
                 json.Decoder(kind)  # resolves and caches the annotations while their modules are importable
-        self._work_field = "labour" if self._state.PROTOCOL_VERSION == 1 else "own_work"
+            self._reasons = None
+            if self._state.PROTOCOL_VERSION >= REASONS_SINCE:
+                self._reasons = import_module("standfast.wire.reason_encoding")
+        self._protocol = self._state.PROTOCOL_VERSION
+        self._work_field = "labour" if self._protocol == 1 else "own_work"
 
     def create(self, me: Identity, config: Cluster, document: str) -> Participant:
         ours = participant.create(me, config, document)
         real = self._core.create(
-            _convert(me, self._core.Identity), _convert(config, self._core.Cluster), document
+            self._to_released(me, self._core.Identity),
+            self._to_released(config, self._core.Cluster),
+            document,
         )
-        session = replace(ours.session, **_convert_changes(None, real.session, SESSION_FIELDS))
+        session = replace(ours.session, **self._convert_changes(None, real.session, SESSION_FIELDS))
         return ReleasedParticipant(
             session=session, own_work=NodeWork(), engine_votes=ours.engine_votes, real=real
         )
@@ -81,7 +87,7 @@ class ReleasedCore:
         self, node: Participant, event: Event, local_ms: int, wall_s: int
     ) -> tuple[Participant, tuple[Effect, ...]]:
         assert isinstance(node, ReleasedParticipant)
-        node, due = _await_slow_probes(node, event)
+        node, due = _await_slow_probes(node, event) if self._protocol < EXCLUSION_SINCE else (node, event)
         theirs = None if due is None else self._convert_event(due)
         if theirs is None:
             return node, ()
@@ -98,24 +104,42 @@ class ReleasedCore:
         if kind is None:
             return None
         if not isinstance(event, EntryDelivered):
-            return _convert(event, kind)
+            return self._to_released(event, kind)
         try:
-            return kind(sender=event.sender, entry=self._entry.decode(encode(event.entry)))
+            return kind(sender=event.sender, entry=self._entry.decode(encode(event.entry, self._protocol)))
         except DecodeError:
             return None
 
     def _convert_effect(self, effect: Any) -> Effect:
         kind = EFFECTS[get_record_name(type(effect))]
-        return (
-            Send(entry=decode(self._entry.encode(effect.entry))) if kind is Send else _convert(effect, kind)
-        )
+        if kind is not Send:
+            return self._to_current(effect, kind)
+        protocol = (self._protocol,) if self._reasons else ()
+        return Send(entry=decode(self._entry.encode(effect.entry, *protocol)))
+
+    def _to_released(self, value: object, kind: Any) -> Any:
+        if self._reasons is None:
+            return json.decode(json.encode(value, enc_hook=to_legacy_text), type=kind)
+        data = json.encode(value, enc_hook=encode_reason)
+        return json.decode(data, type=kind, dec_hook=self._reasons.decode_reason_hook)
+
+    def _to_current(self, value: object, kind: Any) -> Any:
+        data = json.encode(value, enc_hook=self._reasons and self._reasons.encode_reason)
+        return json.decode(data, type=kind, dec_hook=decode_reason_hook)
+
+    def _convert_changes(self, before: Any, now: Any, kinds: dict[str, Any]) -> dict[str, Any]:
+        return {
+            name: self._to_current(getattr(now, name), kind)
+            for name, kind in kinds.items()
+            if getattr(now, name, None) is not getattr(before, name, None)
+        }
 
     def _mirror(self, node: ReleasedParticipant, real: Any) -> ReleasedParticipant:
         """Update the mirror. Unchanged parts keep their identity, which is how the worlds detect changes."""
         before, now = node.real.session, real.session
-        changes = _convert_changes(before, now, SESSION_FIELDS)
+        changes = self._convert_changes(before, now, SESSION_FIELDS)
         if now.state is not before.state:
-            state = _convert(now.state, ClusterState | None)
+            state = self._to_current(now.state, ClusterState | None)
             if state is not None:
                 assert digest(state) == self._state.digest(now.state), (
                     "the releases compute different digests"
@@ -123,7 +147,7 @@ class ReleasedCore:
                 if before.state is not None and before.state.config is now.state.config:
                     state = replace(state, config=node.session.state.config)
             changes["state"] = state
-        work = _convert_changes(
+        work = self._convert_changes(
             getattr(node.real, self._work_field), getattr(real, self._work_field), WORK_FIELDS
         )
         return replace(
@@ -148,18 +172,6 @@ def _await_slow_probes(node: ReleasedParticipant, event: Event) -> tuple[Release
         case _:
             return node, event
     return node, None if node.slow_probes else node.stock
-
-
-def _convert(value: object, kind: Any) -> Any:
-    return json.decode(json.encode(value, enc_hook=to_legacy_text), type=kind, dec_hook=decode_reason_hook)
-
-
-def _convert_changes(before: Any, now: Any, kinds: dict[str, Any]) -> dict[str, Any]:
-    return {
-        name: _convert(getattr(now, name), kind)
-        for name, kind in kinds.items()
-        if getattr(now, name, None) is not getattr(before, name, None)
-    }
 
 
 @contextmanager

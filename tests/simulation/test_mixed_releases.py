@@ -10,7 +10,7 @@ from itertools import permutations, product
 from random import Random
 
 import pytest
-from tests.releases import ALL_RELEASES, COMMITS, CURRENT, extract_release, has_history
+from tests.releases import ALL_RELEASES, COMMITS, CURRENT, EARLY_RELEASES, extract_release, has_history
 from tests.simulation.mixed_releases import Cores, Install, MixedWorld, StoryMachine, draw_mixed
 from tests.simulation.released_core import ReleasedCore
 
@@ -25,7 +25,7 @@ from standfast.simulation.scenario import Scenario, Scheduled
 
 MIXTURES = [one for one in product(ALL_RELEASES, repeat=3) if CURRENT in one and len(set(one)) > 1]
 ORDERS = list(permutations((1, 2, 3)))
-# The other families use features that exclude earlier releases.
+# The other families use features that exclude the early releases.
 RELEASED_FAMILIES = [
     family
     for family in ScenarioFamily
@@ -143,7 +143,18 @@ def test_no_seed_with_mixed_releases_breaks_a_rule(
     assert [(r.seed, line) for r in results for line in r.violations if not line.startswith(exempt)] == []
 
 
-@pytest.mark.parametrize("old", COMMITS)
+# Locks are left out: the lock manager is not part of the core that `ReleasedCore` runs.
+@pytest.mark.parametrize("kind", ["structure", "clones", "maintenance", "replication"])
+def test_replicas_of_the_last_release_never_diverge(cores: Cores, kind: str) -> None:
+    first = 1_000_000 + 10_000 * list(ScenarioFamily).index(kind)
+    results = [
+        run_world(MixedWorld(*draw_mixed(seed, ScenarioFamily(kind), (max(COMMITS),)), cores))
+        for seed in range(first, first + SEEDS // 2)
+    ]
+    assert [(r.seed, line) for r in results for line in r.violations] == []
+
+
+@pytest.mark.parametrize("old", EARLY_RELEASES)
 @pytest.mark.parametrize(
     "fault",
     [Crash(1, 50), KillDaemon(1, 50), PowerCut((50, 5_000, 9_000))],
@@ -188,7 +199,7 @@ def test_stopping_rgmanager_stops_locked_services() -> None:
     assert cluster.owners() == {}
 
 
-@pytest.mark.parametrize("old", COMMITS)
+@pytest.mark.parametrize("old", EARLY_RELEASES)
 def test_earlier_release_cannot_join_while_rgmanager_is_stopped(cores: Cores, old: int) -> None:
     cluster = Cluster(cores, [CURRENT] * 3)
     switch_manager(cluster, 1, stopped=True)

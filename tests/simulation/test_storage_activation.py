@@ -1,14 +1,14 @@
-"""Shared storage never takes effect while the real core of an earlier release is a member."""
+"""Shared storage never takes effect while the real core of a release without it is a member."""
 
 import pytest
 from msgspec.structs import replace
-from tests.releases import COMMITS, CURRENT, has_history
+from tests.releases import CURRENT, EARLY_RELEASES, has_history
 from tests.simulation.test_mixed_releases import Cluster, _cores  # noqa: F401
 
 from standfast.cluster.tests.story_world import state_of
 from standfast.conf.model import StorageFeature
 
-pytestmark = pytest.mark.parametrize("old", COMMITS)
+pytestmark = pytest.mark.parametrize("old", EARLY_RELEASES)
 DLM = (StorageFeature.DLM,)
 ENABLE = "update by=1 version=2 storage=dlm"
 
