@@ -27,10 +27,10 @@ from standfast.cluster.state import (
 )
 from standfast.cluster.store.durable_store import Store
 from standfast.cluster.store.store_replication import StorePersisted
+from standfast.conf.resource_identity import Identity
 from standfast.decoding import from_json
 from standfast.fencing.device_checks import CheckReport
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
-from standfast.resources.identity import Identity
 from standfast.services.proposal import ServiceFact
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.fencing import AgentRun

@@ -10,11 +10,11 @@ from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.state import OperatorRequest
+from standfast.conf.resource_identity import Identity
 from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.domain import AttemptId
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.view import View
-from standfast.resources.identity import Identity
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.fencing import AgentRun
 from standfast.wire.storage import StorageItem

@@ -4,12 +4,10 @@ from collections.abc import Iterator, Mapping
 
 from standfast.conf.document import BLANKS, Element
 from standfast.conf.findings import Finding, error
+from standfast.conf.resource_identity import is_single_node_resource
 from standfast.conf.resource_manager import find_shared_resource, index_shared_resources
 from standfast.conf.service_elements import CLONE, service_name
-from standfast.conf.values import read_flag
 
-_OCF = "ocf.heartbeat."
-_LOCAL_FILE_SYSTEMS = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "jfs", "f2fs", "vfat", "reiserfs"})
 _MOVE = "move it to a separate service with <colocate>"
 
 
@@ -40,20 +38,16 @@ def check_clone_resources(rm: Element) -> Iterator[Finding]:
 
 def _suggest_alternative(kind: str, values: Mapping[str, str]) -> str:
     """Return what to do instead of cloning a single-node resource, or "" if the resource can be cloned."""
-    agent = kind.removeprefix(_OCF) if kind.startswith(_OCF) else ""
-    if kind in {"ip", "vm", "drbd", "iscsi-export"} or agent in {"ipv6addr", "virtualdomain", "xen"}:
-        return _MOVE
-    if agent in {"ipaddr", "ipaddr2"} and values.get("nic", "").partition(":")[0] != "lo":
-        return _MOVE
-    if kind == "fs" and values.get("fstype") != "tmpfs":
-        return f"use <clusterfs> for a cluster file system, or {_MOVE}"
-    if kind == "lvm" and values.get("activation") != "shared":
-        return f'set activation="shared" for a shared volume group, or {_MOVE}'
-    if agent == "lvm-activate" and values.get("activation_mode") != "shared":
-        return f'set activation_mode="shared" for a shared volume group, or {_MOVE}'
-    is_mount = kind == "clusterfs" or (
-        agent == "filesystem" and not read_flag(values.get("force_clones", ""))
-    )
-    if is_mount and values.get("fstype") in _LOCAL_FILE_SYSTEMS:
-        return f"{values['fstype']} is not a cluster file system, so {_MOVE}"
-    return ""
+    if not is_single_node_resource(kind, values):
+        return ""
+    match kind:
+        case "fs":
+            return f"use <clusterfs> for a cluster file system, or {_MOVE}"
+        case "lvm":
+            return f'set activation="shared" for a shared volume group, or {_MOVE}'
+        case "ocf.heartbeat.lvm-activate":
+            return f'set activation_mode="shared" for a shared volume group, or {_MOVE}'
+        case "clusterfs" | "ocf.heartbeat.filesystem":
+            return f"{values['fstype']} is not a cluster file system, so {_MOVE}"
+        case _:
+            return _MOVE

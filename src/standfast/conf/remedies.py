@@ -168,5 +168,6 @@ REMEDIES = {
     "I410": "Lower the `demand`, or raise the `capacity` of a node that may run the service.",
     "I141": 'Set `ordered="1"` on the failover domain, or remove the priorities.',
     "I142": "Correct the path, or install the program on every node that may run the service.",
+    "I143": "Remove the resource from one of the services. Until then, only one of them runs at a time.",
     "I140": "Correct the resource, or remove the address, route, mount or volume from the node's own configuration.",
 }

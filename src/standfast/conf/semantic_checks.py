@@ -21,6 +21,7 @@ from standfast.conf.messaging_build import (
     read_text_attribute,
 )
 from standfast.conf.redact import HIDDEN, find_embedded_secrets, is_mask, is_secret
+from standfast.conf.resource_identity import find_virtual_ip
 from standfast.conf.resource_manager import SERVICE
 from standfast.conf.service_checks import check_unloadable_resources
 from standfast.conf.service_elements import list_service_elements, service_name
@@ -92,11 +93,7 @@ def check_intervals_and_restart_limits(root: Element, of_rm: Sequence[Element]) 
 
 def check_fence_address_conflicts(root: Element, of_rm: Sequence[Element]) -> Iterator[Finding]:
     """Warn about fence devices that use the address of their own node or of a service."""
-    services = {
-        (element.get("address") or "").partition("/")[0].strip(): element
-        for element in of_rm
-        if element.name == "ip"
-    }
+    services = {find_virtual_ip(element.name, element.attributes) for element in of_rm}
     devices = {device.get("name"): device for device in list_fence_device_elements(root)}
     for device in devices.values():
         address = _get_device_address(device)

@@ -5,7 +5,6 @@ Source: votequorum(5); exec/votequorum.c of corosync 3.1 (the quorum does not fa
 
 from collections.abc import Iterator, Sequence
 
-from standfast.conf.corosync.node_addresses import select_ip_resources
 from standfast.conf.document import Element
 from standfast.conf.findings import Finding, warning
 from standfast.conf.messaging_build import (
@@ -43,7 +42,7 @@ def check_quorum_after_node_failure(root: Element) -> Iterator[Finding]:
 
 def check_link_monitoring(root: Element, of_rm: Sequence[Element]) -> Iterator[Finding]:
     """Warn if a node without a link may win a two-node fence race because no virtual IP monitors that link."""
-    addresses = select_ip_resources(of_rm)
+    addresses = [element for element in of_rm if element.name == "ip"]
     cman = root.find_child("cman")
     if cman is None or not read_flag(cman.get("two_node") or "") or not addresses:
         return

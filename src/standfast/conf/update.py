@@ -8,6 +8,9 @@ from standfast.conf.findings import NOWHERE, Finding, error
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 
+REFUSED_IN_EDITS = frozenset({"I109", "I143"})
+"""Warnings that a stored file may have, but that an edit must not add: a node's address, a duplicate resource."""
+
 
 def check_update(old: Cluster, new: Cluster, members: Collection[NodeId]) -> tuple[Finding, ...]:
     """Return why `new` may not replace the running `old`; `members` are the nodes of the current view."""

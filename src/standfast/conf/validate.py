@@ -28,6 +28,7 @@ from standfast.conf.policy_checks import check_policy
 from standfast.conf.quorumdisk import check_lockspace_and_log_names, check_quorum_disk
 from standfast.conf.redact import redact_findings
 from standfast.conf.replication_checks import check_replication
+from standfast.conf.resource_conflicts import check_resource_conflicts
 from standfast.conf.resource_manager import Agents, check_resource_manager
 from standfast.conf.rule_conflicts import check_rule_conflicts
 from standfast.conf.service_checks import check_dependency_cycles, check_names_of_resources
@@ -70,6 +71,7 @@ def validate(
         *check_self_fencing(root, cluster),
         *check_rule_conflicts(root, cluster),
         *check_replication(root, cluster),
+        *check_resource_conflicts(cluster.rm, machine.disks),
     ):
         findings = _sort_and_deduplicate((*findings, *redact_findings(late, document)))
     return ValidationResult(None if has_errors(late) else cluster, findings)

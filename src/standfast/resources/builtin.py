@@ -15,7 +15,6 @@ from standfast.resources.builtin_programs import PROGRAMS
 from standfast.resources.builtin_servers import APPLICATIONS
 from standfast.resources.builtin_storage import STORAGE
 from standfast.resources.declaration import (
-    ADDRESS_ID,
     KILL,
     SERVICE_NAME,
     SERVICE_PARAMETERS,
@@ -107,7 +106,6 @@ _IP = AgentDeclaration(
         "family": Rule(ParameterRole.START, _check_address_family),
         "sleeptime": WAIT,
     },
-    identity={"address": ADDRESS_ID},
 )
 
 _SCRIPT = AgentDeclaration(
@@ -135,7 +133,6 @@ _SCRIPT = AgentDeclaration(
         Action(name="validate-all"),
     ),
     rules={"file": make_identity_parameter_rule(PATH), "shutdown_wait": WAIT},
-    identity={"file": ("script", "file")},
 )
 
 DECLARATIONS = {

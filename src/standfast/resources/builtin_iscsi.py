@@ -3,7 +3,6 @@
 from standfast.conf import iscsi
 from standfast.resources.agent import Parameter
 from standfast.resources.declaration import (
-    DEVICE_ID,
     AgentDeclaration,
     RequiredProgram,
     declare_actions,
@@ -45,7 +44,6 @@ EXPORT = AgentDeclaration(
         **dict.fromkeys(("target", "portal"), _REQUIRED),
         **dict.fromkeys(("initiators", "chap_user", "chap_password"), _OPTIONAL),
     },
-    identity={"target": (iscsi.EXPORT, "target"), "device": DEVICE_ID},
     is_overridable=True,
 )
 
@@ -75,7 +73,6 @@ IMPORT = AgentDeclaration(
         **dict.fromkeys(("name", "target", "portal"), _REQUIRED),
         **dict.fromkeys(("lun", "initiator", "chap_user", "chap_password", "timeout"), _OPTIONAL),
     },
-    identity=("target", "lun"),
     program=RequiredProgram("open-iscsi", ("iscsiadm",)),
     is_overridable=True,
 )

@@ -14,7 +14,6 @@ from standfast.resources.declaration import (
     KILL,
     SERVICE_PARAMETERS,
     SHUTDOWN_WAIT,
-    UNIT_ID,
     AgentDeclaration,
     RequiredProgram,
     declare_actions,
@@ -104,7 +103,6 @@ PROCESS = AgentDeclaration(
         "environment_file": Rule(ParameterRole.START, PATH),
         "umask": Rule(ParameterRole.START, expect_pattern("0?[0-7]{1,3}", "an octal mask, such as 027")),
     },
-    identity=("command",),
 )
 
 CRON = AgentDeclaration(
@@ -138,7 +136,6 @@ CRON = AgentDeclaration(
         "path": require_for_start(PATH),
         "shutdown_wait": WAIT,
     },
-    identity=("command",),
     is_overridable=True,
 )
 
@@ -155,7 +152,6 @@ SYSTEMD = AgentDeclaration(
     actions=declare_actions(0, 0, (0, 10, 30)),
     maxinstances=1,
     rules={"unit": make_identity_parameter_rule(UNIT), "shutdown_wait": WAIT},
-    identity={"unit": UNIT_ID},
 )
 
 ROUTE = AgentDeclaration(
@@ -186,7 +182,6 @@ ROUTE = AgentDeclaration(
         ),
         "metric": Rule(ParameterRole.IDENTITY, expect_number(2**32 - 1)),
     },
-    identity=("destination", "table"),
 )
 
 
@@ -259,7 +254,6 @@ LVS = AgentDeclaration(
         "forwarding": Rule(ParameterRole.START, expect_choice("masquerading gatewaying tunneling")),
         "persistent": Rule(ParameterRole.START, expect_number(2_678_400, "a number of seconds")),
     },
-    identity=("address", "port"),
     program=RequiredProgram("ipvsadm", ("ipvsadm",)),
 )
 

@@ -7,12 +7,9 @@ from msgspec.structs import replace
 
 from standfast.resources.agent import Parameter
 from standfast.resources.declaration import (
-    CONFIG_ID,
-    DATA_ID,
     KILL,
     SERVICE_NAME,
     SHUTDOWN_WAIT,
-    UNIT_ID,
     AgentDeclaration,
     RequiredProgram,
     declare_actions,
@@ -280,7 +277,6 @@ NGINX = AgentDeclaration(
     actions=_ACTIONS,
     maxinstances=1,
     rules={"unit": Rule(ParameterRole.IDENTITY, UNIT), **declare_server_rules("nginx_options")},
-    identity={"unit": UNIT_ID, "config_file": CONFIG_ID},
     program=RequiredProgram("nginx", ("nginx",)),
     units=("nginx",),
     is_overridable=True,
@@ -304,7 +300,6 @@ REDIS = AgentDeclaration(
     actions=_DATABASE_ACTIONS,
     maxinstances=1,
     rules=declare_server_rules("redis_options"),
-    identity={"directory": DATA_ID, "config_file": CONFIG_ID},
     program=RequiredProgram("redis-server", ("redis-server", "valkey-server"), unless="program"),
     units=("redis", "redis-server", "valkey", "valkey-server"),
     is_overridable=True,

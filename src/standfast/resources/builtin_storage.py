@@ -6,9 +6,7 @@ from collections.abc import Callable, Mapping
 from standfast.conf.service_attributes import NO_EFFECT
 from standfast.resources.agent import ChildTypeOrdering, Parameter
 from standfast.resources.declaration import (
-    DEVICE_ID,
     KILL,
-    MOUNTPOINT_ID,
     SERVICE_NAME,
     AgentDeclaration,
     RequiredProgram,
@@ -125,7 +123,6 @@ FS = AgentDeclaration(
             expect_choice("btrfs exfat ext2 ext3 ext4 f2fs jfs reiserfs tmpfs vfat vxfs xfs"),
         ),
     },
-    identity={"mountpoint": MOUNTPOINT_ID, "device": DEVICE_ID},
 )
 
 CLUSTERFS = AgentDeclaration(
@@ -153,7 +150,6 @@ CLUSTERFS = AgentDeclaration(
         "device": require_for_start(_DEVICE, ParameterRole.IDENTITY),
         "fstype": Rule(ParameterRole.START, expect_choice("gfs gfs2 ocfs2")),
     },
-    identity={"mountpoint": MOUNTPOINT_ID, "device": DEVICE_ID},
 )
 
 NETFS = AgentDeclaration(
@@ -184,7 +180,6 @@ NETFS = AgentDeclaration(
         "export": make_identity_parameter_rule(make_predicate_check(bool, "an export")),
         "fstype": Rule(ParameterRole.IDENTITY, expect_choice("nfs nfs4 cifs", str.lower)),
     },
-    identity={"mountpoint": MOUNTPOINT_ID},
 )
 
 BIND_MOUNT = AgentDeclaration(
@@ -201,7 +196,6 @@ BIND_MOUNT = AgentDeclaration(
     actions=declare_actions(5, 5, (0, 3600, 5), recover=5),
     children=(ChildTypeOrdering(type="nfsexport", forbid=True), ChildTypeOrdering(type="nfsclient")),
     rules={"source": make_identity_parameter_rule(PATH), "mountpoint": make_identity_parameter_rule(PATH)},
-    identity={"mountpoint": MOUNTPOINT_ID},
 )
 
 LVM = AgentDeclaration(
@@ -225,7 +219,6 @@ LVM = AgentDeclaration(
         "lv_name": Rule(ParameterRole.IDENTITY, _LVM_NAME),
         "activation": Rule(ParameterRole.START, expect_choice("exclusive shared")),
     },
-    identity=("vg_name", "lv_name"),
     program=RequiredProgram("lvm2", ("vgchange",)),
 )
 
@@ -244,7 +237,6 @@ DRBD = AgentDeclaration(
             expect_pattern(r"(?!-|all$)\S+", "a DRBD resource; see: drbdadm dump")
         )
     },
-    identity={"resource": ("drbd", "resource")},
     program=RequiredProgram("drbd-utils", ("drbdadm",)),
 )
 
@@ -312,7 +304,6 @@ NFSEXPORT = AgentDeclaration(
     actions=declare_actions(5, 5, (0, 3600, 5), recover=5),
     children=(ChildTypeOrdering(type="nfsexport", forbid=True), ChildTypeOrdering(type="nfsclient")),
     rules={"server": _NFS_SERVER, "path": require_for_start(PATH)},
-    identity=(),
 )
 
 NFSCLIENT = AgentDeclaration(

@@ -8,17 +8,6 @@ from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
 from standfast.resources.agent import Action, AgentMetadata, Parameter
 from standfast.resources.value_rules import Rule
 
-IdentifyingAttributes = dict[str, tuple[str, str]] | tuple[str, ...]
-"""Attributes that each identify a resource within a namespace, or a tuple of attributes that do so together."""
-
-# Namespaces that several resource types share.
-MOUNTPOINT_ID = ("mount", "mountpoint")
-DEVICE_ID = ("mount", "device")
-UNIT_ID = ("systemd", "unit")
-ADDRESS_ID = ("ip", "address")
-CONFIG_ID = ("server", "config_file")
-DATA_ID = ("server", "directory")
-
 
 class RequiredProgram(Struct, frozen=True):
     """A program with its alternative names. It is not required if the resource has the attribute `unless`."""
@@ -33,7 +22,6 @@ class AgentDeclaration(AgentMetadata, frozen=True, kw_only=True):
 
     module: str  # the implementation, relative to standfast.agents
     rules: Mapping[str, Rule] = {}  # valid values, by parameter name
-    identity: IdentifyingAttributes | None = None  # `apply` uses it, so a change requires a new protocol
     program: RequiredProgram | None = None  # a node that lacks it reports a warning
     units: tuple[str, ...] = ()  # patterns of distribution units that must not start the server at boot
     is_overridable: bool = False  # a site's agent of this type may predate ours, and takes precedence

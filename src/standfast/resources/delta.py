@@ -5,8 +5,9 @@ from enum import StrEnum
 
 from msgspec import Struct, structs
 
+from standfast.conf.resource_identity import Identifier
 from standfast.resources.agent_call import AgentOperation
-from standfast.resources.identity import Identifier, identify_resolved_resource
+from standfast.resources.identity import identify_resolved_resource
 from standfast.resources.order import start_order, stop_order
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.resources.walk import WalkKind, WalkTransition, begin_walk, make_step

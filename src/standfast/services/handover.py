@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import ResourceElement
+from standfast.conf.resource_identity import Identifier, Identity, identify_resource
 from standfast.ids import NodeId, ServiceName
-from standfast.resources.identity import Identifier, Identity, identify_resource
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.record import RUNNING_STATES, ServiceRecord, ServiceState
 from standfast.services.restart_needed import LEFT_OUT, find_redefined_services

@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable, Mapping
 from msgspec.structs import replace
 
 from standfast.conf.model import ResourceElement
+from standfast.conf.resource_identity import Identifier
 from standfast.conf.resource_manager import normalize_address
 from standfast.ids import ServiceName
-from standfast.resources.identity import Identifier
 from standfast.services.record import RUNNING_STATES, ServiceRecord, is_guest
 from standfast.services.restart_needed import LEFT_OUT, find_redefined_services
 

@@ -6,8 +6,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.policy_model import Amounts
+from standfast.conf.resource_identity import Identifier
 from standfast.ids import NodeId, ServiceName
-from standfast.resources.identity import Identifier
 from standfast.wire.reasons import NO_REASON, Reason
 
 

@@ -2,8 +2,8 @@
 
 from msgspec import Struct
 
+from standfast.conf.resource_identity import Identifier
 from standfast.ids import NodeId, ServiceName
-from standfast.resources.identity import Identifier
 from standfast.services.clone_plan import CloneAction, ClonePlan
 
 

@@ -10,8 +10,8 @@ from typing import assert_never
 
 from msgspec import Struct
 
+from standfast.conf.resource_identity import Identity
 from standfast.ids import NodeId, ServiceName
-from standfast.resources.identity import Identity
 from standfast.services.handover import may_run_removed_resources
 from standfast.services.on_fail import is_left_untouched
 from standfast.services.proposal import (

@@ -13,7 +13,7 @@ from pathlib import Path
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from standfast.conf.corosync.node_addresses import read_link_names, select_ip_resources
+from standfast.conf.corosync.node_addresses import read_link_names
 from standfast.conf.document import Document, Element, exclude_actions, list_rm_elements
 from standfast.conf.fencing.fence_agent_quirks import PREFIX, WATCHDOG, is_fabric_fencing, is_fence_agent
 from standfast.conf.fencing.fence_option_names import normalize_option_name
@@ -22,6 +22,7 @@ from standfast.conf.load import LoadedConfig, load_document
 from standfast.conf.machine import MachineFacts
 from standfast.conf.messaging_build import list_fence_device_elements, list_node_elements, read_text_attribute
 from standfast.conf.parse import parse_or_report
+from standfast.conf.resource_identity import find_virtual_ip
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import AgentMetadataError
 from standfast.resources.agent import AgentMetadata
@@ -319,7 +320,7 @@ def _list_installed_fence_agents(path: str) -> Iterator[str]:
 
 def _resolve_node_addresses(root: Element, of_rm: Sequence[Element]) -> Mapping[str, tuple[str, ...]]:
     """Resolve the node names, if there is a virtual IP that could conflict with them."""
-    if not select_ip_resources(of_rm):
+    if not any(find_virtual_ip(element.name, element.attributes) for element in of_rm):
         return {}
     return resolve_with_timeout([name for node in list_node_elements(root) for name in read_link_names(node)])
 

@@ -31,6 +31,7 @@ from standfast.conf.load import load_document
 from standfast.conf.nodes import read_config_version
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.conf.redact import redact_document
+from standfast.conf.update import REFUSED_IN_EDITS
 from standfast.conf.write import render_canonical_xml
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import ServiceName
@@ -215,7 +216,12 @@ def prepare_change(
     new = renumber_config(edited, version + 1)
     findings = {f"{one.text} [{one.code}]": one for one in _list_new_findings(args, old, new)}
     mistakes = [line for line, one in findings.items() if one.code in refused_codes]
-    if errors := [line for line, one in findings.items() if one.level is not Level.WARNING]:
+    errors = [
+        line
+        for line, one in findings.items()
+        if one.level is not Level.WARNING or one.code in REFUSED_IN_EDITS
+    ]
+    if errors:
         raise make_edit_error("\n".join((*dict.fromkeys(errors + mistakes), "nothing was changed")))
     if mistakes and not args.values.get("force"):
         raise make_edit_error("\n".join((*mistakes, "nothing was changed; if this is intended, add --force")))

@@ -14,7 +14,7 @@ from standfast.conf.host_names import list_link_names
 from standfast.conf.machine import MachineFacts
 from standfast.conf.messaging_build import list_node_elements
 from standfast.conf.model import Cluster, walk_resources
-from standfast.conf.resource_manager import normalize_address
+from standfast.conf.resource_identity import find_virtual_ip
 from standfast.ids import NodeId
 
 Addresses = Mapping[NodeId, tuple[str, ...]]
@@ -46,11 +46,11 @@ def check_service_addresses(
                 if each is not None and not each.is_loopback:
                     found.setdefault(each, f"node {node.get('name')}")
     spelled = set(map(str, (*written, *found)))
-    for element in select_ip_resources(of_rm) if spelled else ():
-        text = element.get("address") or ""
-        if normalize_address(text) not in spelled:
+    for element in of_rm if spelled else ():
+        text = find_virtual_ip(element.name, element.attributes)
+        if text not in spelled:
             continue
-        spot = element.locate_attribute("address")
+        spot = element.locate_attribute("address") if element.get("address") else element.spot
         errors = tuple(_check_node_address_conflict(text, written, spot))
         yield from errors or _check_node_address_conflict(text, found, spot, warning)
 
@@ -59,11 +59,6 @@ def read_link_names(node: Element) -> tuple[str, ...]:
     """Return the names by which a node is reached: its address or else its own name, then its altnames."""
     names = (node.get("address") or node.get("name"), *(one.get("name") for one in node.elements("altname")))
     return tuple(name for name in names if name)
-
-
-def select_ip_resources(of_rm: Sequence[Element]) -> tuple[Element, ...]:
-    """Return the ip resources among all elements of <rm>."""
-    return tuple(element for element in of_rm if element.name == "ip")
 
 
 def _find_address_errors(cluster: Cluster, addresses: Addresses) -> Iterator[Finding]:
@@ -103,7 +98,7 @@ def _find_address_errors(cluster: Cluster, addresses: Addresses) -> Iterator[Fin
     for element in walk_resources(
         (*cluster.rm.resources, *(service.element for service in cluster.rm.services))
     ):
-        if element.type == "ip" and normalize_address(text := element.get("address") or "") in spelled:
+        if (text := find_virtual_ip(element.type, element.attributes)) in spelled:
             yield from _check_node_address_conflict(text, owners, NOWHERE)
 
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from starlette.responses import Response
 
 from standfast.conf.findings import Finding, Level
+from standfast.conf.update import REFUSED_IN_EDITS
 from standfast.console.composer.domains import MEMBER, PRIORITY
 from standfast.console.composer.field_findings import FindingLocator
 from standfast.console.composer.fields import Field, FieldMessage, FormSubmission
@@ -24,7 +25,6 @@ from standfast.errors import ConfError
 
 _VALUE, _TICK, _FORGET = "a:", "tick:", "forget:"  # prefixes of the names of inputs
 _PLACEHOLDER_NAME = "not-named-yet"  # an example name could be in use
-_NODE_ADDRESS = "I109"  # only a warning for `standfast check`, which cannot know that it runs on a node
 
 
 class EditResult(Struct, frozen=True, kw_only=True):
@@ -120,6 +120,6 @@ async def _validate_text(
 async def _check_on_node(visit: RequestContext, text: str) -> list[Finding]:
     """Return a node's findings. They are only warnings here, since a missing program can still be installed."""
     return [
-        replace(finding, level=Level.ERROR) if finding.code == _NODE_ADDRESS else finding
+        replace(finding, level=Level.ERROR) if finding.code in REFUSED_IN_EDITS else finding
         for finding in await check_on_node(visit, text)
     ]

@@ -21,6 +21,7 @@ from standfast.conf.corosync.reload import (
 )
 from standfast.conf.load import LoadedConfig
 from standfast.conf.model import Cluster
+from standfast.conf.resource_conflicts import list_added_conflicts
 from standfast.conf.update import check_update, format_stale_version_error
 from standfast.ids import NodeId
 from standfast.node.agents.discovery import format_validator_version
@@ -117,6 +118,8 @@ class ConfigHandler:
             reply(config.UpdateRejected(reason="invalid", findings=loaded.lines))
             return
         rejection = self._check_live_update(cluster)
+        if rejection is None and not is_startup_config:
+            rejection = await self._check_added_conflicts(document, cluster)
         if rejection is None and self._reloader is not None:
             corosync_error = await self._reloader.check(cluster)
             rejection = (
@@ -218,10 +221,18 @@ class ConfigHandler:
         if cluster is None:
             reply(config.UpdateRejected(reason="invalid", findings=loaded.lines))
             return None
-        if (rejection := self._check_version_and_features(cluster)) is not None:
+        rejection = self._check_version_and_features(cluster) or await self._check_added_conflicts(
+            document, cluster
+        )
+        if rejection is not None:
             reply(rejection)
             return None
         return adapt_config_to_oldest_release(cluster, loaded.document, self._get_participant().session.state)
+
+    async def _check_added_conflicts(self, document: str, new: Cluster) -> config.UpdateRejected | None:
+        old = self._get_active_config()
+        added = await run_in_thread_if_large_input(document, lambda: list_added_conflicts(old.rm, new.rm))
+        return self._build_rejection(new, [f"{one.text} [{one.code}]" for one in added]) if added else None
 
     def _check_version_and_features(self, new: Cluster) -> config.UpdateRejected | None:
         current, proposed = self._get_active_config().config_version, new.config_version

@@ -14,6 +14,7 @@ from standfast.cluster.reconcile import INITIALIZE_BATCH_SIZE
 from standfast.conf.instances import is_copy, is_primary
 from standfast.conf.model import Cluster
 from standfast.conf.policy_model import Role
+from standfast.conf.resource_identity import Identifier
 from standfast.ids import BootId, NodeId, ServiceName
 from standfast.node.event_loop_yielding import TimeSlice
 from standfast.node.files.boot_and_epoch import read_initial_stop_record, write_initial_stop_record
@@ -26,7 +27,6 @@ from standfast.node.services.trees import CopyRole, ServiceDefinitions, StoredTr
 from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
 from standfast.resources.delta import compare_trees, preserve_instance_names
-from standfast.resources.identity import Identifier
 from standfast.resources.resource import ResourceKey, ResourceNode, Tree, get_startable_root
 from standfast.services.dependencies import DependencyGraph, build_dependency_graph, list_removed_edges
 from standfast.services.instance_index import index_instances

@@ -10,6 +10,7 @@ from msgspec import structs
 
 from standfast.cluster.participant_events import CheckFailed, NotifyEnded
 from standfast.conf.policy_model import Role
+from standfast.conf.resource_identity import Identifier
 from standfast.ids import ServiceName
 from standfast.node.agents.replica_report import parse_replica_report
 from standfast.node.services.runner import ServiceRunner
@@ -18,7 +19,6 @@ from standfast.node.services.status_monitor import ROUND_GRACE_S
 from standfast.node.services.trees import LoadTree, StoredTree, TreePhase
 from standfast.node.services.walker import WalkResult
 from standfast.resources.agent_call import FAILED_PROMOTED, PROMOTED, STILL_HERE, UNPROMOTED, AgentOperation
-from standfast.resources.identity import Identifier
 from standfast.resources.resource import ResourceKey, ResourceNode
 from standfast.resources.roles import begin_clone_walk, list_promotable
 from standfast.resources.walk import Walk, WalkKind, WalkTransition, make_step

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.state_change_text import STOP_WARNING
 from standfast.cluster.participant_events import CheckFailed, DefinitionLoaded, WorkDelayed, WorkEnded
+from standfast.conf.resource_identity import Identifier
 from standfast.ids import ServiceName
 from standfast.node.services.disk_space_wait import DiskSpaceWait
 from standfast.node.services.partial_recovery import SubtreeRecovery
@@ -31,7 +32,6 @@ from standfast.resources.delta import (
     remove_resources,
     update_parameters_in_tree,
 )
-from standfast.resources.identity import Identifier
 from standfast.resources.resource import ResourceNode, iter_subtree
 from standfast.resources.walk import (
     WalkKind,

@@ -6,12 +6,12 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Protocol
 
 from standfast.cluster.participant_events import Event
+from standfast.conf.resource_identity import Identifier
 from standfast.ids import ServiceName
 from standfast.node.event_loop_yielding import TimeSlice
 from standfast.node.services.trees import CopyRole, ServiceDefinitions, TreePhase, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
-from standfast.resources.identity import Identifier
 from standfast.resources.resource import ResourceKey, ResourceNode
 
 

@@ -3,11 +3,12 @@
 import logging
 
 from standfast.conf.policy_model import Role
+from standfast.conf.resource_identity import Identifier
 from standfast.ids import ServiceName
 from standfast.node.services.runner_context import RunnerContext
 from standfast.node.services.trees import CopyRole, StoredTree, TreePhase
 from standfast.resources.agent_call import AgentOperation
-from standfast.resources.identity import Identifier, identify_resolved_resource
+from standfast.resources.identity import identify_resolved_resource
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.resources.roles import expect_role
 from standfast.resources.walk import RunAgent, Walk, WalkKind

@@ -17,12 +17,13 @@ from msgspec import Struct, json, structs
 from standfast.conf.instances import get_configured_name, make_copy_name, make_primary_name
 from standfast.conf.model import Cluster, ResourceManager
 from standfast.conf.policy_model import Role
+from standfast.conf.resource_identity import Identity
 from standfast.decoding import UnreadableError
 from standfast.ids import BootId, ServiceName
 from standfast.node.files import files
 from standfast.resources.agent import Agents
 from standfast.resources.builtin import BUILTIN_AGENTS, OVERRIDABLE_TYPES
-from standfast.resources.identity import Identity, collect_resource_identities
+from standfast.resources.identity import collect_resource_identities
 from standfast.resources.resource import (
     ResourceNode,
     ServiceTrees,

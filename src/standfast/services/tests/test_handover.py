@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.conf.model import ResourceElement
-from standfast.resources.identity import identify_resource
+from standfast.conf.resource_identity import identify_resource
 from standfast.services.handover import Handovers, mark_config_handovers, mark_joining_node_handovers
 from standfast.services.record import Flag, ServiceRecord, ServiceState
 
