@@ -10,7 +10,9 @@ from functools import cached_property
 from standfast.cluster.export_order import list_storage_exports
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.replication.releases import CLONES_SINCE
+from standfast.cluster.roles.role_state import list_primaries
 from standfast.cluster.state import ClusterState
+from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId, ServiceName
 from standfast.services.dependencies import (
     Dependency,
@@ -61,6 +63,16 @@ class ClusterOrder:
                 and self._is_going_to_stop(other)
             ):
                 yield other
+
+    def iter_awaited_demotions(self, record: ServiceRecord) -> Iterator[ServiceRecord]:
+        """Yield the primaries that are demoted before the planned stop of a secondary, which gets their last writes."""
+        if record.pinned_to is None or record.state is not ServiceState.STOPPING:
+            return
+        for primary in list_primaries(self._state, get_configured_name(record.name)):
+            if primary.owner is None or primary.owner == record.owner:
+                continue
+            if self._state.fence.victim(primary.owner) is None and self._is_going_to_stop(primary):
+                yield primary
 
     def iter_awaited_followers(self, record: ServiceRecord) -> Iterator[ServiceRecord]:
         """Yield the instances that must share a node with this starting one, but may still run on another."""
@@ -211,7 +223,7 @@ class OrderGate:
         if record is not None and record.owner == self._me:
             if record.state is not ServiceState.STOPPING:
                 awaited += self._iter_awaited(record)
-            elif any(self._iter_awaited(record)):
+            elif any(self._iter_awaited(record)) or any(self._order.iter_awaited_demotions(record)):
                 return True
         awaited += filter(self._is_stray, self._local.list_active_dependents(name, self._order.graph))
         return self._local.hold_stop(name, awaited)

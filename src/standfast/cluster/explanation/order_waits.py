@@ -19,7 +19,10 @@ NAMES_SHOWN = 3
 def describe_order_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> str:
     """Return what the instance is waiting for, or "" if the order does not delay it."""
     if record.state in (ServiceState.STOPPING, ServiceState.RECOVERABLE) or record.interrupted:
-        names = _describe_instances(ClusterOrder(state).iter_awaited_dependents(record), state)
+        order = ClusterOrder(state)
+        if names := _describe_instances(order.iter_awaited_demotions(record), state):
+            return f"it waits for the demotion of {names}"
+        names = _describe_instances(order.iter_awaited_dependents(record), state)
         subject = "its configuration change" if record.state is ServiceState.STARTED else "it"
         return names and f"{subject} waits for its dependents to stop: {names}"
     if record.state is ServiceState.STARTING:

@@ -124,7 +124,7 @@ def is_check_suspended(state: ClusterState | None, instance: ServiceName) -> boo
     copy = None if state is None else state.service(instance)
     if state is None or copy is None or copy.pinned_to is None:
         return False
-    primaries = _list_primaries(state, get_configured_name(instance))
+    primaries = list_primaries(state, get_configured_name(instance))
     primary = next((record for record in primaries if record.owner == copy.pinned_to), None)
     if primary is None:
         return bool(primaries) and get_due_action(copy) is CloneAction.STOP
@@ -135,7 +135,7 @@ def is_check_suspended(state: ClusterState | None, instance: ServiceName) -> boo
 
 def _demote_failed_copies(state: ClusterState, clone: ServiceName) -> ClusterState:
     """Begin the recovery of each primary whose copy has failed."""
-    for primary in _list_primaries(state, clone):
+    for primary in list_primaries(state, clone):
         if primary.owner is not None and primary.state in _UP:
             copy = find_copy(state, clone, primary.owner)
             if copy is not None and copy.state is ServiceState.RECOVERABLE:
@@ -157,7 +157,7 @@ def _store_advanced_barrier(state: ClusterState, barrier: NotifyBarrier) -> Clus
     names = dict(state.estranged) | {node.nodeid: node.name for node in state.config.nodes}
     snapshot = CloneSnapshot(
         copies=[r for node in names.values() if (r := state.service(make_copy_name(barrier.name, node)))],
-        primaries=_list_primaries(state, barrier.name),
+        primaries=list_primaries(state, barrier.name),
         names=names,
         members={names[nodeid] for nodeid in _list_members(state) if nodeid in names},
         key=f"{state.epoch}.{state.begun_view}.{state.index}",
@@ -167,7 +167,7 @@ def _store_advanced_barrier(state: ClusterState, barrier: NotifyBarrier) -> Clus
     )
 
 
-def _list_primaries(state: ClusterState, clone: ServiceName) -> list[ServiceRecord]:
+def list_primaries(state: ClusterState, clone: ServiceName) -> list[ServiceRecord]:
     """Return the records of a clone's primaries, including those that are being removed."""
     numbers = range(1, len(state.config.nodes) + len(state.estranged) + 1)
     return [record for number in numbers if (record := state.service(make_primary_name(clone, number)))]

@@ -102,11 +102,9 @@ class Database:
     def state(self):
         return state_of(self.world.machines[2])
 
-    def explain(self):
+    def explain(self, name="primary:db"):
         state = self.state
-        return explain_service_state(
-            state.service("primary:db"), state, build_scheduler_context(state, state.now_ms)
-        )
+        return explain_service_state(state.service(name), state, build_scheduler_context(state, state.now_ms))
 
 
 def _name_action(task):
@@ -287,6 +285,25 @@ def test_copy_is_not_checked_between_the_announced_demotion_and_its_stop(command
     db.world.agents.slow_notify.add(3)
     assert db.run("ended 1 primary:db ok") == "post-demote 123"
     assert list_suspended() == ["node1"] * stops
+
+
+@pytest.mark.parametrize("notify", [True, False])
+@pytest.mark.parametrize("cause", ["cluster stop", "rename", "removal"])
+def test_secondaries_stop_after_the_demotion(cause, notify):
+    db = Database(10, 5, 1, notify=notify)
+    clone, vip = db.world.cluster.rm.services
+    db.run("agents by hand")
+    if cause == "cluster stop":
+        calls = db.run("halt by=2 version=2")
+    elif cause == "rename":
+        rules = tuple(replace(rule, service="service:new") for rule in vip.rules)
+        calls = db.configure(replace(clone, name="service:new"), replace(vip, rules=rules))
+    else:
+        calls = db.configure()
+    assert calls == ""  # the primary still serves the virtual IP
+    assert db.explain("copy:db@node3").endswith("it waits for the demotion of primary:db on node1")
+    assert db.run("ended 1 service:vip ok").endswith("demote 1")
+    assert "stop 123" in db.run("ended 1 primary:db ok").split(", ")
 
 
 def test_undrain_does_not_fail_back():
