@@ -200,3 +200,34 @@ def test_odd_password_reaches_its_fence_agent_and_nothing_else(admin: Browser, c
     shown += [admin.get(page).text for page in pages] + [node.log for node in cluster.nodes]
     shown.append((plugs.folder / "processes").read_text(errors="replace"))
     assert [text for text in shown if "hush a b" in text] == []
+
+
+@pytest.mark.parametrize(
+    "command", ["standfast service disable web --yes", "standfast service freeze web", "clusvcadm -d web"]
+)
+def test_dry_run_changes_nothing(admin: Browser, cluster: Town, command: str) -> None:
+    owner = cluster.owner("web")
+    task = admin.call("/api/clusters/town/run", arguments=command.split(), dry_run=True).json["id"]
+    ended(admin, task)
+    service = owner.service("web")
+    assert service is not None
+    assert (admin.get(f"/api/tasks/{task}").json["status"], service.state, service.frozen) == (
+        0,
+        "started",
+        False,
+    )
+
+
+def test_output_of_a_task_needs_the_permission_of_its_command(admin: Browser, kim: Browser) -> None:
+    command = ["standfast", "history", "--output", "web"]
+    task = admin.call("/api/clusters/town/run", arguments=command).json["id"]
+    assert "No agent of" in ended(admin, task)
+    with kim.events(f"/api/tasks/{task}/events") as events:
+        seen = f"{list(events)}" + kim.get(f"/tasks/{task}").text
+    assert ("No agent of" in seen, "done" in seen, kim.get(f"/api/tasks/{task}/output").status) == (
+        False,
+        True,
+        403,
+    )
+    task = admin.call("/api/clusters/town/run", arguments=["clustat"]).json["id"]
+    assert "service:web" in ended(kim, task)

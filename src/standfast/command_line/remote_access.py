@@ -79,8 +79,7 @@ def convert_to_dry_run(words: Sequence[str]) -> tuple[str, ...] | None:
         return None
     end = words.index("--") if "--" in words else len(words)
     converted = (*words[:end], command.dry_run_option, *words[end:])
-    authorize_remote_command(converted)
-    return converted
+    return converted if get_required_permission(converted) else None
 
 
 def load_remote_commands() -> None:

@@ -3,7 +3,7 @@
 from urllib.parse import urlsplit
 
 from msgspec import Struct
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from standfast.alerting.mail_settings import MailSettings
 from standfast.alerting.webhook_delivery import HookTarget
@@ -17,7 +17,7 @@ from standfast.console.work.mail import MailState
 ENDPOINTS = EndpointRegistry()
 
 
-class NewHook(HookTarget, frozen=True, kw_only=True):
+class NewHook(HookTarget, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A webhook to add."""
 
 
@@ -38,6 +38,10 @@ async def _add_webhook(visit: RequestContext, new: NewHook) -> Hook:
 ENDPOINTS.route("POST", "/hooks/{hook}/remove", AccessRequirement.ADMINISTRATOR)(operations.remove_hook)
 
 
+class NewMailSettings(MailSettings, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Email settings to save. `port` 0 selects the default port; `user` is "" if the server needs no authentication."""
+
+
 class MailReport(Struct, frozen=True, kw_only=True):
     """The email settings without the password (null if disabled), and the last delivery result."""
 
@@ -54,10 +58,10 @@ async def _get_settings(visit: RequestContext) -> MailReport:
 
 
 @ENDPOINTS.route("POST", "/mail", AccessRequirement.ADMINISTRATOR)
-async def _save_settings(visit: RequestContext, settings: MailSettings) -> MailReport:
+async def _save_settings(visit: RequestContext, settings: NewMailSettings) -> MailReport:
     """Save the email settings. An empty password keeps the stored one."""
     visit.audit_action = "change the email settings"
-    visit.console.mail.save_settings(settings)
+    visit.console.mail.save_settings(MailSettings(**asdict(settings)))
     return await _get_settings(visit)
 
 

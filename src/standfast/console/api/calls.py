@@ -6,6 +6,7 @@ from typing import Any, Literal, TypeVar, get_type_hints
 from msgspec import Struct, json
 from starlette.responses import Response
 
+from standfast.console.http_errors import RequestError
 from standfast.console.permissions import AccessRequirement
 from standfast.console.store.records import pin_released_name
 from standfast.console.web.endpoint import Endpoint, EndpointDocumentation, QueryParameter
@@ -16,7 +17,7 @@ Handler = TypeVar("Handler", bound=Callable[..., Awaitable[object]])
 
 
 @pin_released_name("Nothing")
-class EmptyBody(Struct, frozen=True):
+class EmptyBody(Struct, frozen=True, forbid_unknown_fields=True):
     """An empty request or response body."""
 
 
@@ -33,7 +34,8 @@ class EndpointRegistry(list[Endpoint]):
         """Return a decorator that registers a handler, whose docstring becomes the OpenAPI summary.
 
         The types of its second parameter and its result define the request and response bodies. A POST handler
-        without that parameter takes an `EmptyBody`, and one that returns None responds with one.
+        without that parameter takes an `EmptyBody`, and one that returns None responds with one. Every record
+        in a request body must set `forbid_unknown_fields`.
         """
 
         def register(handler: Handler) -> Handler:
@@ -44,6 +46,11 @@ class EndpointRegistry(list[Endpoint]):
             gives = EmptyBody if result is type(None) else result
 
             async def answer(visit: RequestContext) -> Response:
+                if takes and visit.request.query_params:  # ignoring ?dry_run=true would run the operation
+                    raise RequestError(
+                        "invalid request body: a POST takes no query parameters; send all fields as JSON",
+                        code="body",
+                    )
                 body = await visit.read_json(takes) if takes else None
                 value = await (handler(visit, body) if body_types else handler(visit))
                 return _build_json_response(EmptyBody() if value is None else value)

@@ -11,7 +11,9 @@ from standfast.console.nodes.pairing import PairedNode, parse_address
 from standfast.console.permissions import AccessRequirement
 from standfast.console.store.records import pin_released_name
 from standfast.console.web.request_context import RequestContext
+from standfast.console.work.commands import build_dry_run
 from standfast.console.work.task import Task
+from standfast.console.work.task_access import format_masked_command
 from standfast.wire.ricci import Right
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
@@ -33,7 +35,7 @@ class ClusterSummary(Struct, frozen=True, kw_only=True):
     seen_ms: int
 
 
-class NodeToPair(Struct, frozen=True, kw_only=True):
+class NodeToPair(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A node: its address, and the code that `standfast pair` has printed there."""
 
     address: str
@@ -54,12 +56,16 @@ class UnpairResult(Struct, frozen=True):
     untold: tuple[str, ...]
 
 
-class CommandToRun(Struct, frozen=True, kw_only=True):
-    """A command to run on `node`, or on any node if that is "". To pass a file, use `-` and set `stdin`."""
+class CommandToRun(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A command to run on `node`, or on any node if that is "". To pass a file, use `-` and set `stdin`.
+
+    With `dry_run`, the command only shows its plan. A command that cannot do that is refused.
+    """
 
     arguments: tuple[str, ...]
     node: str = ""
     stdin: str = ""
+    dry_run: bool = False
 
 
 @ENDPOINTS.route("GET", "/clusters", AccessRequirement.ACCOUNT)
@@ -133,14 +139,15 @@ async def _unregister_cluster(visit: RequestContext) -> UnpairResult:
 @ENDPOINTS.route("POST", "/clusters/{cluster}/run", Right.VIEW)
 async def _run_command(visit: RequestContext, command: CommandToRun) -> Task:
     """Run a command on a node. The required permission depends on the command."""
-    visit.audit_action = " ".join(command.arguments)
+    visit.audit_action = ("dry run: " if command.dry_run else "") + format_masked_command(command.arguments)
+    arguments = build_dry_run(command.arguments, visit.requester) if command.dry_run else command.arguments
     return visit.console.commands.start_task(
-        visit.cluster, command.arguments, visit.requester, node=command.node, stdin=command.stdin
+        visit.cluster, arguments, visit.requester, node=command.node, stdin=command.stdin
     )
 
 
 @pin_released_name("Approved")
-class ApprovedChange(Struct, frozen=True, kw_only=True):
+class ApprovedChange(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """An edited cluster.conf based on `version`, with the id of its reviewed plan and a comment for the version list."""
 
     version: int
@@ -174,7 +181,7 @@ async def _apply_change(visit: RequestContext, approved: ApprovedChange) -> Task
     return visit.console.activations.start(change, approved.plan, visit.requester, comment=approved.comment)
 
 
-class NewCluster(Struct, frozen=True, kw_only=True):
+class NewCluster(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A cluster to create. Unassigned nodes that are already paired need no code."""
 
     name: str
@@ -187,7 +194,7 @@ class JoiningNode(NodeToPair, frozen=True, kw_only=True):
     stops: bool = False
 
 
-class LeavingNode(Struct, frozen=True, kw_only=True):
+class LeavingNode(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Options for removing a node. `stops` restarts the whole cluster."""
 
     stops: bool = False

@@ -1,11 +1,13 @@
 """REST API endpoints for tasks and their output."""
 
 from standfast.console.api.calls import EndpointRegistry
+from standfast.console.http_errors import ForbiddenError
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.endpoint import Endpoint, EndpointDocumentation, QueryParameter
 from standfast.console.web.events import stream_task_events
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.task import OutputChunk, Task
+from standfast.wire.ricci import Right
 
 ENDPOINTS = EndpointRegistry()
 
@@ -24,8 +26,15 @@ async def _get_task(visit: RequestContext) -> Task:
 
 @ENDPOINTS.route("GET", "/tasks/{task}/output", AccessRequirement.ACCOUNT)
 async def _get_task_output(visit: RequestContext) -> tuple[OutputChunk, ...]:
-    """Get a task's output so far."""
-    return visit.console.tasks.get_output(visit.get_requested_task().id)
+    """Get a task's output so far. Another user's task requires the permission of its command."""
+    task = visit.get_requested_task()
+    if (output := visit.read_task_output(task)) is None:
+        needed = ", ".join(task.permissions) or Right.CONFIG
+        raise ForbiddenError(
+            f'"{visit.account}" lacks the permission "{needed}" to read this output; an administrator can grant it',
+            code="forbidden",
+        )
+    return output
 
 
 ENDPOINTS.append(
@@ -35,7 +44,8 @@ ENDPOINTS.append(
         AccessRequirement.ACCOUNT,
         stream_task_events,
         EndpointDocumentation(
-            'Stream the events "printed" and "task" until the task finishes.',
+            'Stream the events "printed" and "task" until the task finishes. "printed" is omitted without the '
+            "permission to read the output.",
             gives=str,
             media_type="text/event-stream",
             query=(QueryParameter("since", "Skip this many output chunks."),),

@@ -20,6 +20,7 @@ from standfast.console.work.commands import CommandRunner, Requester, build_comm
 from standfast.console.work.task import Task, TaskState
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
 from standfast.decoding import collapse_to_line
+from standfast.wire.ricci import Right
 
 COMMENT_CHARS_MAX = 200
 KEPT_MAX = 200  # per cluster; nodes archive fewer versions
@@ -126,6 +127,7 @@ class ActivationRunner:
             account=asker.account,
             host=asker.host,
             token_id=asker.token_id,
+            permissions=[Right.CONFIG],
         )
         activation = Activation(
             task=task.id,

@@ -41,7 +41,7 @@ class Configuration(Struct, frozen=True, kw_only=True):
 
 
 @pin_released_name("Edited")
-class EditedConfiguration(Struct, frozen=True, kw_only=True):
+class EditedConfiguration(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """An edited cluster.conf based on `version`. Its config_version is incremented if necessary."""
 
     version: int

@@ -153,7 +153,7 @@ async def show_tasks(visit: RequestContext) -> Response:
 async def show_task(visit: RequestContext) -> Response:
     """One task, with what it has printed so far."""
     found = visit.get_requested_task()
-    printed = visit.console.tasks.get_output(found.id)
+    printed = visit.read_task_output(found)
     is_waiting = found.state is TaskState.RUNNING
     return render_page(visit, "task.html", here="tasks", task=found, printed=printed, is_waiting=is_waiting)
 

@@ -230,6 +230,6 @@ def show_result(visit: RequestContext, layout: str) -> Response:
             if cluster.config_version == activation.version
             and row.fail_count not in {0, activation.fail_counts.get(row.name)}
         ],
-        printed=visit.console.tasks.get_output(task.id),
+        printed=visit.read_task_output(task) or (),
         services=sorted(rows, key=lambda one: _URGENCY.get(get_service_badge(one).tone, len(_URGENCY))),
     )

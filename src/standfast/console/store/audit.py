@@ -1,13 +1,16 @@
 """The audit log, which records the user, time and source address of every modifying request."""
 
 from msgspec import Struct, convert
+from msgspec.structs import replace
 
+from standfast.conf.redact import redact_value
 from standfast.console.store.database import Database
 from standfast.decoding import collapse_to_line
 
 LINES_MAX = 200_000  # then the oldest go
 PAGE = 200  # lines at once
 _CHARS_MAX = 500
+_MASKED_CHARS_MAX = 64 * 1024  # bounds the time for masking an action
 _TRIM_EVERY = 1000
 
 
@@ -35,11 +38,15 @@ class AuditLog:
         self._database = database
 
     def note(self, line: AuditLine) -> None:
-        """Write a line."""
+        """Write a line, with the secrets in its action masked."""
         values = (line.at_ms, line.account, line.host, line.token, line.cluster)
         self._database.execute(
             "INSERT INTO audit (at_ms, account, host, token, cluster, action, outcome) VALUES (?, ?, ?, ?, ?, ?, ?)",
-            (*values, collapse_to_line(line.action, _CHARS_MAX), collapse_to_line(line.outcome, _CHARS_MAX)),
+            (
+                *values,
+                collapse_to_line(redact_value(line.action[:_MASKED_CHARS_MAX]), _CHARS_MAX),
+                collapse_to_line(line.outcome, _CHARS_MAX),
+            ),
         )
         ((last,),) = self._database.rows("SELECT max(number) FROM audit")
         if isinstance(last, int) and last % _TRIM_EVERY == 0:
@@ -57,4 +64,7 @@ class AuditLog:
             (cluster, cluster, before, before, PAGE),
         )
         names = ("number", "at_ms", "account", "host", "token", "cluster", "action", "outcome")
-        return tuple(convert(dict(zip(names, row, strict=True)), AuditLine) for row in rows)
+        lines = (convert(dict(zip(names, row, strict=True)), AuditLine) for row in rows)
+        return tuple(
+            replace(line, action=redact_value(line.action)) for line in lines
+        )  # for those of earlier releases

@@ -65,7 +65,8 @@ async def _iter_task_events(visit: RequestContext, task: Task, since: int) -> As
             case None:
                 yield b": still at work\n\n"
             case OutputChunk():
-                yield _encode_event("printed", found, found.place + 1)
+                if visit.can_read_task_output(task):
+                    yield _encode_event("printed", found, found.place + 1)
             case Task():
                 yield _encode_event("task", found)
 

@@ -17,7 +17,8 @@ from standfast.console.nodes.connection import AgentAddress
 from standfast.console.permissions import AccessRequirement, Grants, intersect_grants
 from standfast.console.web.url_prefix import add_prefix_to_page
 from standfast.console.work.commands import Requester
-from standfast.console.work.task import Task
+from standfast.console.work.task import OutputChunk, Task
+from standfast.console.work.task_access import can_read_output
 from standfast.decoding import UnreadableError, from_json
 from standfast.wire.ricci import Right
 
@@ -179,13 +180,23 @@ class RequestContext:
         raise ForbiddenError(text, code="forbidden")
 
     def can_view_task(self, task: Task) -> bool:
-        """Whether this user may see a task: their own, and those on clusters that they may see.
+        """Whether this user may see a task's title and state: their own, and those on clusters that they may see."""
+        return self._owns_task(task) or (bool(task.cluster) and self.has_permission(Right.VIEW, task.cluster))
 
-        A limited token owns only the tasks that it started, not all tasks of its account.
-        """
+    def can_read_task_output(self, task: Task) -> bool:
+        """Whether this user may read a task's output: they started it, or have the permission of its command."""
+        return self._owns_task(task) or (
+            bool(task.cluster) and can_read_output(task, self.grants.get_cluster_rights(task.cluster))
+        )
+
+    def read_task_output(self, task: Task) -> tuple[OutputChunk, ...] | None:
+        """Return a task's output so far, or None if this user may not read it."""
+        return self.console.tasks.get_output(task.id) if self.can_read_task_output(task) else None
+
+    def _owns_task(self, task: Task) -> bool:
+        """A limited token owns only the tasks that it started, not all tasks of its account."""
         visitor = self.visitor
-        is_own = task.token_id == visitor.token_id if visitor.is_limited else task.account == self.account
-        return is_own or (bool(task.cluster) and self.has_permission(Right.VIEW, task.cluster))
+        return task.token_id == visitor.token_id if visitor.is_limited else task.account == self.account
 
     def get_requested_task(self) -> Task:
         """Return the task that the path names as {task}; raises NotFoundError."""

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.command_line.remote_access import authorize_remote_command
 from standfast.console.changes import ChangeNotifier
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import NodeError
@@ -153,6 +154,7 @@ class BatchRunner(Struct, eq=False):
             account=asker.account,
             host=asker.host,
             token_id=asker.token_id,
+            permissions=[authorize_remote_command(turn.arguments).right for turn in turns],
             steps=tuple(Step(node=turn.about, what=turn.what, subjects=turn.subjects) for turn in turns),
             action=action,
             target=target,

@@ -6,11 +6,16 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.command_line.remote_access import RemoteAccessError, authorize_remote_command
-from standfast.console.http_errors import ForbiddenError, NodeError, TooLargeError
+from standfast.command_line.remote_access import (
+    RemoteAccessError,
+    authorize_remote_command,
+    convert_to_dry_run,
+)
+from standfast.console.http_errors import ForbiddenError, NodeError, RequestError, TooLargeError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.nodes.connection import NodeConnection
 from standfast.console.work.task import Task, TaskState
+from standfast.console.work.task_access import format_masked_command
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
 from standfast.wire.ricci import CommandExited, Output, Right, RunCommand
 
@@ -57,7 +62,8 @@ class CommandRunner:
         return self._tasks.start(
             work,
             cluster=cluster,
-            title=title or shlex.join(arguments),
+            title=title or format_masked_command(arguments),
+            permissions=[authorize_remote_command(arguments).right],
             account=asker.account,
             host=asker.host,
             token_id=asker.token_id,
@@ -155,6 +161,17 @@ async def collect_command_output(
     )
 
 
+def build_dry_run(arguments: Sequence[str], asker: Requester) -> tuple[str, ...]:
+    """Return the form of a command that changes nothing; raises RequestError if it has none or is not permitted."""
+    build_command_call(arguments, asker)
+    if (converted := convert_to_dry_run(arguments)) is None:
+        raise RequestError(
+            f'invalid request body: "{format_masked_command(arguments)}" has no dry run; nothing was run',
+            code="body",
+        )
+    return converted
+
+
 def build_command_call(arguments: Sequence[str], asker: Requester, stdin: str = "") -> RunCommand:
     """Build the request that runs a command on a node; raises ForbiddenError, TooLargeError."""
     if sum(len(word) + 1 for word in arguments) > COMMAND_CHARS_MAX:
@@ -166,7 +183,7 @@ def build_command_call(arguments: Sequence[str], asker: Requester, stdin: str = 
         right = authorize_remote_command(arguments).right
     except RemoteAccessError as error:
         raise ForbiddenError(
-            f'"{shlex.join(arguments[:2])}" cannot be run from the console: {error}; run it on the node',
+            f'"{format_masked_command(arguments[:2])}" cannot be run from the console: {error}; run it on the node',
             code="command-unknown",
         ) from error
     if right not in asker.rights:

@@ -256,6 +256,7 @@ class JobRunner:
             account=asker.account,
             host=asker.host,
             token_id=asker.token_id,
+            permissions=[ricci.Right.MEMBERSHIP],
         )
 
     async def _pair_unassigned_nodes(self, nodes: Sequence[tuple[AgentAddress, str]]) -> list[PairedNode]:

@@ -5,6 +5,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from standfast.console.store.records import pin_released_name
+from standfast.wire.ricci import Right
 
 
 class TaskState(StrEnum):
@@ -44,6 +45,7 @@ class Task(Struct, frozen=True, kw_only=True):
     token_id: str = ""  # of the API token that started it; "": a browser session
     action: str = ""  # the key of a bulk action that can be resumed, such as "drain"
     target: str = ""  # the node that this action starts services on
+    permissions: tuple[Right, ...] = ()  # required to read the output; (): stored by an earlier release
 
 
 @pin_released_name("Printed")

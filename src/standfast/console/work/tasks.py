@@ -3,12 +3,13 @@
 import asyncio
 import logging
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import suppress
 
 from msgspec import Struct, json
 from msgspec.structs import replace
 
+from standfast.conf.redact import redact_value
 from standfast.console.changes import ChangeNotifier
 from standfast.console.http_errors import NotFoundError, RequestError, TooManyRequestsError
 from standfast.console.store.audit import AuditLine, AuditLog
@@ -16,6 +17,7 @@ from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
 from standfast.console.work.task import OutputChunk, Step, Task, TaskState
 from standfast.decoding import collapse_to_line, from_json
+from standfast.wire.ricci import Right
 
 RUNNING_MAX = 64
 TITLE_CHARS_MAX = 300
@@ -103,6 +105,7 @@ class TaskManager:
         self._clock_ms = clock_ms
         self._running: dict[str, RunningTask] = {}
         self._group: asyncio.TaskGroup | None = None
+        self._mask_stored_titles()
 
     def set_task_group(self, tasks: asyncio.TaskGroup) -> None:
         """Set the task group in which tasks run."""
@@ -137,13 +140,14 @@ class TaskManager:
         title: str,
         account: str,
         host: str,
+        permissions: Collection[Right],
         node: str = "",
         token_id: str = "",
         steps: tuple[Step, ...] = (),
         action: str = "",
         target: str = "",
     ) -> Task:
-        """Start `work` as a new task; raises TooManyRequestsError."""
+        """Start `work` as a new task, whose output requires `permissions`; raises TooManyRequestsError."""
         if len(self._running) >= RUNNING_MAX:
             raise TooManyRequestsError(
                 f"{RUNNING_MAX} tasks are already running; wait for one to finish", code="task-many"
@@ -151,7 +155,7 @@ class TaskManager:
         task = Task(
             id=secrets.token_hex(8),
             cluster=cluster,
-            title=collapse_to_line(title, TITLE_CHARS_MAX),
+            title=collapse_to_line(redact_value(title), TITLE_CHARS_MAX),
             account=account,
             host=host,
             token_id=token_id,
@@ -160,6 +164,7 @@ class TaskManager:
             steps=steps,
             action=action,
             target=target,
+            permissions=tuple(sorted(set(permissions))),
         )
         self._save_task(task)
         self._delete_old_tasks()
@@ -213,6 +218,13 @@ class TaskManager:
         for piece in self.get_output(key, since):
             yield piece
         yield self.get(key)
+
+    def _mask_stored_titles(self) -> None:
+        """Mask the secrets in titles that earlier releases stored."""
+        for task in self._records.all().values():
+            if (title := redact_value(task.title)) != task.title:
+                with suppress(StoreError):  # the console must start on a full disk
+                    self._records.put(task.id, replace(task, title=title))
 
     def _spawn_task(self, progress: RunningTask, work: Work) -> None:
         assert self._group is not None, "the task group is not set"

@@ -14,6 +14,7 @@ from standfast.console.pages.tests.example_clusters import ALL, NOW_MS
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.work.task import TaskState
 from standfast.console.work.tasks import RunningTask, TaskOutcome
+from standfast.wire.ricci import Right
 
 HERE = "/clusters/votus/configuration"
 FORMS = "/clusters/votus/compose"
@@ -171,7 +172,7 @@ def test_interrupted_activation_is_confirmed_only_by_its_own_file(
         async with asyncio.TaskGroup() as group:
             visitor.console.tasks.set_task_group(group)
             return visitor.console.tasks.start(
-                interrupt, cluster="votus", title="t", account="jo", host=""
+                interrupt, cluster="votus", title="t", account="jo", host="", permissions=[Right.CONFIG]
             ).id
 
     add_text(visitor, open_editor(visitor), '<service name="one"/>')
