@@ -1,7 +1,7 @@
 """Rate-limited authentication by password, authentication code or one-time login."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from msgspec import Struct
 
@@ -28,34 +28,43 @@ class _FailedLoginCount(Struct):
 
 
 class LoginRateLimiter:
-    """Tracks failed logins per address. After several failures, each further one increases the delay."""
+    """Counts failed logins per address and account. After several from one address, each further one increases its delay.
+
+    The delay follows from the sum over all accounts, so trying many accounts gains nothing. A successful login clears
+    only the count of its own account.
+    """
 
     def __init__(self) -> None:
         """Start with no recorded failures."""
-        self._failures: dict[str, _FailedLoginCount] = {}
+        self._failures: dict[str, dict[str, _FailedLoginCount]] = {}
 
     def get_retry_delay_ms(self, host: str, now_ms: int) -> int:
         """Return how long this address has to wait for its next try."""
-        failures = self._failures.get(get_rate_limit_key(host))
-        if failures is None or failures.number < FREE_ATTEMPTS:
+        counts = self._failures.get(get_rate_limit_key(host), {})
+        number = sum(count.number for count in counts.values())
+        if number < FREE_ATTEMPTS:
             return 0
-        wait_ms = min(WAIT_MS_MAX, 1000 << min(failures.number - FREE_ATTEMPTS, 10))
-        return max(0, failures.last_ms + wait_ms - now_ms)
+        wait_ms = min(WAIT_MS_MAX, 1000 << min(number - FREE_ATTEMPTS, 10))
+        return max(0, _get_last_failure_ms(counts) + wait_ms - now_ms)
 
-    def record_failure(self, host: str, now_ms: int) -> None:
-        """Count a failure."""
-        for old in [one for one, its in self._failures.items() if now_ms - its.last_ms > FORGOTTEN_MS]:
-            del self._failures[old]
-        failures = self._failures.pop(get_rate_limit_key(host), _FailedLoginCount(0, 0))
-        self._failures[get_rate_limit_key(host)] = _FailedLoginCount(
-            failures.number + 1, now_ms
-        )  # reinserted, so that it is evicted last
+    def record_failure(self, host: str, account: str, now_ms: int) -> None:
+        """Count a failure. `account` is "" if the login names no existing account."""
+        for address, counts in list(self._failures.items()):
+            if not counts or now_ms - _get_last_failure_ms(counts) > FORGOTTEN_MS:
+                del self._failures[address]
+        counts = self._failures.pop(get_rate_limit_key(host), {})
+        counts[account] = _FailedLoginCount(counts[account].number + 1 if account in counts else 1, now_ms)
+        self._failures[get_rate_limit_key(host)] = counts  # reinserted, so that it is evicted last
         if len(self._failures) > ADDRESSES_MAX:
             del self._failures[next(iter(self._failures))]
 
-    def reset_failures(self, host: str) -> None:
-        """Forget the failures of an address."""
-        self._failures.pop(get_rate_limit_key(host), None)
+    def reset_failures(self, host: str, account: str) -> None:
+        """Forget the failures of an address on one account."""
+        self._failures.get(get_rate_limit_key(host), {}).pop(account, None)
+
+
+def _get_last_failure_ms(counts: Mapping[str, _FailedLoginCount]) -> int:
+    return max(count.last_ms for count in counts.values())
 
 
 class Authenticator:
@@ -82,7 +91,7 @@ class Authenticator:
         self._enforce_rate_limit(host)
         account = self._sessions.redeem_login_code(code)
         if account is None or self._accounts.get(account) is None:
-            self._attempts.record_failure(host, self._clock_ms())
+            self._attempts.record_failure(host, "", self._clock_ms())
             raise SignedOutError(
                 "this login URL has expired or was already used; print a new one with: standfast console "
                 "--login",
@@ -93,8 +102,9 @@ class Authenticator:
     async def authenticate_by_password(self, name: str, password: str, host: str) -> str:
         """Return the account's name if this is its password; raises SignedOutError, TooManyRequestsError."""
         self._enforce_rate_limit(host)
-        self._attempts.record_failure(host, self._clock_ms())  # counted first, to include concurrent attempts
         account = self._accounts.get(name)
+        # Counted before the check, to include concurrent attempts.
+        self._attempts.record_failure(host, name if account else "", self._clock_ms())
         if account is not None and account.is_system_user:
             async with self._system_checks:
                 right = await asyncio.to_thread(passwords.verify_system_password, name, password)
@@ -105,7 +115,7 @@ class Authenticator:
                 )
         if account is None or not right:
             raise SignedOutError("incorrect user name or password", code="wrong-password")
-        self._attempts.reset_failures(host)
+        self._attempts.reset_failures(host, name)
         return account.name
 
     def authenticate_by_totp(self, pending: str, code: str) -> str:

@@ -104,6 +104,23 @@ def test_code_is_required_and_works_once(visitor: Visitor, secret: str) -> None:
     )  # a finished login
 
 
+def test_signing_in_clears_only_the_failures_on_that_account(visitor: Visitor) -> None:
+    for name in ("first", "second"):
+        assert visitor.call("/api/users", name=name, password=PASSWORD)[0] == 200
+
+    def sign_in(name: str, password: str) -> int:
+        visitor.headers = {}
+        return visitor.send("/login", user=name, password=password)[0]
+
+    assert [sign_in("first", "wrong") for _ in range(4)] == [401] * 4
+    assert sign_in("second", PASSWORD) == 303
+    assert [sign_in("first", "wrong") for _ in range(2)] == [401, 429]
+    assert sign_in("third", "wrong") == 429
+    visitor.now_ms += 1000
+    assert sign_in("first", PASSWORD) == 303
+    assert [sign_in("first", "wrong") for _ in range(2)] == [401, 401]
+
+
 def test_wrong_codes_are_throttled_although_the_password_is_right(visitor: Visitor, secret: str) -> None:
     form = enter_password(visitor)
     assert [visitor.send("/login", **form, totp="")[0] for _ in range(6)] == [401] * 5 + [429]
