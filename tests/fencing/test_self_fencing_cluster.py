@@ -130,3 +130,10 @@ def test_disk_loss_daemon_crash_and_reconfiguration_reset_nothing(cluster: Clust
     cluster.lab.operate_daemon("vapp1", DaemonAction.STOP)
     eventually(lambda: not cluster.find_watcher("vapp1"))
     assert cluster.list_resets() == []
+
+
+def test_daemon_resets_the_node_when_its_watcher_dies(cluster: Cluster) -> None:
+    assert cluster.update(cluster.initialize("/dev/shared1", watchdog_s=60), 2).returncode == 0
+    cluster.wait_for_conditions("ok", "ok")
+    cluster.run(f"kill -KILL {cluster.find_watcher('vapp1')}", "vapp1")
+    assert eventually(cluster.list_resets, within_s=150) == ["vapp1 is reset: it has fenced itself"]

@@ -4,8 +4,9 @@ import asyncio
 from collections.abc import Sequence
 from enum import StrEnum
 
+from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.model import ClusterNode, FenceMethod
-from standfast.fencing.method import HEURISTIC_AGENTS, DeviceTask
+from standfast.fencing.method import DeviceTask
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.node.fencing.standalone_devices import open_fence_devices
 
@@ -59,5 +60,5 @@ def _list_power_device_tasks(method: FenceMethod) -> tuple[DeviceTask, ...]:
     return tuple(
         DeviceTask(step=number, device=step, action="")
         for number, step in enumerate(method.steps)
-        if step.agent not in HEURISTIC_AGENTS
+        if get_fence_effect(step).proof is not OffProof.NOTHING
     )

@@ -10,18 +10,11 @@ from collections.abc import Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.fencing.fence_agent_quirks import CUT_ACCESS, agent_name
+from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.fencing.fence_option_names import CUTS, GIVES_BACK
 from standfast.conf.model import FenceMethod, FenceStep
 from standfast.fencing.arguments import get_configured_action, has_native_power_cycle
 from standfast.fencing.metadata import AgentMetadata
-
-HEURISTIC_AGENTS = frozenset({"fence_heuristics_ping"})  # must succeed, but fence nothing
-UNCHECKED_CYCLE = frozenset(
-    f"fence_{name}" for name in ("docker", "pve", "ilo_ssh", "ilo3_ssh", "ilo4_ssh", "ilo5_ssh", "zvmip")
-)
-"""Agents that get off and on despite method="cycle": their cycle succeeds even if the device refuses, or (zvmip) they
-have none. Source: fence-agents 4.12.1."""
 
 
 class DeviceTask(Struct, frozen=True, kw_only=True):
@@ -59,7 +52,7 @@ def plan_method_tasks(method: FenceMethod, known: Mapping[str, AgentMetadata]) -
         metadata = known.get(device.agent)
         action = get_configured_action(device.arguments, metadata)
         if action in GIVES_BACK:
-            if not _is_fabric_fencing(device, metadata):
+            if not _must_stay_off(device, metadata):
                 restores.append(DeviceTask(step=number, device=device, action=action))
         elif action and action not in CUTS:
             return MethodTasks(
@@ -69,10 +62,10 @@ def plan_method_tasks(method: FenceMethod, known: Mapping[str, AgentMetadata]) -
         else:
             names_plugs = metadata is not None and "list" in metadata.actions
             cuts.append(DeviceTask(step=number, device=device, action=action, names_plugs=names_plugs))
-    if all(agent_name(task.device.agent) in HEURISTIC_AGENTS for task in cuts):
+    fencing = sum(get_fence_effect(task.device).proof is not OffProof.NOTHING for task in cuts)
+    if not fencing:
         return MethodTasks(objection="none of its devices fences the node; add one that does")
-    is_only = sum(agent_name(task.device.agent) not in HEURISTIC_AGENTS for task in cuts) == 1
-    parts = [_split_reboot(task, known.get(task.device.agent), is_only=is_only) for task in cuts]
+    parts = [_split_reboot(task, known.get(task.device.agent), is_only=fencing == 1) for task in cuts]
     given_back = [restore for _, restore in parts if restore is not None]
     return MethodTasks(
         cuts=tuple(cut for cut, _ in parts),
@@ -85,13 +78,13 @@ def _split_reboot(
 ) -> tuple[DeviceTask, DeviceTask | None]:
     """Return the fencing task and, if a reboot can be split into off and on, the task that restores power."""
     if metadata is None:
-        return replace(task, action="off") if _is_fabric_fencing(task.device, None) else task, None
+        return replace(task, action="off") if _must_stay_off(task.device, None) else task, None
     has_status = "status" in metadata.actions
     whole = task.action in {"reboot", "cycle"}
     off = next((name for name in ("off", "disable") if name in metadata.actions), "")
-    if off and (_is_fabric_fencing(task.device, metadata) or (whole and "reboot" not in metadata.actions)):
+    if off and (_must_stay_off(task.device, metadata) or (whole and "reboot" not in metadata.actions)):
         return replace(task, action=off, confirm=has_status), None
-    may_cycle = is_only and agent_name(task.device.agent) not in UNCHECKED_CYCLE
+    may_cycle = is_only and get_fence_effect(task.device).has_checked_cycle
     if whole and may_cycle and has_native_power_cycle(task.device.arguments, metadata):
         return replace(task, action="reboot"), None
     if not off or not has_status or (whole and "on" not in metadata.actions):
@@ -100,6 +93,6 @@ def _split_reboot(
     return cut, DeviceTask(step=task.step, device=task.device, action="on") if whole else None
 
 
-def _is_fabric_fencing(device: FenceStep, metadata: AgentMetadata | None) -> bool:
-    """Return True if the device does fabric fencing. If the metadata did not arrive in time, the agent's name decides."""
-    return agent_name(device.agent) in CUT_ACCESS if metadata is None else metadata.is_fabric_fencing
+def _must_stay_off(device: FenceStep, metadata: AgentMetadata | None) -> bool:
+    """Return True if `on` would restore the access of a node that is still running."""
+    return not get_fence_effect(device).may_power_on or (metadata is not None and metadata.is_fabric_fencing)

@@ -8,7 +8,7 @@ import re
 
 from msgspec import Struct
 
-from standfast.conf.fencing.fence_agent_quirks import agent_name
+from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.fencing.fence_option_names import normalize_option_name
 from standfast.conf.model import FenceStep
 from standfast.fencing.metadata import AgentMetadata
@@ -33,7 +33,7 @@ class SbdTarget(Struct, frozen=True, kw_only=True):
 def find_sbd_target(step: FenceStep, metadata: AgentMetadata | None, nodename: str) -> SbdTarget | None:
     """Return what a device of fence_sbd, or of a renamed copy of it, writes to; None for any other agent."""
     parameter = None if metadata is None else metadata.find_parameter("sbd_path")
-    if parameter is None and agent_name(step.agent) != "fence_sbd":
+    if parameter is None and get_fence_effect(step).proof is not OffProof.SBD_MESSAGE:
         return None
     given = {normalize_option_name(key): value.strip() for key, value in step.arguments}
     disks = (disk.strip() for disk in given.get("devices", "").split(","))

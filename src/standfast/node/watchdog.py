@@ -35,6 +35,7 @@ MAGIC = b"V"
 RESET, POWER_OFF = b"b", b"o"  # SysRq commands
 SET_TIMEOUT = b"T"  # to a lab watchdog, followed by one byte of seconds
 _PET = b"\0"
+_SYSRQ = Path("/proc/sysrq-trigger")
 _MISC_DEVICE = (10, 130)  # /dev/watchdog, which is another name of /dev/watchdog0
 
 logger = logging.getLogger(__name__)
@@ -105,7 +106,7 @@ class DeviceWatchdog:
 
     def reset_machine(self, *, power_off: bool) -> None:
         """Reset or power off the machine now, without writing anything to its disks. Raises OSError."""
-        Path("/proc/sysrq-trigger").write_bytes(POWER_OFF if power_off else RESET)
+        _SYSRQ.write_bytes(POWER_OFF if power_off else RESET)
 
     def set_timeout_s(self, wanted_s: int) -> int:
         """Request a timeout and return the effective one. The device may round it or have a fixed timeout."""
@@ -160,6 +161,19 @@ class LabWatchdog(DeviceWatchdog):
 def open_watchdog_device(path: Path, descriptor: int | None = None) -> DeviceWatchdog:
     """Arm a kernel watchdog, or a lab's if `path` is a socket. Raises RefusedError."""
     return (LabWatchdog if path.suffix == ".sock" and path.is_socket() else DeviceWatchdog)(path, descriptor)
+
+
+def reset_without_watchdog(path: Path) -> None:
+    """Reset the machine that has the watchdog `path`, which another program may hold by now. Raises OSError.
+
+    Nothing happens unless `path` is a device or a lab's socket.
+    """
+    if path.is_char_device():
+        _SYSRQ.write_bytes(RESET)
+    elif path.is_socket():
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.connect(str(path))
+            connection.sendall(RESET)
 
 
 def choose_watchdog_device(option: str, configured: str) -> Path | None:

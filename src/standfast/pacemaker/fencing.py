@@ -8,7 +8,8 @@ import re
 from msgspec import Struct
 
 from standfast.conf.document import Element
-from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, CUT_ACCESS, WATCHDOG, is_fence_agent
+from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, WATCHDOG, is_fence_agent
+from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
 from standfast.conf.fencing.fence_option_names import PLUG_KEYS
 from standfast.conf.fencing.outlets import find_shared_outlets
 from standfast.pacemaker.agents import accept_parameter
@@ -164,7 +165,7 @@ def _translate_device(draft: Draft, member: Member, *, is_off: bool) -> _Device 
         options={},
         plugs=_find_plugs(draft, member, settings),
         is_off=is_off,
-        unfences=agent in CUT_ACCESS or (provides is not None and provides.value == "unfencing"),
+        unfences=agent in FABRIC_AGENTS or (provides is not None and provides.value == "unfencing"),
         priority=priority,
     )
     argument = settings.pop("pcmk_host_argument", None)

@@ -94,6 +94,7 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
         offline_health=tuple(_run_checks_without_daemon(cluster, environ)) if status is None else (),
         storage_requirements=() if cluster is None else tuple(check_storage_requirements(cluster)),
         watchdog_setting=environ.get("STANDFAST_WATCHDOG") or read_setting("STANDFAST_WATCHDOG", prefix),
+        systemd_watchdog="" if prefix else read_systemd_watchdog(),
         longest_stall=read_longest_stall(prefix),
         has_drifted=status is not None
         and _has_conf_drifted(path, paths_under(prefix).versions, status.config_version),
@@ -203,6 +204,17 @@ def read_unit_state() -> str | None:
         return None
     said = _capture_stdout((program, "is-enabled", UNIT))
     return None if said is None else said.strip()
+
+
+def read_systemd_watchdog() -> str:
+    """Return the watchdog device that systemd is set to keep alive, or "" if there is none."""
+    program = shutil.which("systemctl", path=_SYSTEM_PATH)
+    if program is None or not BOOTED.is_dir():
+        return ""
+    said = _capture_stdout((program, "show", "--property=RuntimeWatchdogUSec,WatchdogDevice")) or ""
+    properties = dict(line.partition("=")[::2] for line in said.splitlines())
+    is_enabled = properties.get("RuntimeWatchdogUSec", "0") != "0"
+    return properties.get("WatchdogDevice") or "/dev/watchdog0" if is_enabled else ""
 
 
 def is_clock_synced() -> bool | None:

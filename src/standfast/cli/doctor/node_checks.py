@@ -84,6 +84,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     offline_health: tuple[Finding, ...] = ()  # in place of the health warnings, while the daemon is down
     storage_requirements: tuple[Finding, ...] = ()
     watchdog_setting: str = ""  # STANDFAST_WATCHDOG
+    systemd_watchdog: str = ""  # the device that RuntimeWatchdogSec applies to
     longest_stall: Stall | None = None
     has_drifted: bool = False  # the file has the active version number but different content
 
@@ -258,6 +259,19 @@ def check_watchdog(facts: NodeFacts) -> Iterator[Finding]:
     else:
         what = f"{report.watchdog} resets this node {report.watchdog_ms // 1000} s after it hangs"
         yield Finding(Grade.OK, "watchdog", what)
+
+
+def check_systemd_watchdog(facts: NodeFacts) -> Iterator[Finding]:
+    """Check that systemd does not keep the daemon's watchdog alive, which it does as soon as the device is free."""
+    ours = facts.watchdog_setting if facts.report is None else facts.report.watchdog
+    names = {"/dev/watchdog": "/dev/watchdog0"}  # two names of one device
+    if ours and names.get(ours, ours) == names.get(facts.systemd_watchdog, facts.systemd_watchdog):
+        yield Finding(
+            Grade.ERROR,
+            "watchdog",
+            f"systemd is also set to use {ours}, and would prevent the reset of this node",
+            "set RuntimeWatchdogSec=0 in /etc/systemd/system.conf, and run: systemctl daemon-reexec",
+        )
 
 
 def _needs_watchdog(facts: NodeFacts) -> bool:
@@ -473,6 +487,7 @@ CHECKS: tuple[Callable[[NodeFacts], Iterator[Finding]], ...] = (
     check_fencing_configured,
     check_agents,
     check_watchdog,
+    check_systemd_watchdog,
     check_memory_protection,
     check_start_at_boot,
     check_shutdown_delay,

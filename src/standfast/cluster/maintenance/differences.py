@@ -7,7 +7,8 @@ from functools import reduce
 from msgspec.structs import replace
 
 from standfast.cluster.state import ClusterState, digest_document
-from standfast.conf.fencing.fence_agent_quirks import CUT_ACCESS, agent_name
+from standfast.conf.fencing.fence_agent_quirks import agent_name
+from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
 from standfast.conf.model import Cluster
@@ -172,7 +173,7 @@ def _describe_fencing_gap(config: Cluster, nodeid: NodeId) -> str:
     if is_fenced_by_watchdog(config, nodeid):
         return "its watchdog does not cover services that were started manually"
     for node in (one for one in config.nodes if one.nodeid == nodeid):
-        fabric = CUT_ACCESS.union(agent_name(step.agent) for step in node.unfence)
+        fabric = FABRIC_AGENTS.union(agent_name(step.agent) for step in node.unfence)
         for method in node.methods:
             if method.steps and all(agent_name(step.agent) in fabric for step in method.steps):
                 return "fabric fencing would leave its services and virtual IPs running"

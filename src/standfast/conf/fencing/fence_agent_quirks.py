@@ -5,6 +5,7 @@ Source: each agent's `validate-all`.
 
 from collections.abc import Collection, Mapping
 
+from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
 from standfast.conf.machine import MachineFacts
 
 PREFIX = "fence_"
@@ -24,11 +25,6 @@ BMC_AGENTS = frozenset(
     )
 )
 """BMC agents, which control a single machine and ignore the outlet option."""
-
-CUT_ACCESS = frozenset(
-    f"{PREFIX}{name}" for name in ("brocade", "cisco_mds", "compute", "ifmib", "mpath", "sanbox2", "scsi")
-)
-"""Fabric fencing agents; the fallback when an agent's metadata is unavailable."""
 
 _NEEDS = {
     "A": "idrac ilo3 ilo4 ilo5 imm ipmilan ipmilanplus powerman",
@@ -84,8 +80,8 @@ def is_fabric_fencing(actions: Collection[str], *, is_automatic: bool) -> bool:
 
 
 def needs_unfencing(agent: str, machine: MachineFacts) -> bool:
-    """Return whether the agent revokes storage or network access, according to its metadata or CUT_ACCESS."""
-    return machine.unfenced.get(agent, agent_name(agent) in CUT_ACCESS)
+    """Return whether the agent revokes storage or network access, according to its metadata or its name."""
+    return machine.unfenced.get(agent, agent_name(agent) in FABRIC_AGENTS)
 
 
 def is_fence_agent(agent: str) -> bool:

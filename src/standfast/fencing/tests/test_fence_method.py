@@ -291,3 +291,11 @@ def test_wait_for_a_watchdog_is_told_only_where_a_lost_node_has_no_quorum() -> N
     )
     assert [s.arguments for s in armed] == [(("wait", "200"),), (("wait", "1"),)]
     assert [s.arguments for s in bare] == [(), (("wait", "1"),)]
+
+
+@pytest.mark.parametrize(("value", "restores"), [("1", []), ("on", []), ("0", ["on"])])
+def test_blocked_azure_machine_is_not_unblocked_while_it_shuts_down(value: str, restores: list[str]) -> None:
+    device = FenceStep(device="d", agent="fence_azure_arm", arguments=(("network-fencing", value),))
+    tasks = plan_method_tasks(FenceMethod(name="m", steps=(device,)), {"fence_azure_arm": FULL})
+    assert [(task.action, task.confirm) for task in tasks.cuts] == [("off", True)]
+    assert [task.action for task in tasks.restores] == restores

@@ -1,5 +1,6 @@
 """The daemon's connection to the watcher, which takes the place of the watchdog device that the watcher owns."""
 
+import errno
 import logging
 import os
 import socket
@@ -17,11 +18,12 @@ from standfast.errors import RefusedError
 from standfast.fencing.keepalive_rule import WatcherState
 from standfast.linux.dlm import list_kernel_lockspaces
 from standfast.node.fencing import watcher
-from standfast.node.watchdog import TIMEOUT_S, DeviceWatchdog
+from standfast.node.watchdog import TIMEOUT_S, DeviceWatchdog, reset_without_watchdog
 from standfast.wire.fence_mailbox import SlotOwner
 
 RELEASE_S_MAX = 20.0
 _POLL_S = 0.02
+_PEER_GONE = frozenset({errno.ECONNREFUSED, errno.ENOTCONN})  # for the first datagram, and for later ones
 
 logger = logging.getLogger(__name__)
 
@@ -32,7 +34,7 @@ class WatcherClient:
     timeout_ms = TIMEOUT_S * 1000
 
     def __init__(self, path: Path, name: str, device: DeviceWatchdog | None = None) -> None:
-        """Connect to the socket at `path`. Raises RefusedError if the watcher has died.
+        """Connect to the socket at `path`. If the watcher has died, reset the node and raise RefusedError.
 
         While a new watcher starts, which can be slow, the daemon keeps the shared `device` alive itself. That ends with the
         watcher's first answer, before any other node can rely on it.
@@ -41,6 +43,7 @@ class WatcherClient:
         self._device = device
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         self._path = path
+        self._has_tried_reset = False
         try:
             self.socket.bind("")
             self.socket.connect(str(path))
@@ -48,15 +51,19 @@ class WatcherClient:
             ConnectionRefusedError
         ):  # opening the device now would postpone a reset that other nodes rely on
             self.socket.close()
+            self._reset_node()
             raise RefusedError(
                 f"{path}: the watcher has died, so the watchdog will reset this node; if it does not, reboot the node",
                 code="watchdog-overdue",
             ) from None
 
     def send(self, order: watcher.Order) -> None:
-        """Send an order. It is dropped if the watcher is stalled or dead."""
-        with suppress(OSError):
+        """Send an order. It is dropped if the watcher is stalled. If the watcher has died, the node is reset."""
+        try:
             self.socket.send(json.encode(order))
+        except OSError as failure:
+            if failure.errno in _PEER_GONE and not isinstance(order, watcher.Release):
+                self._reset_node()
 
     def receive(self) -> WatcherState | None:
         """Return the watcher's next answer, or None if there is none."""
@@ -91,6 +98,20 @@ class WatcherClient:
         """Disconnect, and leave the watcher running for the next daemon."""
         self._close_device()
         self.socket.close()
+
+    def _reset_node(self) -> None:
+        """Reset the node now, because systemd may take the released watchdog and keep it alive (RuntimeWatchdogSec).
+
+        Other nodes do not rely on a watcher that has never answered.
+        """
+        if self._device is not None or self._has_tried_reset:
+            return
+        self._has_tried_reset = True
+        logger.error("watchdog.watcher-died", extra={"device": self.name, "text": "resetting this node"})
+        try:
+            reset_without_watchdog(Path(self.name))
+        except OSError as failure:
+            logger.error("watchdog.not-reset", extra={"device": self.name, "reason": failure.strerror})
 
     def _close_device(self) -> None:
         if self._device is not None:

@@ -25,6 +25,7 @@ from standfast.cli.doctor.node_checks import (
     check_ports,
     check_shutdown_delay,
     check_start_at_boot,
+    check_systemd_watchdog,
     check_watchdog,
 )
 from standfast.cli.doctor.storage_checks import check_storage_requirements
@@ -386,3 +387,9 @@ def test_missing_kernel_module_is_an_error(tmp_path: Path, monkeypatch: pytest.M
     facts = replace(WELL, storage_requirements=tuple(check_storage_requirements(cluster)))
     (error,) = (finding for check in CHECKS for finding in check(facts) if finding.grade is Grade.ERROR)
     assert error.what.endswith("has no module dlm")
+
+
+@pytest.mark.parametrize(("device", "count"), [("/dev/watchdog0", 1), ("/dev/watchdog1", 0), ("", 0)])
+def test_systemd_must_not_use_the_same_watchdog(device: str, count: int) -> None:
+    findings = check_systemd_watchdog(replace(WELL, systemd_watchdog=device))
+    assert ["RuntimeWatchdogSec=0" in finding.cure for finding in findings] == [True] * count

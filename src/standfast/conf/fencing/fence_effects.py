@@ -1,0 +1,72 @@
+"""The table of fence agents: what proves that an agent has fenced a node, and whether `on` may follow.
+
+An agent that is not listed switches power, and its `status` is the proof. Source: fence-agents 4.12.1.
+"""
+
+from enum import Enum, auto
+
+from msgspec import Struct
+
+from standfast.conf.fencing.fence_option_names import normalize_option_name
+from standfast.conf.model import FenceStep
+from standfast.conf.values import read_flag
+
+
+class OffProof(Enum):
+    """What shows that a node is fenced, once its agent has reported success."""
+
+    STATUS = auto()  # the agent's status action reports "off"
+    SCSI_RESERVATION = auto()  # additionally, sg_persist finds a reservation on each disk
+    MULTIPATH_RESERVATION = auto()  # additionally, mpathpersist does
+    SBD_MESSAGE = auto()  # a majority of the disks has held the message for msgwait
+    NOTHING = auto()  # the agent must succeed, but fences nothing
+
+
+class FenceEffect(Struct, frozen=True, kw_only=True):
+    """What fencing by one agent does to a node."""
+
+    proof: OffProof = OffProof.STATUS
+    needs_unfencing: bool = False  # the node keeps running, and asks for its access again when it joins
+    may_power_on: bool = True  # False if "off" is reported while the node still runs
+    has_checked_cycle: bool = (
+        True  # False if method="cycle" succeeds although the device refuses, or is missing
+    )
+
+
+_POWER = FenceEffect()
+_FABRIC = FenceEffect(needs_unfencing=True, may_power_on=False)
+_UNCHECKED_CYCLE = FenceEffect(has_checked_cycle=False)
+
+_EFFECTS = {
+    **dict.fromkeys(
+        ("fence_brocade", "fence_cisco_mds", "fence_compute", "fence_ifmib", "fence_sanbox2"), _FABRIC
+    ),
+    # Both report "off" whenever the node's key is absent, although an unreserved disk accepts all writes.
+    "fence_scsi": FenceEffect(proof=OffProof.SCSI_RESERVATION, needs_unfencing=True, may_power_on=False),
+    "fence_mpath": FenceEffect(
+        proof=OffProof.MULTIPATH_RESERVATION, needs_unfencing=True, may_power_on=False
+    ),
+    "fence_sbd": FenceEffect(proof=OffProof.SBD_MESSAGE),
+    "fence_heuristics_ping": FenceEffect(proof=OffProof.NOTHING),
+    **dict.fromkeys(("fence_docker", "fence_pve", "fence_zvmip"), _UNCHECKED_CYCLE),
+    **dict.fromkeys(
+        ("fence_ilo_ssh", "fence_ilo3_ssh", "fence_ilo4_ssh", "fence_ilo5_ssh"), _UNCHECKED_CYCLE
+    ),
+}
+_EFFECTS_OF_FLAGS = {
+    # It reports "off" once the network is blocked, and its `on` unblocks a machine that is still shutting down.
+    ("fence_azure_arm", "network_fencing"): FenceEffect(may_power_on=False),
+}
+
+FABRIC_AGENTS = frozenset(name for name, effect in _EFFECTS.items() if effect.needs_unfencing)
+"""The agents that only revoke access. An agent's metadata reveal further ones."""
+
+
+def get_fence_effect(step: FenceStep) -> FenceEffect:
+    """Return the effect of a device's agent with the device's options."""
+    agent = step.agent.rpartition("/")[2]
+    for option, value in step.arguments:
+        effect = _EFFECTS_OF_FLAGS.get((agent, normalize_option_name(option)))
+        if effect is not None and read_flag(value.strip()) is not False:
+            return effect
+    return _EFFECTS.get(agent, _POWER)
