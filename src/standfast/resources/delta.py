@@ -5,6 +5,7 @@ from enum import StrEnum
 
 from msgspec import Struct, structs
 
+from standfast.conf.policy_model import Clone
 from standfast.conf.resource_identity import Identifier
 from standfast.resources.agent_call import AgentOperation
 from standfast.resources.identity import identify_resolved_resource
@@ -45,6 +46,14 @@ def compare_trees(old: ResourceNode | None, new: ResourceNode | None) -> Delta:
         start=_select_keys_by_operation(_RequiredOperation.START, new, needs),
         reconfig=_select_keys_by_operation(_RequiredOperation.RECONFIG, new, needs),
     )
+
+
+def is_restart_needed_for_clone(old: Clone | None, new: Clone | None) -> bool:
+    """Return True if new <clone> settings restart the promotable resources of a copy.
+
+    That is so only when a clone gets primaries: without them, an agent starts its server as a standalone one.
+    """
+    return old is not None and new is not None and new.primaries > 0 and not old.primaries
 
 
 def preserve_instance_names(old: ResourceNode, new: ResourceNode) -> ResourceNode:
@@ -126,10 +135,9 @@ def _select_keys_by_operation(
 
 
 def _needs_restart(old: ResourceNode, new: ResourceNode) -> bool:
-    if new.clone is not None and (old.instance, bool(old.primary_actions)) != (
-        new.instance,
-        bool(new.primary_actions),
-    ):
+    if new.clone is not None and old.instance != new.instance:
+        return True
+    if new.primary_actions and is_restart_needed_for_clone(old.clone, new.clone):
         return True
     return not _find_changed_parameters(old, new) <= set(new.reconfig)
 

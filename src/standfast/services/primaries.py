@@ -5,7 +5,7 @@ from shlex import quote
 
 from msgspec.structs import replace
 
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Role
 from standfast.ids import NodeId
@@ -97,8 +97,18 @@ def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -
                 return ReasonCode.PROMOTION_BLOCKED(service=copy.name)
             if nodeid not in reachable or copy.state not in (ServiceState.STARTED, ServiceState.STOPPING):
                 obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)
+            if _predates_primaries(copy, context.placement):
+                obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)
     obstacle = obstacle or context.replica_obstacles.get(get_configured_name(primary.name), NO_REASON)
     return obstacle or _find_surplus_primary(primary, context.placement)
+
+
+def _predates_primaries(copy: ServiceRecord, placement: PlacementContext) -> bool:
+    """Return True if the copy still runs as a standalone server, as it was started before its clone got primaries."""
+    if copy.running_definition in (0, copy.definition):
+        return False
+    first = get_counts(placement).get_record(make_primary_name(get_configured_name(copy.name)))
+    return first is not None and copy.running_definition < first.definition
 
 
 def _find_surplus_primary(primary: ServiceRecord, placement: PlacementContext) -> Reason:

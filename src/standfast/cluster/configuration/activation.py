@@ -13,7 +13,7 @@ from standfast.cluster.fence_delays import apply_new_fence_delays
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
 from standfast.cluster.replication.feature_level import find_stored_feature_level
 from standfast.cluster.replication.initial_state import create_service_records
-from standfast.cluster.replication.releases import EXCLUSION_SINCE
+from standfast.cluster.replication.releases import DEFINITION_SINCE, EXCLUSION_SINCE
 from standfast.cluster.service_order import get_dependency_graph
 from standfast.cluster.state import (
     OUTCOMES_MAX,
@@ -29,12 +29,10 @@ from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.membership.quorum import VoteTableChanged, apply_quorum_event
 from standfast.membership.votes import build_vote_table
+from standfast.services.definition_changes import DefinitionChanges, carry_over_pause, compare_definitions
 from standfast.services.dependencies import list_removed_edges
 from standfast.services.handover import mark_config_handovers
-from standfast.services.instance_index import (
-    index_instances,
-    resolve_instance_definitions,
-)
+from standfast.services.instance_index import index_instances
 from standfast.services.interruption import mark_interrupting_changes
 from standfast.services.legacy_handover import (
     find_deadlocked_services,
@@ -43,7 +41,7 @@ from standfast.services.legacy_handover import (
     mark_moved_resources,
 )
 from standfast.services.record import ServiceRecord
-from standfast.services.restart_needed import find_redefined_services, resolve_definitions
+from standfast.services.restart_needed import resolve_definitions
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
@@ -78,12 +76,13 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
         )
     )
     table = replace(build_vote_table(new), leaving=state.ballot.leaving)
+    changes = compare_definitions(old, new, with_clone_settings=state.protocol >= DEFINITION_SINCE)
     active = replace(
         state,
         config=new,
         ballot=apply_quorum_event(state.ballot, VoteTableChanged(table)),
         document=request.document,
-        services=_update_service_records(state, new),
+        services=_update_service_records(state, new, changes),
         estranged=estranged,
         drained=tuple(d for d in state.drained if d.nodeid in kept),
         staging=None,
@@ -100,21 +99,20 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
             waiting=tuple(m.nodeid for m in state.members),
         ),
     )
-    active = _carry_over_order(state, active)
+    active = _carry_over_order(state, active, changes)
     return (
         active if new.fence_daemon == old.fence_daemon else apply_new_fence_delays(active, old.fence_daemon)
     )
 
 
-def _carry_over_order(old: ClusterState, new: ClusterState) -> ClusterState:
+def _carry_over_order(old: ClusterState, new: ClusterState, changes: DefinitionChanges) -> ClusterState:
     """Record what the stop order needs from the old configuration: rules of removed services, and what restarts."""
     removed = {record.name for record in new.services if record.removed and record.may_run_on}
     new = replace(new, removed_edges=list_removed_edges(get_dependency_graph(old), removed))
     notified = (name for name, one in index_instances(new.config).items() if one.clone and one.clone.notify)
     if not (needed := {*get_dependency_graph(new).dependents, *notified}):
         return new
-    before, after = resolve_instance_definitions(old.config), resolve_instance_definitions(new.config)
-    return replace(new, services=mark_interrupting_changes(new.services, before, after, needed))
+    return replace(new, services=mark_interrupting_changes(new.services, changes, needed))
 
 
 def begin_full_cluster_stop(state: ClusterState, proposal: BeginHalt) -> ClusterState:
@@ -154,10 +152,11 @@ def describe_handover_conflict(state: ClusterState, new: Cluster) -> Reason:
     return ReasonCode.CIRCULAR_HANDOVER(names=" and ".join(circle))
 
 
-def _update_service_records(state: ClusterState, new: Cluster) -> tuple[ServiceRecord, ...]:
+def _update_service_records(
+    state: ClusterState, new: Cluster, changes: DefinitionChanges
+) -> tuple[ServiceRecord, ...]:
     """Return the service records for a new configuration, with new services added and changed or removed ones marked."""
-    before, after = resolve_instance_definitions(state.config), resolve_instance_definitions(new)
-    others = find_redefined_services(before, after)
+    before, after = changes.before, changes.after
     records: list[ServiceRecord] = []
     for record in state.services:
         if record.name not in after:
@@ -168,10 +167,10 @@ def _update_service_records(state: ClusterState, new: Cluster) -> tuple[ServiceR
             continue
         records.append(
             replace(
-                record,
+                carry_over_pause(record, changes, new.config_version),
                 removed=False,
                 last_demand=(),
-                definition=new.config_version if record.name in others else record.definition,
+                definition=new.config_version if record.name in changes.redefined else record.definition,
                 parked=False,
                 retry_at_ms=None,
             )

@@ -276,7 +276,11 @@ def test_primary_is_last() -> None:
         assert found == [("1", "copy"), ("3", "copy"), ("2", "primary"), ("2", "copy")]
         assert scene.state.service("primary:web").owner is not None
     scene.run("ask -r service:web on=3 by=1")
-    assert list_actions(scene.update(make_clone(1, options, script="b"))) == ["1 stops", "2 stops"]
+    assert list_actions(scene.update(make_clone(1, options, script="b"))) == [
+        "1 stops",
+        "2 stops",
+        "3 changes",
+    ]
 
 
 def test_change_waits_for_dependent_copies() -> None:
@@ -313,8 +317,8 @@ def test_bad_definitions_take_down_only_one_copy() -> None:
 
 def test_changing_number_of_copies_leaves_others_running() -> None:
     scene = Scene(make_clone())
-    assert list_actions(scene.update(make_clone(1))) == ["2 stops", "3 stops"]
-    assert list_actions(scene.update(make_clone(2))) == ["2 starts"]
+    assert list_actions(scene.update(make_clone(1))) == ["1 changes", "2 stops", "3 stops"]
+    assert list_actions(scene.update(make_clone(2))) == ["2 starts", "1 changes"]
 
 
 @pytest.mark.parametrize(
@@ -334,8 +338,9 @@ def test_successor_waits_for_every_old_instance(old: str, new: str) -> None:
 
 def test_adding_and_removing_node() -> None:
     scene = Scene(make_clone())
-    assert list_actions(scene.update(make_clone(), nodes=4) + scene.run("boots 4")) == ["4 starts"]
-    assert list_actions(scene.run("leave 4") + scene.update(make_clone())) == ["4 stops"]
+    told = ["1 changes", "2 changes", "3 changes"]  # the agents learn the number of copies, without a restart
+    assert list_actions(scene.update(make_clone(), nodes=4) + scene.run("boots 4")) == [*told, "4 starts"]
+    assert list_actions(scene.run("leave 4") + scene.update(make_clone())) == ["4 stops", *told]
     assert len(scene.state.services) == 3
 
 

@@ -26,7 +26,7 @@ from standfast.node.services.survey import ProbeResult
 from standfast.node.services.trees import CopyRole, ServiceDefinitions, StoredTree, TreePhase, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
-from standfast.resources.delta import compare_trees, preserve_instance_names
+from standfast.resources.delta import compare_trees
 from standfast.resources.resource import ResourceKey, ResourceNode, Tree, get_startable_root
 from standfast.services.dependencies import DependencyGraph, build_dependency_graph, list_removed_edges
 from standfast.services.instance_index import index_instances
@@ -360,11 +360,7 @@ class LocalServiceManager:
             self.get_runner(service).tree.root,
             get_startable_root(self.definitions.get_tree(service)),
         )
-        return (
-            old is not None
-            and new is not None
-            and bool(compare_trees(old, preserve_instance_names(old, new)).stop)
-        )
+        return old is not None and new is not None and bool(compare_trees(old, new).stop)
 
     def _report_probe_results(self, probes: Mapping[ServiceName, Probe], *, is_passive: bool) -> None:
         """Report the results. A probe that is still running reports by itself, and holds up only its own service."""

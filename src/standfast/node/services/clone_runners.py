@@ -19,6 +19,7 @@ from standfast.node.services.status_monitor import ROUND_GRACE_S
 from standfast.node.services.trees import LoadTree, StoredTree, TreePhase
 from standfast.node.services.walker import WalkResult
 from standfast.resources.agent_call import FAILED_PROMOTED, PROMOTED, STILL_HERE, UNPROMOTED, AgentOperation
+from standfast.resources.delta import Delta
 from standfast.resources.resource import ResourceKey, ResourceNode
 from standfast.resources.roles import begin_clone_walk, list_promotable
 from standfast.resources.walk import Walk, WalkKind, WalkTransition, make_step
@@ -199,6 +200,15 @@ class CopyRunner(ServiceRunner):
         self._cancel_notifications()
         async with self._lock:
             return await super()._stop_if_started()
+
+    async def _leave_old_tree(self, old: ResourceNode, new: ResourceNode, delta: Delta) -> WalkResult:
+        """Demote the copy if its clone has lost its primaries, because the new tree has no `demote` action."""
+        if (lost := self.tree.primary) is not None and not list_promotable(new):
+            demoted = await self._demote_resources(old, None, self._cancel)
+            self._context.dispatch(CheckFailed(lost, "it was demoted because its clone has no primaries"))
+            if not demoted.ok:
+                return demoted
+        return await super()._leave_old_tree(old, new, delta)
 
     async def _start_resources(self, root: ResourceNode, stepped: WalkTransition) -> tuple[bool, str]:
         ok, text = await super()._start_resources(root, stepped)

@@ -25,6 +25,7 @@ from standfast.node.services.walker import WalkContext, WalkResult
 from standfast.resources.agent_call import BAD_PARAMETERS, STILL_HERE, AgentOperation, find_action
 from standfast.resources.checks import build_probe_schedule, restrict_schedule
 from standfast.resources.delta import (
+    Delta,
     begin_start_phase,
     begin_stop_phase,
     compare_trees,
@@ -349,7 +350,7 @@ class ServiceRunner:
                 logger.info("service.changes", extra={"service": self.service, done: ", ".join(names)})
         if delta.stop:
             self._context.record_event(PARTS_STOP, self.service, ", ".join(delta.stop))
-        walked = await self.walk(old, begin_stop_phase(old, delta, self.tree.started), self._cancel)
+        walked = await self._leave_old_tree(old, root, delta)
         if not walked.ok:
             return False, walked.text
         if why := self.tree.store(root, TreePhase.CHANGING if delta.start else self.tree.phase):
@@ -364,6 +365,10 @@ class ServiceRunner:
         if (delta.stop or was_trimmed) and ok and not stop_only and not self._space_wait.keys:
             self._context.record_event(PARTS_RUN, self.service, "all resources are running again")
         return ok, text
+
+    async def _leave_old_tree(self, old: ResourceNode, new: ResourceNode, delta: Delta) -> WalkResult:  # noqa: ARG002
+        """Do the part of a change that needs the old tree."""
+        return await self.walk(old, begin_stop_phase(old, delta, self.tree.started), self._cancel)
 
     def _schedule_definition_retry(self) -> None:
         self._reload = self._loop.call_later(

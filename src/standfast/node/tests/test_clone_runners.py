@@ -72,12 +72,12 @@ class Node:
 
 
 @asynccontextmanager
-async def open_node(directory):
+async def open_node(directory, **settings):
     (directory / "resource.d/test").mkdir(parents=True, exist_ok=True)
     shutil.copy(AGENT, directory / "resource.d/test/stateful")
     async with open_host(directory, "<ocf.test.stateful/>") as host:
         node = Node(host, directory)
-        node.configure()
+        node.configure(**settings)
         node.services.start_probes()
         node.inventory = await node.wait_for(InventoryCompleted)
         yield node
@@ -138,17 +138,43 @@ def test_wrong_role_is_never_tolerated(run_daemon, is_primary, degraded, wrong):
     run_daemon(scenario)
 
 
-@pytest.mark.parametrize("change", [{"attributes": 'tuning="new"'}, {"primaries": ""}])
-def test_change_demotes_before_it_restarts(run_daemon, change):
+@pytest.mark.parametrize(
+    ("change", "actions"),
+    [({"attributes": 'tuning="new"'}, ["demote", "stop", "start"]), ({"primaries": ""}, ["demote"])],
+)
+def test_change_demotes_first(run_daemon, change, actions):
     async def scenario(node):
         await node.start(COPY, PRIMARY)
         node.configure(**change)
         assert (await node.run(COPY, "apply_definition")).ok
         assert (await node.wait_for(CheckFailed)).service == PRIMARY
         assert (await node.run(PRIMARY, "stop")).ok
-        assert node.take_actions() == ["demote", "stop", "start"]
+        assert node.take_actions() == actions
 
     run_daemon(scenario)
+
+
+def test_copy_that_gets_primaries_restarts_and_can_be_promoted(run_daemon):
+    async def scenario(node):
+        node.configure(primaries="")
+        await node.start(COPY)
+        node.configure()
+        assert (await node.run(COPY, "apply_definition")).ok
+        assert (await node.run(PRIMARY, "start")).ok
+        assert node.take_actions() == ["stop", "start", "promote"]
+
+    run_daemon(scenario)
+
+
+def test_stored_tree_that_still_has_primaries_is_adopted_without_a_restart(run_daemon, tmp_path):
+    async def adopt():
+        async with open_node(tmp_path, primaries="") as node:
+            assert (node.inventory.running, node.inventory.outdated) == ((COPY,), ())
+            assert (await node.run(COPY, "apply_definition")).ok
+            assert node.take_actions() == []
+
+    run_daemon(lambda node: node.start(COPY))
+    asyncio.run(adopt())
 
 
 @pytest.mark.parametrize("stop_code", [0, 1])

@@ -1,9 +1,11 @@
 """Applies a new definition to the copies of a clone one at a time, and pauses if a copy fails with it."""
 
+from standfast.conf.instances import get_configured_name
 from standfast.services.clones.copy_set import CopySet, Decide
 from standfast.services.operator_advice import format_clusvcadm_command
 from standfast.services.proposal import ChangeCopy, Stop
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.sorted_records import select_by_prefix
 from standfast.services.transitions import is_restarting_for_change
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
@@ -34,6 +36,7 @@ def _is_next(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
         or _find_failed_copy(copies)
         or (record.change_interrupts and _find_lagging_copy(copies))
         or any(map(is_restarting_for_change, copies.records))
+        or _holds_removed_role(record, copies)
     ):
         return False
     if any(copy.failed_change and copies.is_in_transition(copy, decide) for copy in copies.records):
@@ -41,6 +44,14 @@ def _is_next(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
     operation = next((r.operation for r in copies.context.requests if r.service == copies.name), None)
     is_first = record is next(filter(is_change_pending, copies.started), None)
     return is_first and operation is not Operation.RESTART and copies.is_settled(decide)
+
+
+def _holds_removed_role(copy: ServiceRecord, copies: CopySet) -> bool:
+    """Return True if the copy is still to be demoted, after the dependents of a role that is no longer configured."""
+    return any(
+        role.removed and role.owner == copy.owner and get_configured_name(role.name) == copies.name
+        for role in select_by_prefix(copies.context.placement.records, "primary")
+    )
 
 
 def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
