@@ -23,7 +23,7 @@ from standfast.cluster.state import (
     MemberStatus,
     reset_protocol_2_fields,
 )
-from standfast.cluster.store.durable_store import FREEZE, get_record
+from standfast.cluster.store.durable_store import FREEZE, MEMBER, get_record
 from standfast.conf.instances import is_copy
 from standfast.fencing import domain as fencing
 from standfast.fencing.requested_fencing import (
@@ -190,7 +190,9 @@ def admit_node(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState
         boot_id=joiner.boot_id,
         protocol=joiner.protocol,
         status=MemberStatus.SYNCED,
-        has_been_online=before is not None and before.has_been_online,
+        has_been_online=_was_online_before_restart(state, joiner)
+        if before is None
+        else before.has_been_online,
         manager_stopped=before is not None and before.manager_stopped,
         uses_locks=before is not None and before.uses_locks,
         joined_epoch=state.epoch,
@@ -217,6 +219,12 @@ def admit_node(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState
         ),
     )
     return _set_protocol_and_reset_fields(state, min(m.protocol for m in members))
+
+
+def _was_online_before_restart(state: ClusterState, joiner: Joiner) -> bool:
+    """Return True if the node was online when all daemons exited, and has not rebooted since."""
+    is_stored = min(state.protocol, joiner.protocol) >= releases.STORED_RECORDS_SINCE
+    return is_stored and get_record(state.store, MEMBER, str(joiner.nodeid)).value == joiner.boot_id
 
 
 def negotiate_protocol(state: ClusterState, protocol: int) -> ClusterState:
@@ -473,12 +481,17 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
         ):
             # The change was activated in a cluster state that has been lost.
             merged = replace(merged, change_interrupts=True)
+        if merged.has_left_last_owner and merged.last_owner == sender and record.name not in pending:
+            merged = replace(merged, has_left_last_owner=sender not in merged.may_run_on)
         records.append(transitions.update_state_dependent_fields(record, merged) if is_current else merged)
-    if not is_current or not inventory.resources:
+    found = set(inventory.resources)
+    if state.protocol >= releases.STORED_RECORDS_SINCE:
+        found |= running  # a primary role has no resources of its own
+    if not is_current or not found:
         return tuple(records)
     records += (
         _build_orphan_service_record(state, name, sender, is_running=name in running and name not in pending)
-        for name in inventory.resources
+        for name in found
         if state.service(name) is None and not is_guest(name)
     )
     records.sort(key=lambda record: record.name)

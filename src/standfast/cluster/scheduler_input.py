@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from standfast.cluster.attributes.values import build_placement_attributes
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.state import ClusterState, MemberStatus
-from standfast.cluster.store.durable_store import Store
+from standfast.cluster.store.durable_store import LOST, MEMBER, Store, get_record
 from standfast.conf.model import Cluster
 from standfast.fencing.requested_fencing import is_fence_request_active
 from standfast.ids import ServiceName
@@ -128,7 +128,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             cut.nodeid for cut in state.fence.cuts if cut.drill and is_fence_request_active(cut, now_ms)
         )
     stops = state.halt is not None and state.halt.begun
-    online, leaving, returning = [], [], False
+    online, leaving, returning = [], [], bool(victims) and _awaits_restarting_daemon(state)
     for member in state.members:
         if member.status is not MemberStatus.ONLINE:
             returning |= member.has_been_online
@@ -153,4 +153,13 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         locked=state.locked,
         returning=returning,
         replica_obstacles={name: one.obstacle for name, one in state.replicas.items()},
+    )
+
+
+def _awaits_restarting_daemon(state: ClusterState) -> bool:
+    """Return True if a node that was online when all daemons exited is absent, and its fencing has not begun."""
+    return any(
+        not victim.attempts and get_record(state.store, MEMBER, str(victim.nodeid)).value not in ("", LOST)
+        for victim in state.fence.victims
+        if victim.incarnation is None
     )

@@ -95,6 +95,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     for which all nodes were probed for an instance started outside the cluster.
 
     Times are cluster milliseconds, except `transition_s`, which is Unix time for display and tie-breaking (0: never).
+    cluster/store/field_lifetimes.py declares which fields survive a restart of all daemons.
     """
 
     name: ServiceName
@@ -131,6 +132,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     change_interrupts: bool = False  # it has dependents, and applying `definition` may stop a resource
     interrupted: bool = False  # that change is due or in progress, so the dependents must stop
     failed_stop: FailedStop | None = None
+    has_left_last_owner: bool = False  # it has failed there, and that node has since stopped it or rebooted
     delays: tuple[
         tuple[NodeId, str], ...
     ] = ()  # nodes in may_run_on that are slow to answer, each with the agent call

@@ -52,6 +52,11 @@ def is_stuck(record: ServiceRecord) -> bool:
     """Return True if the instance has failed and may remain on its last node until an operator or fencing acts."""
     if record.owner is not None or record.last_owner not in record.may_run_on:
         return False
+    return has_failed_in_place(record) and not record.has_left_last_owner
+
+
+def has_failed_in_place(record: ServiceRecord) -> bool:
+    """Return True if the instance is blocked or has failed to stop, even if it was then disabled by force."""
     is_forced_off = record.state is ServiceState.DISABLED and record.because.code is ReasonCode.STOP_FAILED
     return record.state is ServiceState.FAILED or is_forced_off
 

@@ -27,7 +27,7 @@ def create_initial_state(
     ballot: Ballot,
     wall_s: int,
     clean: frozenset[NodeId] = frozenset(),
-    in_maintenance: bool = False,
+    may_run_services: bool = False,
 ) -> ClusterState:
     """Return the initial state of a newly formed cluster.
 
@@ -35,7 +35,7 @@ def create_initial_state(
     or has been fenced. `clean` lists absent nodes that are known to run nothing.
     """
     settings = cluster.fence_daemon
-    if in_maintenance:  # services outlive their daemons, so no absent node can be presumed clean
+    if may_run_services:  # they have outlived their daemons, so no absent node can be presumed clean
         settings = replace(settings, clean_start=False, skip_undefined=False)
     victims = fencing.find_startup_victims(cluster.nodes, present | clean, settings)
     domain = fencing.FenceDomain()

@@ -123,6 +123,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRequest.results": 3,
     "ServiceRequest.for_whole_clone": 3,
     "Tick.protocol": 3,
+    "ServiceRecord.has_left_last_owner": 4,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 

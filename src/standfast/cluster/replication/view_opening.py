@@ -13,6 +13,7 @@ from standfast.cluster.replication.releases import CONTENT_SINCE, SERVES_SINCE
 from standfast.cluster.replication.replica import Session, get_quorum_votes
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.store.durable_store import REPLICATION, UNVERIFIED, merge_stores
+from standfast.cluster.store.restart_records import is_daemon_restart, list_founding_stores
 from standfast.cluster.store.stored_decisions import find_cleanly_stopped_nodes, restore_at_cluster_formation
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
@@ -122,6 +123,7 @@ def create_founding_snapshot(session: Session, wall_s: int) -> Snapshot | None:
         # The engine also counts daemons of other clusters, which know nothing of this cluster's decisions.
         return None
     admitted = [h for h in own if _can_accept_snapshot(h)]
+    stores = list_founding_stores(own)
     state = create_initial_state(
         session.config,
         session.document,
@@ -132,9 +134,10 @@ def create_founding_snapshot(session: Session, wall_s: int) -> Snapshot | None:
         ballot=get_quorum_votes(session),
         wall_s=wall_s,
         clean=find_cleanly_stopped_nodes(session.config, get_quorum_votes(session), own) - set(view.members),
-        in_maintenance=read_stored_maintenance(merge_stores(h.store for h in own)) is not None,
+        may_run_services=is_daemon_restart(stores)
+        or read_stored_maintenance(merge_stores(stores)) is not None,
     )
-    state = restore_at_cluster_formation(state, (h.store for h in own))
+    state = restore_at_cluster_formation(state, stores)
     return Snapshot(
         view_id=view.view_id,
         as_of=session.position,

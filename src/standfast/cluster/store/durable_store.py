@@ -5,7 +5,7 @@ cleared by writing an empty value, never by deleting it, so that an outdated cop
 Source: docs/decisions/0038-the-durable-store.md.
 """
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 from operator import attrgetter
 from typing import TypeVar
@@ -28,11 +28,15 @@ REPLICATION = "replication"  # by clone: JSON of its ReplicationRecord
 UNVERIFIED = "unverified"  # by "CLONE NODEID": YES if that node may once have had a newer replication record
 ROLLOUT = "rollout"  # JSON of the last rollout
 TOKENS = "tokens"  # the number of the last block of fencing tokens
+FIELDS = "fields"  # by service name: JSON of the stored fields of its ServiceRecord
+MEMBER = "member"  # by node id: the boot ID with which it is online, or LOST until it has been fenced
+STOP_ORDER = "stop-order"  # JSON of ClusterState.removed_edges
 BASELINE = "baseline"  # its version is the time at which the store was last rebuilt from the state
 
 ENABLED = "enabled"
 DISABLED = "disabled"
 YES = "yes"
+LOST = "lost"
 VALUE_BYTES_MAX = 16 * 1024 * 1024  # as much as a log entry or a store file can hold
 
 
@@ -68,12 +72,18 @@ Store = tuple[StoredRecord, ...]
 
 T = TypeVar("T")
 _key = attrgetter("kind", "name")
+_kind = attrgetter("kind")
 
 
 def get_record(store: Store, kind: str, name: str = "") -> StoredRecord:
     """Return the record of a key; an empty one with the lowest version if it was never written."""
     at = bisect_left(store, (kind, name), key=_key)
     return store[at] if at < len(store) and _key(store[at]) == (kind, name) else StoredRecord(kind, name)
+
+
+def select_kind(store: Store, kind: str) -> Store:
+    """Return the records of one kind."""
+    return store[bisect_left(store, kind, key=_kind) : bisect_right(store, kind, key=_kind)]
 
 
 def put_record(store: Store, record: StoredRecord, now: RecordVersion) -> Store:

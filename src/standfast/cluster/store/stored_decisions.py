@@ -44,6 +44,11 @@ from standfast.cluster.store.durable_store import (
     get_record,
     merge_stores,
 )
+from standfast.cluster.store.restart_records import (
+    RESTART_KINDS,
+    record_restart_state,
+    restore_restart_record,
+)
 from standfast.cluster.store.store_replication import write_record, write_record_if_changed
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
@@ -77,7 +82,7 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
         or len(before.members) > len(state.members)
     ):
         state = _record_absences(state)
-    return state
+    return record_restart_state(before, state)
 
 
 def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:
@@ -122,6 +127,8 @@ def restore_decisions(before: Store, state: ClusterState) -> ClusterState:
             continue
         if record.kind in (SERVICE, FREEZE):
             state = stored_services.restore_service(state, record)
+        elif record.kind in RESTART_KINDS:
+            state = restore_restart_record(state, record)
         elif record.kind == DRAIN:
             state = _restore_drain(state, record)
         elif record.kind == MAINTENANCE:

@@ -1,0 +1,233 @@
+"""What becomes of each field of the replicated state when all daemons restart, and the state is formed anew.
+
+Every field is stored, rebuilt or safe to lose. For `ServiceRecord`, this table determines what stored_fields.py
+writes and restores. The configuration model is not listed: it is parsed again from cluster.conf.
+Source: docs/decisions/0038-the-durable-store.md.
+"""
+
+from collections.abc import Callable, Mapping
+from enum import Enum, auto
+
+from msgspec import Struct
+
+from standfast.conf.model import Cluster
+from standfast.services import lasting_values as lasting
+from standfast.services.record import ServiceRecord
+
+
+class Unit(Enum):
+    """What a stored number refers to, if the new cluster state counts it differently."""
+
+    PLAIN = auto()
+    CLUSTER_TIME = auto()  # milliseconds, or a tuple of them; cluster time begins again at 0
+    DEFINITION = auto()  # a config_version that is compared with `ServiceRecord.definition`
+
+
+class Stored(Struct, frozen=True, kw_only=True):
+    """The field is kept in the durable store, unless it has its default value.
+
+    `select` returns the value to store in place of the field's own, or None for nothing. It is needed if most
+    services have a value in normal operation, because each change costs a write on every node.
+    """
+
+    unit: Unit = Unit.PLAIN
+    select: Callable[[ServiceRecord, Cluster], object] | None = None
+
+
+class Rebuilt(Struct, frozen=True):
+    """The new cluster state derives the field from `source`."""
+
+    source: str
+
+
+class Lost(Struct, frozen=True):
+    """The field is safe to lose, for this `reason`."""
+
+    reason: str
+
+
+Lifetime = Stored | Rebuilt | Lost
+
+STORED = Stored()
+
+_CONFIG = Rebuilt("cluster.conf")
+_HELLO = Rebuilt("each node's Hello")
+_INVENTORY = Rebuilt("each node's inventory")
+_REPORT = Rebuilt("reports that each daemon repeats when it has joined")
+_LOG = Rebuilt("the new log, to which alone it refers")
+_DISPLAY = Lost("it is only displayed, and the event log has the past")
+_REQUEST = Lost("a request ends with its daemon, and its command reports that no answer came")
+_UPDATE = Lost("an update that is not on disk was not acknowledged, and the newest file founds the cluster")
+_VOTES = Lost("changed votes vouch for absent nodes, so a new cluster counts only those in cluster.conf")
+_BARRIER = Rebuilt("the records of the copies; an interrupted notification is repeated")
+
+
+def _declare(lifetime: Lifetime, names: str) -> dict[str, Lifetime]:
+    return dict.fromkeys(names.split(), lifetime)
+
+
+_SERVICE_RECORD: Mapping[str, Lifetime] = {
+    **_declare(_CONFIG, "name definition pinned_to"),
+    # Otherwise these follow from the inventories, and from the stored decision to enable or disable the service.
+    "state": Stored(select=lasting.select_state),
+    "owner": Stored(select=lasting.select_owner),
+    "intent": Stored(select=lasting.select_intent),
+    "because": Stored(select=lasting.select_reason),
+    "last_owner": Stored(select=lasting.select_last_owner),
+    "has_left_last_owner": STORED,
+    "failed_stop": STORED,
+    "parked": STORED,
+    "restarts": STORED,
+    "failures_ms": Stored(unit=Unit.CLUSTER_TIME),
+    "evaluate": Stored(select=lasting.select_pending_failback),
+    "home": STORED,
+    "passed_over": STORED,
+    "last_demand": STORED,
+    "failed_change": Stored(unit=Unit.DEFINITION, select=lasting.select_unproven_change),
+    "flags": Rebuilt("the stored freeze, and the owner's status checks"),
+    **_declare(_LOG, "generation sought"),
+    **_declare(_INVENTORY, "may_run_on running_definition removed delays change_interrupts interrupted"),
+    **_declare(_INVENTORY, "takes_from leftovers removed_in added_in"),
+    "may_change": Rebuilt("the next decision; an unfinished turn is stored as `failed_change`"),
+    "retry_at_ms": Lost("the service runs nowhere, and its start is only retried earlier"),
+    "transition_s": Lost("it is displayed, and breaks the tie between equally good surplus copies"),
+    **_declare(Lost("it only refines forecasts, and is measured again"), "start_ms stop_ms"),
+}
+
+LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
+    "ClusterState": {
+        **_declare(_LOG, "epoch begun_by begun_view kept index now_ms wall_s store_index"),
+        **_declare(_CONFIG, "document config ballot awaited_configs"),
+        **_declare(_HELLO, "protocol members boots"),
+        "fence": Rebuilt("the nodes that are absent"),
+        "services": Rebuilt("cluster.conf, the stored fields and the inventories"),
+        **_declare(STORED, "store locked drained rollout maintenance removed_edges"),
+        "attributes": Rebuilt("each node's Hello; durable attributes are records of the store"),
+        "tokens": Rebuilt("a new block, above the stored number of the last one"),
+        "replicas": Rebuilt("the stored replication records, and the reports of the copies"),
+        "notifications": _BARRIER,
+        **_declare(_REQUEST, "requests outcomes"),
+        **_declare(_UPDATE, "staging distribution halt"),
+        **_declare(_DISPLAY, "estranged fail_counts"),
+    },
+    "ServiceRecord": _SERVICE_RECORD,
+    "Intent": {**_declare(STORED, "goal target origin tried last_resort"), "request": _REQUEST},
+    "FailedStop": _declare(STORED, "goal owner"),
+    "Dependency": _declare(STORED, "service role is_local is_required is_hard stops_last"),
+    "FailCount": _declare(_DISPLAY, "service times since_s last_s nodeid text"),
+    "Member": {
+        **_declare(_HELLO, "nodeid incarnation boot_id protocol"),
+        **_declare(_LOG, "status away_until_ms joined_epoch store_index attribute_writes"),
+        "has_been_online": STORED,
+        **_declare(_INVENTORY, "watchdog_ms offered_version manager_stopped"),
+        **_declare(_REPORT, "remarks storage links_and_mounts store_error uses_dlm uses_locks"),
+        **_declare(_REQUEST, "leaving removing survey"),
+        "killed": Lost("an absent node is fenced, and a stored failure leads to the same decision again"),
+        **_declare(_DISPLAY, "joined_s heard_s last_report"),
+    },
+    "Boot": _declare(_HELLO, "nodeid boot_id"),
+    "Remark": _declare(_REPORT, "service text check"),
+    "StorageItem": {
+        **_declare(_REPORT, "kind name condition detail remedy waits_for devices identity size_bytes"),
+        **_declare(_REPORT, "lockspace volume_group journals votes is_master timeout_ms"),
+    },
+    "Survey": _declare(_REQUEST, "key running partial promoted"),
+    "Ballot": {**_declare(_CONFIG, "table present quorum"), **_declare(_VOTES, "expects leaving")},
+    "VoteTable": {
+        **_declare(_CONFIG, "votes expected_votes two_node arbiter quorum_min"),
+        **_declare(_VOTES, "expects leaving"),
+    },
+    "FenceDomain": {
+        "victims": Rebuilt("the nodes that are absent, unless the store shows that they run nothing"),
+        **_declare(_LOG, "generations checks_asked"),
+        "reports": _REPORT,
+        "cuts": Lost("a node whose fencing was not confirmed is absent, and is fenced again"),
+        "history": Lost("a fenced node is unfenced at its next boot, and the event log has the past"),
+        "device_failures": Lost("a device that still fails does so again at its next use or check"),
+    },
+    "Victim": {
+        **_declare(
+            Rebuilt("startup fencing, which begins again"),
+            "nodeid generation reason since_ms hold_until_ms pause_ms attempt attempts due_ms view_id",
+        ),
+        **_declare(
+            Lost("without them the node must be fenced, or report an inventory"),
+            "incarnation boot_id evicted watchdog_ms",
+        ),
+        **_declare(_DISPLAY, "last_failure since_s heard_s told"),
+    },
+    "Attempt": _declare(
+        Lost("its agents end with the daemon, and fencing begins again"), "number by begun_ms"
+    ),
+    "Fencing": {
+        **_declare(_DISPLAY, "nodeid at_ms how by text generation reason view_id since_ms since_s ended_s"),
+        **_declare(_DISPLAY, "heard_s attempts last_failure runs waited told incarnation boot_id"),
+        "giving_back": Lost("the node stays off, and runs nothing"),
+    },
+    "AgentRun": _declare(_DISPLAY, "method step device agent action result said ms"),
+    "Cut": _declare(_REQUEST, "nodeid incarnation by because drill until_ms heard text runs"),
+    "CheckReport": _declare(_REPORT, "by round version at_s joined_s paths"),
+    "FencePath": _declare(_REPORT, "victim method device agent proof text ms"),
+    "DeviceFailure": _declare(_DISPLAY, "nodeid device times by at_s round said"),
+    "ServiceRequest": _declare(
+        _REQUEST, "id operation service asked_by target by_domain permanent results for_whole_clone"
+    ),
+    "StepResult": _declare(_REQUEST, "service code text owner"),
+    "ConfigRequest": _declare(_REQUEST, "id asked_by document cluster plan brought checked_by"),
+    "HaltRequest": _declare(_REQUEST, "id asked_by document cluster keeps_services"),
+    "LeaveRequest": _declare(_REQUEST, "id asked_by remove unless_busy"),
+    "OverrideRequest": _declare(_REQUEST, "id asked_by victim"),
+    "FenceIntentRequest": _declare(_REQUEST, "id asked_by asker victim incarnation because drill"),
+    "FencedRequest": _declare(_REQUEST, "id asked_by victim incarnation text runs because failed"),
+    "CheckRequest": _declare(_REQUEST, "id asked_by"),
+    "ExpectedRequest": _declare(_REQUEST, "id asked_by votes"),
+    "VotesRequest": _declare(_REQUEST, "id asked_by nodeid votes"),
+    "KillRequest": _declare(_REQUEST, "id asked_by nodeid"),
+    "LockRequest": _declare(_REQUEST, "id asked_by locked"),
+    "MaintenanceRequest": _declare(_REQUEST, "id asked_by action purpose plan force is_entering"),
+    "DrainRequest": _declare(_REQUEST, "id asked_by nodeid drained"),
+    "ReplicaRequest": _declare(_REQUEST, "id asked_by change"),
+    "ChangeReplica": _declare(_REQUEST, "action service node data_id"),
+    "Outcome": _declare(_REQUEST, "request asked_by code owner text reason old_version new_version"),
+    "Staging": _declare(_UPDATE, "request deadline_ms waiting failures"),
+    "Distribution": _declare(
+        _UPDATE, "version old_version request asked_by deadline_ms waiting written failures"
+    ),
+    "Halt": _declare(_UPDATE, "version document asked_by begun"),
+    "Drained": _declare(STORED, "nodeid services"),
+    "Rollout": _declare(
+        STORED, "order finished phase step boot stopped awaits is_cancelled lines told follows"
+    ),
+    "RolloutOrder": _declare(
+        STORED, "id nodes command reboot unit without may_stop limit_s settle_s operator"
+    ),
+    "RolloutLine": _declare(STORED, "node text is_output"),
+    "Maintenance": _declare(STORED, "since_s purpose"),
+    "StoredRecord": _declare(STORED, "kind name version permanent temporary expired"),
+    "RecordVersion": _declare(STORED, "epoch stamp"),
+    "TokenBlock": _declare(_LOG, "number view_id store_index"),
+    "NodeAttribute": _declare(_HELLO, "node name value kind damping_ms damped_value"),
+    "NotifyBarrier": _declare(_BARRIER, "name active promoted ready stage action plan steps waiting key"),
+    "ClonePlan": _declare(_BARRIER, "active promoted demote stop start promote"),
+    "ReplicaSet": {
+        "record": STORED,
+        **_declare(_HELLO, "witnesses is_verified version"),
+        **_declare(_LOG, "store_index is_durable is_electing key"),
+        **_declare(_REPORT, "reports scores obstacle"),
+        "discards": Lost("the copy keeps its data, and the operator repeats the command"),
+    },
+    "ReplicationRecord": {
+        **_declare(STORED, "identity term revision primary standbys guaranteed wait_for wait_count"),
+        **_declare(STORED, "is_sole is_forced epoch_offset promotions"),
+    },
+    "DataCopy": _declare(STORED, "node data_id"),
+    "Promotion": _declare(STORED, "term node time_s timeline position is_forced"),
+    "ReplicaReported": _declare(_REPORT, "service key report lost"),
+    "ReplicaReport": {
+        **_declare(_REPORT, "state identity data_id history position replay_lag links"),
+        **_declare(_REPORT, "has_passed_barrier has_drifted progress pending_restart problem"),
+    },
+    "Branch": _declare(_REPORT, "name start origin"),
+    "StandbyLink": _declare(_REPORT, "node lag"),
+}
+"""The lifetime of each field, by the names of its class and of the attribute."""

@@ -1,0 +1,114 @@
+"""Keeps the records by which a restart of all daemons differs from a cold start: members, stop order, service fields.
+
+Part of `apply`. Source: docs/decisions/0038-the-durable-store.md.
+"""
+
+from collections.abc import Collection
+
+from msgspec import json
+from msgspec.structs import replace
+
+from standfast.cluster.entry import Hello
+from standfast.cluster.replication.releases import STORED_RECORDS_SINCE
+from standfast.cluster.state import ClusterState
+from standfast.cluster.store import stored_fields
+from standfast.cluster.store.durable_store import (
+    FIELDS,
+    LOST,
+    MEMBER,
+    STOP_ORDER,
+    Store,
+    StoredRecord,
+    decode_value,
+    expire_records,
+    get_record,
+    merge_stores,
+    select_kind,
+)
+from standfast.cluster.store.store_replication import write_record_if_changed
+from standfast.ids import NodeId
+from standfast.services.dependencies import Edge
+from standfast.services.instance_index import index_instances
+
+RESTART_KINDS = (FIELDS, MEMBER, STOP_ORDER)
+
+
+def record_restart_state(before: ClusterState, state: ClusterState) -> ClusterState:
+    """Update the records for what one log entry has changed."""
+    if state.protocol < STORED_RECORDS_SINCE:
+        # An earlier release is about to join, and would let the records become outdated. Once it is a member,
+        # this node must compute what that release computes.
+        is_lowered = before.protocol >= STORED_RECORDS_SINCE
+        is_alone = all(member.protocol >= STORED_RECORDS_SINCE for member in state.members)
+        return _clear_records(state) if is_lowered and is_alone else state
+    if before.protocol < STORED_RECORDS_SINCE:
+        return _record_stop_order(_record_members(stored_fields.record_all_fields(_clear_records(state))))
+    if before.services is not state.services:
+        state = stored_fields.record_changed_fields(before, state)
+    if before.removed_edges is not state.removed_edges:
+        state = _record_stop_order(state)
+    if before.members is not state.members or before.fence.victims is not state.fence.victims:
+        state = _record_members(state)
+    return state
+
+
+def restore_restart_record(state: ClusterState, record: StoredRecord) -> ClusterState:
+    """Put into effect a record of one of RESTART_KINDS that came from a node's store."""
+    if state.protocol < STORED_RECORDS_SINCE:
+        return state
+    if record.kind == FIELDS:
+        return stored_fields.restore_fields(state, record)
+    if record.kind == MEMBER:
+        # `admit_node` reads these records. The first state has no members yet, and must leave them as they are.
+        return _record_members(state) if state.members else state
+    configured = index_instances(state.config)
+    edges = decode_value(record, tuple[Edge, ...]) or ()
+    return replace(
+        state, removed_edges=tuple(e for e in edges if e[0] not in configured or e[1] not in configured)
+    )
+
+
+def list_founding_stores(hellos: Collection[Hello]) -> list[Store]:
+    """Return the stores from which these nodes form a cluster. An earlier release would not maintain RESTART_KINDS."""
+    stores = [hello.store for hello in hellos]
+    if any(hello.protocol < STORED_RECORDS_SINCE for hello in hellos):
+        for kind in RESTART_KINDS:
+            stores = [expire_records(store, kind) for store in stores]
+    return stores
+
+
+def is_daemon_restart(stores: Collection[Store]) -> bool:
+    """Return True if a node has stayed up since the last cluster state, so that its members may still run services."""
+    return any(record.value for record in merge_stores(select_kind(store, MEMBER) for store in stores))
+
+
+def _record_members(state: ClusterState) -> ClusterState:
+    stored = {record.name for record in select_kind(state.store, MEMBER) if record.value}
+    values = dict.fromkeys(sorted(stored), "")
+    for node in (*state.fence.victims, *state.members):
+        values[str(node.nodeid)] = _describe_node(state, node.nodeid)
+    for name, value in values.items():
+        state = write_record_if_changed(state, StoredRecord(MEMBER, name, temporary=value))
+    return state
+
+
+def _describe_node(state: ClusterState, nodeid: NodeId) -> str:
+    """Return the value of the MEMBER record of a member or victim."""
+    member, victim = state.member(nodeid), state.fence.victim(nodeid)
+    if member is not None and member.has_been_online:
+        return "" if member.leaving else member.boot_id
+    if victim is not None and victim.incarnation is not None:
+        return LOST
+    return get_record(state.store, MEMBER, str(nodeid)).value  # this state has not seen the node online
+
+
+def _record_stop_order(state: ClusterState) -> ClusterState:
+    value = json.encode(state.removed_edges).decode() if state.removed_edges else ""
+    return write_record_if_changed(state, StoredRecord(STOP_ORDER, temporary=value))
+
+
+def _clear_records(state: ClusterState) -> ClusterState:
+    for kind in RESTART_KINDS:
+        for record in select_kind(state.store, kind):
+            state = write_record_if_changed(state, StoredRecord(kind, record.name))
+    return state
