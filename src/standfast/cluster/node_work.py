@@ -322,6 +322,7 @@ def mark_task_started(own_work: NodeWork, task: Task) -> NodeWork:
                 generation=task.generation,
                 definition=task.definition,
                 failure=None,
+                stopped_failure="",
                 reduced="",
                 whole_again=False,
                 unchanged=False,
@@ -341,11 +342,13 @@ def mark_task_started(own_work: NodeWork, task: Task) -> NodeWork:
             )
             return put_service_work(own_work, work)
         case tasks.StopService():
+            work = own_work.get_service(task.service)
             work = replace(
-                own_work.get_service(task.service),
+                work,
                 phase=Phase.STOPPING,
                 generation=task.generation,
                 failure=None,
+                stopped_failure=work.failure or "",
             )
             return put_service_work(own_work, replace(work, retried_for=task.retry_for or work.retried_for))
         case tasks.InitializeService():

@@ -53,6 +53,7 @@ from standfast.cluster.services_to_reconcile import ServiceComparison, compare_s
 from standfast.cluster.state import GRACE_MS, ClusterState
 from standfast.cluster.store import store_writing
 from standfast.cluster.store.store_writing import StoreWork
+from standfast.cluster.unreported_failures import list_unreported_failures
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.quorum import Ballot, build_active_vote_table
@@ -397,7 +398,8 @@ def _coordinate(node: Participant, local_ms: int, wall_s: int, effects: list[Eff
 
 def _write_store(node: Participant, local_ms: int, effects: list[Effect]) -> Participant:
     """Write the store if it has changed, before anything else of this step is sent or answered."""
-    work, write = store_writing.start_store_write_if_needed(node.session, node.store_work, local_ms)
+    failures = list_unreported_failures(node.session, node.own_work)
+    work, write = store_writing.start_store_write_if_needed(node.session, node.store_work, failures, local_ms)
     if write is None:
         return node if work is node.store_work else replace(node, store_work=work)
     effects.insert(0, write)

@@ -59,6 +59,7 @@ from standfast.cluster.roles.role_work import add_unannounced_plan, apply_role_r
 from standfast.cluster.service_order import LocalOrder, OrderGate, get_dependency_graph
 from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, Member, MemberStatus, is_epoch_durable
+from standfast.cluster.unreported_failures import report_stopped_failure
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.instances import is_copy, is_primary
 from standfast.conf.model import Cluster
@@ -465,6 +466,7 @@ def _reconcile_services(
                     record, work, must_stop=handovers.must_release_first(record)
                 )
         wanted = wanted or reconcile_service(record, work, me, may_start=may_start, must_stop="")
+        wanted = report_stopped_failure(wanted, work, state)
         step: ServiceTask | ServiceFact | BarrierFact | None = gate.filter_step(record, work, wanted)
         if record is not None and (is_copy(record.name) or is_primary(record.name)):
             step = apply_role_rules(step, record, state, member, order.own_work)

@@ -84,6 +84,7 @@ class ServiceWork(Struct, frozen=True, kw_only=True):
     generation: int = -1
     definition: int = 0
     failure: str | None = None
+    stopped_failure: str = ""  # the `failure` when the last stop began, which the cluster may not know of
     text: str = ""
     warning: str = ""
     took_ms: int = 0  # duration of the last task; 0: not measured

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from standfast.cluster.replicas.availability import assess_standbys
 from standfast.cluster.state import ClusterState
-from standfast.cluster.store.durable_store import ATTRIBUTE, Store, StoredRecord
+from standfast.cluster.store.durable_store import ATTRIBUTE, Store, StoredRecord, select_kind
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.services.promotion_score import make_replica_score_name
@@ -31,8 +31,8 @@ def list_lasting_attributes(config: Cluster, store: Store) -> Iterator[NodeAttri
     for node in config.nodes:
         for name, value in node.attributes:
             yield NodeAttribute(node.name, name, value, AttributeKind.STATIC)
-    for record in store:
-        if record.kind == ATTRIBUTE and record.permanent:
+    for record in select_kind(store, ATTRIBUTE):
+        if record.permanent:
             owner, _, name = record.name.rpartition(" ")
             yield NodeAttribute(owner, name, record.permanent[1:], AttributeKind.DURABLE)
 

@@ -86,6 +86,11 @@ def select_kind(store: Store, kind: str) -> Store:
     return store[bisect_left(store, kind, key=_kind) : bisect_right(store, kind, key=_kind)]
 
 
+def omit_kind(store: Store, kind: str) -> Store:
+    """Return the records of all other kinds."""
+    return store[: bisect_left(store, kind, key=_kind)] + store[bisect_right(store, kind, key=_kind) :]
+
+
 def put_record(store: Store, record: StoredRecord, now: RecordVersion) -> Store:
     """Write a record. Its version is `now`, or just above the one that it replaces if a clock was set back."""
     last = max(get_record(store, record.kind, record.name).version, get_record(store, BASELINE).version)

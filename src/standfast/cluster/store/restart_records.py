@@ -85,8 +85,8 @@ def is_daemon_restart(stores: Collection[Store]) -> bool:
 def _record_members(state: ClusterState) -> ClusterState:
     stored = {record.name for record in select_kind(state.store, MEMBER) if record.value}
     values = dict.fromkeys(sorted(stored), "")
-    for node in (*state.fence.victims, *state.members):
-        values[str(node.nodeid)] = _describe_node(state, node.nodeid)
+    for nodeid in (*(v.nodeid for v in state.fence.victims), *(m.nodeid for m in state.members)):
+        values[str(nodeid)] = _describe_node(state, nodeid)
     for name, value in values.items():
         state = write_record_if_changed(state, StoredRecord(MEMBER, name, temporary=value))
     return state

@@ -10,15 +10,20 @@ from standfast.cluster.participant_events import StoreWritten
 from standfast.cluster.replication.releases import STORE_SINCE
 from standfast.cluster.replication.replica import Session, find_common_protocol
 from standfast.cluster.state import ClusterState, OperatorRequest, Outcome, is_epoch_durable
-from standfast.cluster.store.durable_store import ABSENT, Store, expire_records
+from standfast.cluster.store.durable_store import ABSENT, FIELDS, Store, expire_records, omit_kind
 from standfast.cluster.store.store_replication import StorePersisted, is_store_durable
 from standfast.cluster.store.stored_decisions import should_store_request
+from standfast.cluster.store.stored_fields import add_failure
+from standfast.cluster.unreported_failures import Failures
 from standfast.decoding import collapse_to_line
 from standfast.services.proposal import ServiceRequest
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 
 ANSWER_WAIT_MS = 10_000  # the longest that an answer waits for the disks
+# The whole store is written each time. In a large one, changes of service fields are collected for this long.
+COLLECT_MS = 100
+LARGE_STORE_RECORDS = 200
 
 
 class HeldAnswer(Struct, frozen=True, kw_only=True):
@@ -31,12 +36,13 @@ class HeldAnswer(Struct, frozen=True, kw_only=True):
 
 
 class StoreWork(Struct, frozen=True, kw_only=True):
-    """The progress of this node's writes. The first four fields are what the last write was derived from."""
+    """The progress of this node's writes. The first five fields are what the last write was derived from."""
 
     source: Store = ()
     index: int = 0
     view_id: int = 0
     keep_temporary: bool = False
+    failures: Failures = ()
     started: int = 0  # number of the last write
     report: StorePersisted = StorePersisted(index=0)
     pending: tuple[int, ...] = ()  # the index of each write in progress, oldest first
@@ -45,22 +51,26 @@ class StoreWork(Struct, frozen=True, kw_only=True):
 
 
 def start_store_write_if_needed(
-    session: Session, work: StoreWork, local_ms: int
+    session: Session, work: StoreWork, failures: Failures, local_ms: int
 ) -> tuple[StoreWork, WriteStore | None]:
     """Return the write that brings this node's files up to date, if they need one.
 
     Records are written only in an epoch that a majority remembers, so every later decision gets a higher version.
+    `failures` are added to this node's copy alone.
     """
     state, view = session.state, session.view
     if view is None:
         return work, None
     is_due = work.retry_at_ms is not None and work.retry_at_ms <= local_ms
+    if failures != work.failures:
+        work, is_due = replace(work, failures=failures, source=()), True
     records, new = session.store, work
     if state is not None:
         inputs = (state.store, state.store_index, state.halt is not None)
-        if (
-            inputs != (work.source, work.index, work.keep_temporary) or not work.started
-        ) and is_epoch_durable(state):
+        is_changed = inputs != (work.source, work.index, work.keep_temporary) or not work.started
+        if is_changed and is_epoch_durable(state):
+            if not is_due and work.view_id == view.view_id and _may_collect(state, work):
+                return (work if work.retry_at_ms else replace(work, retry_at_ms=local_ms + COLLECT_MS)), None
             records = state.store
             new = replace(work, source=records, index=state.store_index, keep_temporary=inputs[2])
             is_due = True
@@ -69,11 +79,22 @@ def start_store_write_if_needed(
     for node in session.config.nodes:
         if node.nodeid in view.members:
             records = expire_records(records, ABSENT, node.name)
+    for service, text in failures:
+        records = add_failure(records, service, session.me.nodeid, text)
     new = replace(new, view_id=view.view_id)
     if not is_due and records is session.store:
         return new, None
     new = replace(new, started=work.started + 1, pending=(*work.pending, new.index), retry_at_ms=None)
     return new, WriteStore(number=new.started, records=records, keep_temporary=new.keep_temporary)
+
+
+def _may_collect(state: ClusterState, work: StoreWork) -> bool:
+    """Return True if the store is large, and only fields of services have changed since the last write."""
+    return (
+        len(state.store) > LARGE_STORE_RECORDS
+        and (state.store_index, state.halt is not None) == (work.index, work.keep_temporary)
+        and omit_kind(state.store, FIELDS) == omit_kind(work.source, FIELDS)
+    )
 
 
 def finish_write(work: StoreWork, event: StoreWritten, local_ms: int) -> StoreWork:

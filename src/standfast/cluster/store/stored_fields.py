@@ -11,14 +11,23 @@ from msgspec import ValidationError, convert, json
 from msgspec.structs import fields, replace
 
 from standfast.cluster.state import ClusterState, digest_document
-from standfast.cluster.store.durable_store import FIELDS, StoredRecord, decode_value, get_record, select_kind
+from standfast.cluster.store.durable_store import (
+    FIELDS,
+    RecordVersion,
+    Store,
+    StoredRecord,
+    decode_value,
+    get_record,
+    put_record,
+    select_kind,
+)
 from standfast.cluster.store.field_lifetimes import LIFETIMES, Stored, Unit
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.conf.model import Cluster
-from standfast.ids import ServiceName
+from standfast.ids import NodeId, ServiceName
 from standfast.services import transitions
 from standfast.services.instance_index import resolve_instance_definitions
-from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.sorted_records import find_changed_records, upsert_record
 from standfast.services.targets import has_failed_in_place
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
@@ -75,6 +84,19 @@ def encode_fields(state: ClusterState, service: ServiceRecord) -> StoredRecord:
     return _encode_values(state, service, _select_values(service, state.config))
 
 
+def add_failure(store: Store, service: ServiceName, owner: NodeId, text: str) -> Store:
+    """Add a failed status check to the owner's copy of the store. Any later write by the cluster supersedes it."""
+    old = get_record(store, FIELDS, service)
+    values = (decode_value(old, dict[str, Any]) or {}) | {
+        "state": ServiceState.RECOVERABLE,
+        "owner": owner,
+        "intent": Intent(goal=Goal.RECOVER, origin=owner),
+        "because": ReasonCode.CHECK_FAILED(text=text),
+    }
+    record = StoredRecord(FIELDS, service, temporary=_encode_json(values))
+    return store if record.value == old.value else put_record(store, record, RecordVersion())
+
+
 def _select_values(service: ServiceRecord, config: Cluster) -> dict[str, Any]:
     """Return the values to store, by field. This runs for every service at each membership change."""
     values = {}
@@ -98,8 +120,11 @@ def _encode_values(state: ClusterState, service: ServiceRecord, values: dict[str
             encoded[name] = _shift_times(value, state.wall_s * 1000 - state.now_ms)
         elif _STORED[name].unit is Unit.DEFINITION:
             encoded[name] = _digest_definition(state.config, service.name) if value > 0 else ""
-    text = json.encode(encoded, order="deterministic", enc_hook=encode_reason).decode() if encoded else ""
-    return StoredRecord(FIELDS, service.name, temporary=text)
+    return StoredRecord(FIELDS, service.name, temporary=_encode_json(encoded))
+
+
+def _encode_json(values: dict[str, Any]) -> str:
+    return json.encode(values, order="deterministic", enc_hook=encode_reason).decode() if values else ""
 
 
 def _decode_record(state: ClusterState, service: ServiceRecord, record: StoredRecord) -> ServiceRecord | None:

@@ -7,9 +7,10 @@ from msgspec.structs import replace
 
 from standfast.cluster.maintenance.requests import build_maintenance_record
 from standfast.cluster.replication.initial_state import create_initial_state
-from standfast.cluster.store.durable_store import FIELDS, select_kind
+from standfast.cluster.store.durable_store import FIELDS, StoredRecord, select_kind
 from standfast.cluster.store.field_lifetimes import LIFETIMES, Stored
 from standfast.cluster.store.store_replication import write_record
+from standfast.cluster.store.store_writing import COLLECT_MS, LARGE_STORE_RECORDS
 from standfast.cluster.store.stored_decisions import record_changes, restore_at_cluster_formation
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.conf.model import FenceDaemon
@@ -168,6 +169,41 @@ def test_recovery_policy_applies_although_all_daemons_exit_during_the_stop(polic
     cluster.world.agents.by_hand = False
     cluster.restart(order)
     assert cluster.placed == placed
+
+
+@pytest.mark.parametrize(
+    "story",
+    [
+        ("cut 1 2 3", "heal"),
+        ("cut 1,2 3", "heal"),
+        ("cut 1 2 3", "daemon 3 dies", "daemon 3 starts", "heal"),
+        ("cut 1 2 3", *(f"daemon {n} {verb}" for verb in ("dies", "starts") for n in "123"), "heal"),
+    ],
+    ids=["no side has quorum", "its node is evicted", "its daemon restarts", "all daemons restart"],
+)
+@pytest.mark.parametrize(("has_failed", "state"), [(True, "disabled"), (False, "started")])
+def test_failure_without_quorum_disables_the_service(story, has_failed, state):
+    cluster = Cluster(ORDERED, make_service(policy='domain="d" recovery="disable"'))
+    cluster.tell(
+        "fencing by hand", "slowly", *["check service:web failed"] * has_failed, f"{story[0]} lost=3"
+    )
+    cluster.world.slowly = False
+    cluster.tell("settle")
+    assert cluster.placed == {}
+    cluster.tell(*story[1:], "time 1000")
+    assert cluster.record().state == state
+
+
+def test_failures_in_a_large_store_are_written_together():
+    cluster = Cluster(make_service(), make_service("db"))
+    cluster.kill_all()
+    for machine in cluster.world.machines.values():
+        machine.disk_store += tuple(StoredRecord("unknown", f"{n:03}") for n in range(LARGE_STORE_RECORDS))
+    cluster.restart()
+    writes = cluster.world.machines[1].daemon.store_work.started
+    cluster.tell("ask -s service:db by=1", *["check service:web failed"] * 3, f"time {COLLECT_MS}")
+    assert cluster.world.machines[1].daemon.store_work.started == writes + 1
+    assert (cluster.restart(), cluster.record().restarts, cluster.placed) == ([], 3, {"web": 2})
 
 
 @ORDERS
