@@ -30,9 +30,11 @@ from standfast.linux import kernel_calls
 PROGRESS_S = 15
 KINDS = {
     "clones": "use clones, primaries, constraints and node attributes",
+    "commands": "run the administration commands, and compare their plans with what happens",
     "disks": "use fence disks and a quorum disk, and make them fail or hang",
     "postgresql": "use replicated PostgreSQL and a client that writes numbered rows",
 }
+OCF_KINDS = ("clones", "commands")
 
 
 class Campaign:
@@ -104,16 +106,16 @@ def main() -> int:
     if reason := booted.reason_against() or lone_node.reason_against("corosync"):
         print(f"torture: {reason}; run ./run torture as root", file=sys.stderr)
         return 2
-    if options.kind == "clones" and not OCF_PROVIDERS.is_dir():
-        print(f"torture: --clones needs {OCF_PROVIDERS}; install resource-agents", file=sys.stderr)
+    if options.kind in OCF_KINDS and not OCF_PROVIDERS.is_dir():
+        print(f"torture: --{options.kind} needs {OCF_PROVIDERS}; install resource-agents", file=sys.stderr)
         return 2
     if options.kind == "postgresql" and not SERVER.exists():
         print(f"torture: --postgresql needs {SERVER}; install postgresql-15", file=sys.stderr)
         return 2
-    if options.plant or options.kind in ("clones", "postgresql"):
+    if options.plant or options.kind in (*OCF_KINDS, "postgresql"):
         kernel_calls.unshare(kernel_calls.NEW_MOUNTS)
         kernel_calls.make_mounts_private()
-    if options.kind == "clones":
+    if options.kind in OCF_KINDS:
         kernel_calls.bind_mount(PROGRAMS / "ocf", OCF_PROVIDERS)
     if options.plant:
         _plant_bug(options.plant)

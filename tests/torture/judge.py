@@ -24,7 +24,13 @@ class Event(NamedTuple):
 class Judge:
     """Follows the journal. `find_prohibition(server, node)` names the decision that forbids a launch, or returns ""."""
 
-    QUIET_KINDS = ("write", "locked", "monitor")  # too frequent for the transcript
+    QUIET_KINDS = (
+        "write",
+        "locked",
+        "monitor",
+        "alive",
+        "rejected-monitor",
+    )  # too frequent for the transcript
 
     def __init__(self, find_prohibition: Callable[[str, str], str]) -> None:
         self.revoked: set[str] = set()  # nodes without storage access

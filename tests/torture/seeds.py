@@ -17,6 +17,9 @@ from tests.torture import disk_faults
 from tests.torture.clones import operations as clone_operations
 from tests.torture.clones import trial as clone_trial
 from tests.torture.clones.policy import CloneWorkload
+from tests.torture.commands import rounds as command_rounds
+from tests.torture.commands.model import CommandWorkload
+from tests.torture.commands.trial import CommandTrial
 from tests.torture.judge import Violation
 from tests.torture.nodes import boot_nodes
 from tests.torture.operations import NODE_FAULTS, WEIGHTS, apply_operation, slow_down_servers
@@ -87,6 +90,8 @@ def open_trial(
 def _get_kind(variant: Variant) -> Kind:
     if variant.replication:
         return Kind(DatabaseWorkload, DatabaseTrial, create_database, database_operations.run_round)
+    if variant.commands:
+        return Kind(CommandWorkload, CommandTrial, CommandTrial.await_start, command_rounds.run_round)
     if variant.clones:
         return Kind(
             CloneWorkload, clone_trial.CloneTrial, clone_trial.await_recovery, clone_operations.run_round

@@ -32,6 +32,7 @@ class Variant(NamedTuple):
     fence_disks: int = 0
     quorum_disk: bool = False
     clones: bool = False
+    commands: bool = False
     replication: str = ""  # the initial policy of a PostgreSQL cluster
     fence_action: str = "reboot"
 
@@ -44,6 +45,8 @@ class Variant(NamedTuple):
             return cls(nodes, False, False, replication=policy, fence_action=action)
         if kind == "clones":
             return cls(nodes, bool(seed & 2), False, clones=True)
+        if kind == "commands":
+            return cls(nodes, False, False, clones=True, commands=True)
         if kind == "disks":
             return cls(nodes, False, False, fence_disks=3 if seed & 2 else 1, quorum_disk=not seed & 4)
         return cls(nodes, bool(seed & 2), bool(seed & 4), fence_action="off" if seed & 4 else "reboot")
@@ -70,6 +73,7 @@ class Workload:
     """A directory that all nodes share, with the test programs and their journal."""
 
     POST_JOIN_DELAY_S = 6
+    TOKEN_MS = 3000
 
     def __init__(self, directory: Path, variant: Variant) -> None:
         self.directory = directory
@@ -91,12 +95,15 @@ class Workload:
         self._offset += sum(len(line) + 1 for line in lines)
         return [Event(*line.decode().split()) for line in lines]
 
-    def record_event(self, kind: str, node: str) -> None:
+    def record_event(self, kind: str, node: str, *details: str) -> None:
         with (self.directory / "journal").open("a") as journal:
-            journal.write(f"{time.time()} {kind} {node}\n")
+            journal.write(f"{time.time()} {kind} {node} {' '.join(details)}\n")
 
     def inject_fault(self, subject: str, fault: str) -> None:
         (self.directory / f"faults/{subject}.{fault}").touch()
+
+    def clear_fault(self, subject: str, fault: str) -> None:
+        (self.directory / f"faults/{subject}.{fault}").unlink(missing_ok=True)
 
     def clear_faults(self) -> None:
         for file in (self.directory / "faults").iterdir():
@@ -131,6 +138,10 @@ class Workload:
     def render_services(self, services: Services) -> str:
         return "".join(map(_render_element, services))
 
+    def render_marker(self, version: int) -> str:
+        command = f"{self.directory}/server {MARKER}{version}"
+        return f'<service name="version"><process name="version" command="{command}"/></service>'
+
     def write_configuration(self, version: int, services: Services, power: Path) -> Path:
         """Write a cluster.conf where all nodes can read it. `power` is the power controller's socket."""
         storage = self.variant.storage_fencing
@@ -150,9 +161,9 @@ class Workload:
         path = self.directory / f"{version}.conf"
         path.write_text(f"""<cluster name="torture" config_version="{version}">
 <clusternodes>{nodes}</clusternodes>
-{cman}<totem token="3000"/><fence_daemon post_join_delay="{self.POST_JOIN_DELAY_S}"/>
+{cman}<totem token="{self.TOKEN_MS}"/><fence_daemon post_join_delay="{self.POST_JOIN_DELAY_S}"/>
 <fencedevices><fencedevice name="fence" {self._render_fence_attributes(power)}/></fencedevices>
-<rm{polling}><service name="version"><process name="version" command="{self.directory}/server {MARKER}{version}"/></service>
+<rm{polling}>{self.render_marker(version)}
 {self.render_services(services)}</rm></cluster>
 """)
         return path

@@ -143,9 +143,9 @@ def _find_breach(action: Action, active: Collection[Instance]) -> str:
 
 def _check_start(action: Action, policy: Policy, active: Collection[Instance]) -> Iterator[str]:
     service, node = action.service, action.node
-    yield from _check_room(service, node, policy, active)
+    yield from check_room(service, node, policy, active)
     rules = policy.services[service]
-    if (action.is_calm or rules.local) and not _has_dependency(rules, node, action.up):
+    if (action.is_calm or rules.local) and not has_dependency(rules, node, action.up):
         yield f"wrong order: {service} started on {node} without {rules.after}"
     for follower, its in policy.services.items():
         pair = {follower, its.colocate}
@@ -163,19 +163,19 @@ def _check_start(action: Action, policy: Policy, active: Collection[Instance]) -
 def _check_stop(action: Action, policy: Policy, active: Collection[Instance]) -> Iterator[str]:
     for name, node in active:
         rules = policy.services.get(name, Rules())
-        if rules.after != action.service or name in action.exempt or _has_dependency(rules, node, action.up):
+        if rules.after != action.service or name in action.exempt or has_dependency(rules, node, action.up):
             continue
         is_only_provider = rules.local or policy.services[action.service].limit == 1
         if (node == action.node and is_only_provider) or (action.is_calm and not rules.local):
             yield f"wrong order: {action.service} stopped on {action.node} while {name} ran on {node}"
 
 
-def _has_dependency(rules: Rules, node: str, up: Collection[Instance]) -> bool:
+def has_dependency(rules: Rules, node: str, up: Collection[Instance]) -> bool:
     nodes = list_nodes(rules.after, up)
     return not rules.after or (node in nodes if rules.local else bool(nodes))
 
 
-def _check_room(service: str, node: str, policy: Policy, active: Collection[Instance]) -> Iterator[str]:
+def check_room(service: str, node: str, policy: Policy, active: Collection[Instance]) -> Iterator[str]:
     """Yield the limits that an instance exceeds, given the `active` ones, which include it."""
     rules = policy.services[service]
     if len(nodes := list_nodes(service, active)) > rules.limit:
@@ -200,11 +200,11 @@ def list_differences(
         rules = policy.services.get(service)
         if rules is None or (service, node) in barred:
             return "it is not allowed there"
-        if not _has_dependency(rules, node, judge.up):
+        if not has_dependency(rules, node, judge.up):
             return f"{rules.after} does not run"
         if rules.colocate and (rules.colocate, node) not in judge.up:
             return f"{rules.colocate} does not run there"
-        return next(_check_room(service, node, policy, judge.active | {(service, node)}), "")
+        return next(check_room(service, node, policy, judge.active | {(service, node)}), "")
 
     found = [
         f"{name} on {node} is half started or broken"

@@ -22,7 +22,8 @@ class Rules(NamedTuple):
     attribute: str = ""
     demand: int = 0
     options: str = ""
-    edition: int = 0  # a parameter whose change restarts it
+    edition: int = 0  # a parameter whose change restarts it; the agent rejects a negative one
+    agent: str = "ocf.torture.Recorder"  # with its further parameters
 
 
 class Policy(NamedTuple):
@@ -79,7 +80,7 @@ class CloneWorkload(Workload):
 
     def describe_services(self, services: Policy) -> str:
         rules = {
-            name: [f"{k}={v}" for k, v in one._asdict().items() if v]
+            name: [f"{k}={v}" for k, v in one._asdict().items() if v and k != "agent"]
             for name, one in services.services.items()
         }
         return f"capacity {services.capacity}; " + "; ".join(f"{n}: {' '.join(r)}" for n, r in rules.items())
@@ -90,12 +91,12 @@ class CloneWorkload(Workload):
     def render_services(self, services: Policy) -> str:
         check = f'attribute="{UPLINK}" script="{self.directory}/check-uplink" timeout="20" damping="1"'
         elements = (
-            _render_service(name, services, self.directory) for name in services.services if name != PRIMARY
+            render_service(name, services, self.directory) for name in services.services if name != PRIMARY
         )
         return f"<healthchecks><healthcheck {check}/></healthchecks>\n" + "\n".join(elements)
 
 
-def _render_service(name: str, policy: Policy, shared: Path) -> str:
+def render_service(name: str, policy: Policy, shared: Path) -> str:
     rules = policy.services[name]
     text = f'<service name="{name}" {rules.options}>'
     for element in ("after", "colocate", "separate"):
@@ -105,7 +106,9 @@ def _render_service(name: str, policy: Policy, shared: Path) -> str:
             text += f"<{element} {selector}{local}/>"
     text += f'<require attribute="{rules.attribute}" min="1"/>' if rules.attribute else ""
     text += f'<demand cpu="{rules.demand}"/>' if rules.demand else ""
-    text += f'<ocf.torture.Recorder __id="{name}" shared="{shared}" edition="{rules.edition}"/></service>'
+    text += (
+        f'<{rules.agent} __id="{name}" name="{name}" shared="{shared}" edition="{rules.edition}"/></service>'
+    )
     if rules.clone is None:
         return text
     primaries = f'primaries="{policy.services[PRIMARY].limit}"' if name == "db" else ""

@@ -1,0 +1,171 @@
+"""The random operations on nodes, daemons and the whole cluster."""
+
+import time
+from random import Random
+
+from tests.torture.commands import services
+from tests.torture.commands.model import DRAINED, Decision
+from tests.torture.commands.trial import Backup, CommandTrial
+
+GRACE_S = 10  # a node that is without its daemon for this long has failed
+ABANDON_WAIT_S = 5
+
+
+def toggle_drain(trial: CommandTrial, rng: Random) -> None:
+    drains = trial.list_decided(DRAINED)
+    drain = drains[0] if drains else Decision(DRAINED, node=rng.choice(trial.members))
+    commands = (
+        ("standfast undrain", "standfast node unstandby")
+        if drains
+        else ("standfast drain", "standfast node standby")
+    )
+    services.decide(trial, f"{rng.choice(commands)} {drain.node}", drain)
+
+
+def restart_daemons(trial: CommandTrial, rng: Random) -> None:
+    """Restart or kill one daemon or all at once. Nothing may happen, unless a daemon misses its grace period."""
+    nodes = rng.choice((trial.members, trial.members, [rng.choice(trial.members)]))
+    is_killed = rng.random() < 0.5
+    with trial.run_step(
+        f"{'killing' if is_killed else 'restarting'} the daemons of {', '.join(nodes)}"
+    ) as step:
+        trial.log(step.text)
+        began = time.monotonic()
+        old = {node: trial.nodes.find_daemon(node) for node in nodes}
+        for node in nodes if is_killed else ():
+            trial.nodes.kill_daemon(node)
+        for node in nodes:
+            trial.start_command(node, node, "standfast up" if is_killed else "standfast daemon restart")
+
+        def is_back(node: str) -> bool:
+            status = trial.nodes.find_daemon(node) not in (None, old[node]) and trial.nodes.read_status(node)
+            return bool(status and status.synced)
+
+        trial.watch(began + GRACE_S - 1 - time.monotonic(), until=lambda: all(map(is_back, nodes)))
+        for node in nodes if time.monotonic() > began + GRACE_S - 1 else ():
+            trial.log(f"the daemon of {node} may have missed its grace period")
+            step.may_fence.add(node)
+        trial.await_condition("a daemon has not restarted", lambda: not trial.pending)
+
+
+def lose_node(trial: CommandTrial, rng: Random) -> None:
+    """Reset a node or have it fenced. It boots and joins again."""
+    node, other = rng.sample(trial.members, 2)
+    with trial.run_step(f"the loss of {node}") as step:
+        boot = trial.nodes.read_boot_id(node)
+        step.may_fence.add(node)
+        trial.judge.note_lost_node(node)
+        if rng.random() < 0.5:
+            trial.switch_power(node, "reboot")
+        elif not trial.run_command(f"standfast fence node {node} --yes", other):
+            return
+        trial.await_condition(
+            f"{node} has not rebooted", lambda: trial.nodes.read_boot_id(node) not in ("", boot)
+        )
+
+
+def stop_and_start_node(trial: CommandTrial, rng: Random) -> None:
+    """Take a node down, and bring it back as it was or as a new machine."""
+    node = rng.choice(trial.members)
+    with trial.run_step(f"the departure of {node}"):
+        if not trial.in_maintenance:
+            trial.judge.note_lost_node(node)
+        if not trial.run_command("standfast down", node):
+            return
+        trial.away.add(node)
+    with trial.run_step(f"the return of {node}"):
+        if not trial.in_maintenance:
+            trial.judge.note_lost_node(node)
+        if trial.in_maintenance or rng.random() < 0.5:
+            trial.require_command("standfast up", node)
+        else:
+            trial.require_command("""echo '{"type": "remove"}' | standfast node step""", node)
+            trial.require_command(f"standfast node replace {node} --json --yes")
+        trial.away.clear()
+
+
+def change_members(trial: CommandTrial, rng: Random) -> None:
+    """Remove the last of three nodes, or add it again."""
+    old, node = trial.configuration, trial.names[-1]
+    is_member = node in trial.members
+    new = old._replace(members=trial.names[:-1] if is_member else trial.names)
+    new = new._replace(
+        required={name: [one for one in its if one != node] for name, its in old.required.items()}
+    )
+    text = (
+        f"standfast node remove {node}"
+        if is_member
+        else f"standfast node add {node} --fence fence port={node} action=reboot"
+    )
+    with trial.run_step(text):
+        trial.judge.note_lost_node(node)
+        if not trial.run_command(f"{text} --json --yes"):
+            return
+        trial.configuration = new
+        trial.revoke_decisions(lambda one: one.node == node)
+        if not is_member:  # the new node has no capacity and no promotion score yet
+            trial.unequipped.add(node)
+    if is_member:
+        back_up_cluster(trial, rng)
+    else:
+        services.apply_capacity(trial, rng)
+
+
+def rotate_key(trial: CommandTrial, rng: Random) -> None:
+    with trial.run_step("standfast cluster rotate-key") as step:
+        trial.require_command(f"{step.text} --json --yes")
+
+
+def enter_maintenance(trial: CommandTrial, rng: Random) -> None:
+    with trial.run_step("standfast maintenance on") as step:
+        trial.require_command(step.text)
+        trial.in_maintenance = True
+
+
+def leave_maintenance(trial: CommandTrial, rng: Random) -> None:
+    with trial.run_step("standfast maintenance off") as step:
+        trial.require_command(f"{step.text} --json --yes")
+        trial.in_maintenance = False
+
+
+def abandon_leaving(trial: CommandTrial, rng: Random) -> None:
+    """Terminate `maintenance off` while its last probe hangs. The mode must stay on."""
+    shared = trial.workload.directory
+    with trial.run_step("an abandoned standfast maintenance off"):
+        trial.require_command(f"{shared}/abandon-maintenance-off")
+        trial.watch(ABANDON_WAIT_S)
+
+
+def stop_cluster(trial: CommandTrial, rng: Random) -> None:
+    with trial.run_step("standfast cluster stop") as step:
+        if trial.run_planned(step.text):
+            trial.away = set(trial.members)
+
+
+def start_cluster(trial: CommandTrial, rng: Random) -> None:
+    with trial.run_step("standfast cluster start") as step:
+        if not trial.in_maintenance:
+            step.disturbed |= trial.configuration.policy.services.keys()
+        trial.require_command(f"{step.text} --json --yes")
+        trial.away.clear()
+        if trial.restored is not None:
+            trial.adopt_decisions(lambda one: one not in trial.restored)
+            trial.decisions |= trial.restored
+            trial.restored = None
+
+
+def back_up_cluster(trial: CommandTrial, rng: Random) -> None:
+    file = trial.workload.directory / f"backup-{len(trial.backups)}.tar.gz"
+    with trial.run_step(f"standfast cluster backup {file}") as step:
+        trial.require_command(step.text)
+        trial.backups.append(Backup(file, trial.configuration, set(trial.decisions)))
+
+
+def restore_cluster(trial: CommandTrial, rng: Random) -> None:
+    """Restore a backup. Its decisions must hold unless they were revoked; others may."""
+    backup = rng.choice(trial.backups[-2:])
+    with trial.run_step(f"standfast cluster restore {backup.file}") as step:
+        if trial.run_command(f"{step.text} --json --yes"):
+            trial.configuration, trial.restored = backup.configuration, set(backup.decisions)
+            trial.judge.policies.append(backup.configuration.policy)
+            trial.away = set(trial.members)

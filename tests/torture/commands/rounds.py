@@ -1,0 +1,90 @@
+"""Chooses the operations of a round. Which ones are possible depends on what the earlier ones have left behind."""
+
+from collections.abc import Callable
+from random import Random
+
+from tests.torture.commands import cluster, faults, services
+from tests.torture.commands.model import FROZEN
+from tests.torture.commands.trial import CommandTrial
+
+Weights = dict[Callable[[CommandTrial, Random], None], int]
+
+
+def run_round(trial: CommandTrial, seed: int, number: int) -> None:
+    """Run random operations, then bring the cluster back to normal operation."""
+    rng = Random(f"{seed}/{number}")
+    for step in range(rng.randint(6, 12)):
+        choice = Random(f"{seed}/{number}/{step}")
+        weights = _list_possible(trial)
+        (operation,) = choice.choices(list(weights), list(weights.values()))
+        trial.log(f"operation: {operation.__name__}")
+        operation(trial, choice)
+        trial.counts["operation"] += 1
+    trial.log("end of the round")
+    if trial.away:
+        cluster.start_cluster(trial, rng)
+    if trial.in_maintenance:
+        cluster.leave_maintenance(trial, rng)
+    services.unfreeze_services(trial, rng)
+    faults.repair_services(trial, rng)
+    trial.check_recovered()
+
+
+def _list_possible(trial: CommandTrial) -> Weights:
+    if trial.away:
+        return {
+            cluster.start_cluster: 1,
+            cluster.restore_cluster: 3 * bool(trial.backups and trial.restored is None),
+        }
+    if trial.in_maintenance:
+        return {
+            cluster.leave_maintenance: 4,
+            cluster.stop_cluster: 5,
+            cluster.abandon_leaving: 2,
+            cluster.restart_daemons: 1,
+            cluster.rotate_key: 1,
+            cluster.stop_and_start_node: 1,
+            services.move_by_hand: 4,
+            services.switch_over_by_hand: 2,
+        }
+    is_frozen = bool(trial.list_decided(FROZEN))
+    is_faulty = bool(trial.broken or trial.list_mistyped() or trial.list_failed())
+    is_clear = not (is_frozen or trial.list_mistyped() or trial.list_failed())
+    return {
+        services.toggle_disable: 3,
+        services.freeze_service: 3 * is_clear,
+        services.unfreeze_services: 15 * is_frozen,
+        services.move_service: 4,
+        services.restart_service: 1,
+        services.toggle_ban: 3,
+        services.change_node_list: 4,
+        services.change_domain: 1,
+        services.toggle_relation: 1,
+        services.change_primaries: 2 * is_clear,
+        services.change_copies: 1 * is_clear,
+        services.rename_service: 2 * is_clear,
+        services.change_parameter: 1,
+        services.toggle_service: 1 * is_clear,
+        services.toggle_resource: 1 if trial.configuration.has_extra else 3,
+        services.toggle_attribute: 2,
+        services.duplicate_address: 1,
+        services.apply_capacity: 1,
+        services.change_and_roll_back: 1,
+        services.change_setting: 1,
+        faults.crash_service: 2,
+        faults.break_service: 4,
+        faults.mistype_parameter: 2 * is_clear,
+        faults.fail_stop: 1 * is_clear,
+        faults.outlast_retries: 4 * bool(trial.broken),
+        faults.repair_services: 4 * (is_faulty and not is_frozen),
+        cluster.toggle_drain: 2,
+        cluster.restart_daemons: 10 if is_faulty or is_frozen else 4,
+        cluster.lose_node: 1 * (not is_frozen),
+        cluster.stop_and_start_node: 2 * is_clear,
+        cluster.change_members: (2 if trial.members == trial.names else 10)
+        * (is_clear and len(trial.names) > 2),
+        cluster.rotate_key: 1,
+        cluster.enter_maintenance: 5,
+        cluster.stop_cluster: 2 * is_clear,
+        cluster.back_up_cluster: 2 if trial.backups else 6,
+    }

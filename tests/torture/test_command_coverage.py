@@ -1,0 +1,98 @@
+"""Every command that may change something is among the torture test's operations, or is excused with a reason."""
+
+import ast
+import re
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from standfast.command_line.remote_table import REMOTE_FORMS
+from standfast.command_line.table import list_subcommands
+from standfast.wire.ricci import Right
+
+HERE = Path(__file__).parent
+
+# By reason. A pattern is about subcommands of `standfast`, or with a leading slash about another program.
+EXCUSES = {
+    "it only reads, but needs more than the view permission, or cannot be run remotely": (
+        "history, replay, support, service list, service show, constraint list, domain list, agent *, adopt, "
+        "fence device list, fence disk list, fence why, fence check, fence test, config get, link list, names, "
+        "import *, storage check, alert list, /ccs_config_*, /ccs_test, /ccs_tool help, /ccs_tool ls*, "
+        "/ccs_tool query, /ccs_tool upgrade, /clufindhostname, /cman_tool wait, /cman_tool status, "
+        "/cman_tool nodes, /cman_tool services"
+    ),
+    "it is a server, an agent or a hook, and no command for operators": (
+        "console, alerts, metrics, snmp, claim-guests, storage-service, drbd-fence-peer, /standfastd, "
+        "/standfast-ricci, /qdiskd, /fence_disk, /fence_esxi, /fence_lab, /fence_manual, /fence_vmrun, "
+        "/fence_watchdog"
+    ),
+    "it changes only local files or logging, and nothing on which the cluster decides": (
+        "keygen, pair, alert add, alert remove, alert sync, /clulog, /cman_tool debug, /ccs_tool create, "
+        "/ccs_tool add*, /ccs_tool del*"
+    ),
+    "it sends the same request as a command that is among the operations": (
+        "leave, constraint set, config declare, fence device add, fence device remove, /ccs, /fence_node, "
+        "/cman_tool join, /cman_tool leave, /cman_tool version"
+    ),
+    "it overrides a safety rule, so that the guarantees do not apply": (
+        "service debug-*, fence confirm, /fence_ack_manual, /fence_tool, /rg_test, /cman_tool expected, "
+        "/cman_tool votes"
+    ),
+    "it creates the cluster, which the test does itself; tests/corosync and tests/machines run it": (
+        "cluster setup, replica adopt, replica mirror, lab *"
+    ),
+    "it needs machines that reboot themselves; tests/corosync runs it": "reboot, rollout",
+    "it needs further links, a quorum server, cluster storage or a boot server, which the test lacks": (
+        "link *, reconfigure, quorum *, storage *, boot *"
+    ),
+    "it is a fixed sequence of moves and fencing, with its own verdict": "cluster test, fence drill",
+}
+
+
+def list_commands(parent: str = "") -> Iterator[str]:
+    for word in list_subcommands(parent, with_hidden=True):
+        name = f"{parent} {word}".strip()
+        yield from list(list_commands(name)) or [name]
+
+
+def list_changing_commands() -> set[str]:
+    """Return all commands but those whose every declared form needs only the view permission."""
+    viewing = {name for name, form in REMOTE_FORMS if form.right is Right.VIEW}
+    viewing -= {name for name, form in REMOTE_FORMS if form.right is not Right.VIEW} | {"ccs"}
+    return {*list_commands(), *list_commands("standfast")} - viewing - {"standfast"}
+
+
+def list_operated_commands() -> set[str]:
+    """Return the commands that occur in the harness's strings, other than docstrings, and in its programs."""
+    texts = [re.sub("#.*", "", file.read_text()) for file in (HERE / "programs").iterdir() if file.is_file()]
+    for file in (*HERE.glob("[!t]*.py"), HERE / "trial.py", *HERE.glob("*/*.py")):
+        nodes = list(ast.walk(ast.parse(file.read_text())))
+        docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+        texts += [
+            str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings
+        ]
+    text = "\n".join(one for one in texts if " " in one)  # a single word is the name of a file
+    return {
+        name
+        for name in list_changing_commands()
+        if re.search(rf"(^|[|;] |  ){name}( |$)", text, re.MULTILINE)
+    }
+
+
+def list_excused_commands() -> dict[str, set[str]]:
+    patterns = (one for text in EXCUSES.values() for one in text.split(", "))
+    names = list_changing_commands()
+    return {
+        one: {name for name in names if fnmatchcase(name, one[1:] if one[0] == "/" else f"standfast {one}")}
+        for one in patterns
+    }
+
+
+def test_every_changing_command_is_operated_or_excused() -> None:
+    missing = list_changing_commands() - list_operated_commands().union(*list_excused_commands().values())
+    assert not missing, f"add an operation to tests/torture/commands, or an excuse, for: {sorted(missing)}"
+
+
+def test_no_excuse_is_obsolete() -> None:
+    operated = list_operated_commands()
+    assert [pattern for pattern, names in list_excused_commands().items() if names <= operated] == []
