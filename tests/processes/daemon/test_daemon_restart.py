@@ -1,6 +1,7 @@
 """A daemon that begins anew on request, and one that hangs: services go on, and clustat has an answer."""
 
 import io
+import json
 import signal
 import subprocess
 import sys
@@ -21,6 +22,10 @@ pytestmark = pytest.mark.lab
 
 def test_daemon_begins_anew_and_its_services_are_neither_stopped_nor_started() -> None:
     with town() as cluster:
+        for node in cluster.nodes:  # the clock has been set back since an earlier start
+            line = {"at_ms": 4 * 10**12, "event": "daemon.started", "subject": node.name, "text": ""}
+            node.state_dir.mkdir(parents=True, exist_ok=True)
+            (node.state_dir / "history.log").write_text(json.dumps(line) + "\n")
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
         pid, before = owner.pid_of("web"), owner.calls("web")

@@ -7,14 +7,13 @@ from typing import TextIO
 from standfast.cli import client
 from standfast.command_line.declaration import Command, Invocation
 from standfast.errors import UnreachableError
-from standfast.wire.control import Acknowledged, Answer, Failure, GetHistory, GetStatus, History, Status
-from standfast.wire.daemon import RestartDaemon
+from standfast.wire.control import Acknowledged, Answer, Failure, GetStatus, Status
+from standfast.wire.daemon import DaemonReport, GetDaemon, RestartDaemon
 
 PROGRAM = "standfast daemon"
 ANSWER_S_MAX = 10.0  # longest wait for one answer
 WAIT_S_MAX = 60.0  # longest wait for the services' agents, and then for the new daemon
 PAUSE_S = 0.2
-LINES = 2000  # as many events as a daemon remembers
 
 
 class _RestartTimeoutError(Exception):
@@ -29,7 +28,7 @@ def main(args: Invocation, ask: client.DaemonRequestSender | None = None) -> int
     """Restart the daemon and wait until it is an active member again."""
     ask = ask or client.make_daemon_client(args.environ)
     try:
-        before = _fetch_last_start_ms(ask)
+        before = _fetch_incarnation(ask)
         refusal = _request_restart_when_idle(ask, args.out)
         if refusal:
             args.print_error(refusal)
@@ -66,23 +65,22 @@ def _request_restart_when_idle(ask: client.DaemonRequestSender, out: TextIO) -> 
     return "" if isinstance(answers[-1], Acknowledged) else client.describe_unexpected_response(answers[-1])
 
 
-def _has_restarted(ask: client.DaemonRequestSender, before_ms: int) -> bool:
+def _has_restarted(ask: client.DaemonRequestSender, before: str) -> bool:
     try:
         status = ask(GetStatus(), timeout_s=ANSWER_S_MAX)
         return (
             isinstance(status, Status)
             and not status.unavailable
             and any(node.local and node.manager for node in status.nodes)
-            and _fetch_last_start_ms(ask) > before_ms
+            and _fetch_incarnation(ask) not in ("", before)
         )
     except UnreachableError:
         return False
 
 
-def _fetch_last_start_ms(ask: client.DaemonRequestSender) -> int:
-    history = ask(GetHistory(LINES), timeout_s=ANSWER_S_MAX)
-    lines = history.lines if isinstance(history, History) else ()
-    return max((line.at_ms for line in lines if line.event == "daemon.started"), default=0)
+def _fetch_incarnation(ask: client.DaemonRequestSender) -> str:
+    report = ask(GetDaemon(), timeout_s=ANSWER_S_MAX)
+    return report.incarnation if isinstance(report, DaemonReport) else ""
 
 
 def _wait_until(condition: Callable[[], bool], otherwise: str) -> None:

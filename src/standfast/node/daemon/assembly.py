@@ -348,6 +348,7 @@ class Daemon:
             is_petted=self._watchdog_keeper.is_petting,
             shutdown_wait_s=self._shutdown.wait_s,
             version=self._setup.version,
+            incarnation=session.me.incarnation,
             stall_tolerance_ms=compute_stall_tolerance_ms(config) if self._setup.engine == "corosync" else 0,
         )
 
