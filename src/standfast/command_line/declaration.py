@@ -148,6 +148,11 @@ class Invocation:
         """The last word of the command's name."""
         return self.command.name.rpartition(" ")[2]
 
+    @property
+    def is_interactive(self) -> bool:
+        """Whether both standard input and standard output are a terminal."""
+        return self.stdin is not None and self.stdin.isatty() and self.out.isatty()
+
     def run_subcommand(self, *arguments: object, **keywords: object) -> int:
         """Call the next function on the way to the selected subcommand, and return its exit status."""
         self._depth += 1

@@ -163,3 +163,28 @@ def test_watch_follows_a_daemon_restart(cluster, no_color, started):
         assert any(started in line for line in screen)
         watch.terminate()
         watch.wait()
+
+
+def answer_on_terminal(node, command, answer):
+    """Run standfast on a terminal where `answer` is typed, and return its exit status and output."""
+    typist, terminal = pty.openpty()
+    with os.fdopen(typist, "r+b", buffering=0) as screen:
+        screen.write(answer)
+        streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
+        done = subprocess.run([STANDFAST, command], env=node.environment, check=False, **streams)
+        os.close(terminal)
+        return done.returncode, screen.read(4096).decode()
+
+
+def test_stopping_a_node_asks_on_a_terminal_only_if_it_costs_quorum():
+    with town("a", "b", "c") as cluster:
+        cluster.start(cluster.conf(join_s=120))
+        first, second, third = cluster.nodes
+        assert answer_on_terminal(third, "down", b"no\n")[0] == 0
+        eventually(lambda: not second.sees("c").manager)
+        for command in ("down", "leave"):
+            status, shown = answer_on_terminal(second, command, b"no\n")
+            assert (status, "a will lose quorum" in shown, "add --yes" in shown) == (1, True, True)
+        assert first.status().quorate
+        assert answer_on_terminal(second, "down", b"yes\n")[0] == 0
+        eventually(lambda: not first.status().quorate)

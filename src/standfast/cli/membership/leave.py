@@ -2,18 +2,34 @@
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender, describe_unexpected_response, make_daemon_client
-from standfast.command_line.declaration import JSON, Command, Invocation
+from standfast.cli.client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    extract_status,
+    make_daemon_client,
+)
+from standfast.command_line.declaration import JSON, YES, Command, Invocation
 from standfast.linux.command_wrapper import INTERRUPTED
-from standfast.wire.control import Acknowledged, LeaveCluster
+from standfast.wire.control import Acknowledged, GetStatus, LeaveCluster
+from standfast.wire.quorum_loss import describe_quorum_loss
 
 
 @Command(
-    "standfast leave", JSON, extra_argument_hint="run this command on the node that is to leave", getopt=True
+    "standfast leave",
+    JSON,
+    YES,
+    description="On a terminal, it asks first if the other nodes would lose quorum.",
+    extra_argument_hint="run this command on the node that is to leave",
+    getopt=True,
 )
 def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Leave the cluster and wait until the node has left."""
     ask = ask or make_daemon_client(args.environ)
+    if args.is_interactive and not args.json:
+        warning = describe_quorum_loss(extract_status(ask(GetStatus())))
+        if warning and not args.confirm(f"{warning}\nLeave the cluster?"):
+            args.print_error("nothing was stopped; to leave without confirmation, add --yes")
+            return 1
     try:
         answer = ask(LeaveCluster(), progress=lambda text: print(text, file=args.err, flush=True))
     except KeyboardInterrupt:

@@ -10,7 +10,7 @@ from contextlib import nullcontext, suppress
 from urllib.parse import unquote
 
 from standfast.cluster.maintenance.requests import read_stored_maintenance
-from standfast.command_line.declaration import Command, Invocation, Option, UsageError
+from standfast.command_line.declaration import YES, Command, Invocation, Option, UsageError
 from standfast.command_line.dispatch import run_program
 from standfast.errors import EngineError, StandfastError, UnreachableError
 from standfast.ids import BootId
@@ -32,6 +32,7 @@ from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire import control
 from standfast.wire.objections import CALL_S_MAX, GetObjections, Objections
 from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.quorum_loss import describe_quorum_loss, leaving_breaks_quorum, list_remaining_members
 
 PROGRAM = "standfast down"
 BOOT_ID_VARIABLE = "STANDFAST_BOOT_ID"
@@ -52,8 +53,10 @@ INTERRUPTED = (
     Option(
         "--keep-services", "Fail unless this node is in maintenance mode, which leaves its services running"
     ),
+    YES,
     Option("--after-leave"),  # for cman_tool leave
     Option("--json", "Report each step as a JSON object, one per line"),
+    description="On a terminal, it asks first if the other nodes would lose quorum.",
     exit_status="0 if everything has stopped, 1 if not, 2 for a usage error, 130 if interrupted.",
 )
 def main(args: Invocation) -> int:
@@ -64,6 +67,9 @@ def main(args: Invocation) -> int:
         raise UsageError("--services-only cannot be combined with --remove or --force")
     paths = build_node_paths(args.environ.get(PREFIX_VARIABLE, ""))
     boot_id = BootId(read_boot_id(args.environ.get(BOOT_ID_VARIABLE, "")))
+    keeps_quorum = args.services_only or args.remove or args.after_leave
+    if args.is_interactive and not (keeps_quorum or args.force or args.json):
+        _confirm_quorum_loss(args, paths)
 
     def work(steps: StepRunner) -> str:
         if args.keep_services and read_stored_maintenance(read_store(paths, boot_id)) is None:
@@ -82,6 +88,16 @@ def main(args: Invocation) -> int:
         return result
 
     return run_steps(work, INTERRUPTED, as_json=args.json, out=args.out, err=args.err)
+
+
+def _confirm_quorum_loss(args: Invocation, paths: NodePaths) -> None:
+    """Ask before this node takes the quorum with it. Raises StandfastError if the answer is no."""
+    status = daemon_call.fetch_daemon_status(paths.control_socket)
+    warning = "" if status is None else describe_quorum_loss(status)
+    if warning and not args.confirm(f"{warning}\nStop this node?"):
+        raise StandfastError(
+            "nothing was stopped; to stop this node without confirmation, add --yes", code="not-left"
+        )
 
 
 class _NodeStopSequence:
@@ -369,7 +385,7 @@ def list_states_lost_at_full_stop(status: control.Status) -> list[str]:
 
     The node that takes the quorum with it warns too, because an inquorate node reports no services.
     """
-    if _list_remaining_members(status) and not _leaving_breaks_quorum(status):
+    if list_remaining_members(status) and not leaving_breaks_quorum(status):
         return []
     lines = ["  services are locked (clusvcadm -l)"] if status.locked else []
     for service in status.services or ():
@@ -384,31 +400,6 @@ def list_states_lost_at_full_stop(status: control.Status) -> list[str]:
                 f"  {service.name} is frozen (clusvcadm -Z); permanent form: standfast service freeze {name}"
             )
     return ["warning: these decisions are forgotten once all nodes are down:", *lines] if lines else []
-
-
-def describe_quorum_loss(status: control.Status) -> str:
-    """Return a warning if the remaining members lose quorum when this node leaves; "" otherwise."""
-    names = ", ".join(node.name for node in _list_remaining_members(status))
-    if not (names and status.quorate and _leaving_breaks_quorum(status)):
-        return ""
-    return f"warning: without this node, {names} will lose quorum and stop all services; to restore it: standfast up"
-
-
-def _list_remaining_members(status: control.Status) -> list[control.NodeStatus]:
-    return [
-        n
-        for n in status.nodes
-        if n.manager and not n.local and n.membership.state is control.NodeState.MEMBER
-    ]
-
-
-def _leaving_breaks_quorum(status: control.Status) -> bool:
-    election, remaining = status.election, _list_remaining_members(status)
-    if election is None:
-        return False
-    votes, names = sum(node.membership.votes for node in remaining), {node.name for node in remaining}
-    keeps_disk = any(item.votes for node in status.storage if node.node in names for item in node.items)
-    return votes + (election.device_votes if keeps_disk or not election.quorum_disk else 0) < election.quorum
 
 
 if __name__ == "__main__":
