@@ -184,9 +184,7 @@ def test_recovery_policy_applies_although_all_daemons_exit_during_the_stop(polic
 @pytest.mark.parametrize(("has_failed", "state"), [(True, "disabled"), (False, "started")])
 def test_failure_without_quorum_disables_the_service(story, has_failed, state):
     cluster = Cluster(ORDERED, make_service(policy='domain="d" recovery="disable"'))
-    cluster.tell(
-        "fencing by hand", "slowly", *["check service:web failed"] * has_failed, f"{story[0]} lost=3"
-    )
+    cluster.tell("fencing by hand", "slowly", story[0], *["check service:web failed"] * has_failed)
     cluster.world.slowly = False
     cluster.tell("settle")
     assert cluster.placed == {}
