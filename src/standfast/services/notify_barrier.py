@@ -34,6 +34,8 @@ class NotifyBarrier(Struct, frozen=True, kw_only=True):
     """The replicated notification state of one clone.
 
     A node stays in `active` and `promoted` until the other copies are notified of its stop or demotion.
+    A node in `late` has a copy whose start has outlasted its phase, so that a primary could be replaced. It enters
+    `active` with a `post` notification of its own, and leaves `late` when it is told which copies are promoted.
     """
 
     name: ServiceName
@@ -46,6 +48,7 @@ class NotifyBarrier(Struct, frozen=True, kw_only=True):
     steps: tuple[Step, ...] = ()  # the unfinished actions of this phase
     waiting: tuple[str, ...] = ()  # nodes that have yet to finish the notification `key`
     key: str = ""
+    late: tuple[str, ...] = ()
 
 
 class CloneSnapshot(Struct, frozen=True, kw_only=True):
@@ -87,9 +90,14 @@ def advance_barrier(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarri
         for r in (*clone.copies, *clone.primaries)
         if r.owner is not None and get_due_action(r) and clone.names.get(r.owner) in clone.members
     }
+    started = clone.find_started(clone.copies)
+    # A start that is reported as ready again had not begun, and gets a new phase.
+    starting = (r for step, r in due.items() if _is_joining_start(r) and step not in barrier.ready)
+    late = started.union(clone.name_nodes(r.owner for r in starting)).intersection(barrier.late)
     barrier = replace(
         barrier,
-        active=_sort(clone.find_started(clone.copies).union(barrier.active)),
+        late=_sort(late),
+        active=_sort((started - late).union(barrier.active)),
         promoted=_sort(clone.find_started(clone.primaries).union(barrier.promoted)),
         ready=tuple(step for step in barrier.ready if step in due),
         steps=tuple(step for step in barrier.steps if step in due),
@@ -97,15 +105,37 @@ def advance_barrier(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarri
     )
     while not barrier.waiting:
         if barrier.steps:
-            return replace(barrier, stage=BarrierStage.ACTION)
+            if not (
+                all(_is_joining_start(due[s]) for s in barrier.steps) and _is_urgent(barrier, clone, due)
+            ):
+                return replace(barrier, stage=BarrierStage.ACTION)
+            barrier = _detach_starts(barrier, clone.name_nodes(due[step].owner for step in barrier.steps))
         if barrier.stage in (BarrierStage.PRE, BarrierStage.ACTION):
             barrier = _finish_phase(barrier, clone)
         elif (following := _begin_next_phase(barrier, clone, due)) is not None:
             barrier = following
         else:
-            continues = any(_predict_nodes(later, clone) for later in _list_open_phases(barrier))
+            continues = any(_predict_nodes(barrier, later, clone) for later in _list_open_phases(barrier))
             return replace(barrier, stage=BarrierStage.IDLE, plan=barrier.plan if continues else None)
     return barrier
+
+
+def _is_joining_start(record: ServiceRecord) -> bool:
+    return record.joins_primary and record.state is ServiceState.STARTING
+
+
+def _is_urgent(barrier: NotifyBarrier, clone: CloneSnapshot, due: dict[Step, ServiceRecord]) -> bool:
+    """Return True if a primary is missing or on its way out, and a step towards its replacement could run now."""
+    if all(primary.state is ServiceState.STARTED for primary in clone.primaries):
+        return False
+    is_lost = not clone.find_remaining(clone.primaries).issuperset(barrier.promoted)
+    return is_lost or any(not _is_joining_start(due[step]) for step in barrier.ready)
+
+
+def _detach_starts(barrier: NotifyBarrier, nodes: set[str]) -> NotifyBarrier:
+    """Let the remaining starts of this phase continue outside it."""
+    ready = tuple(step for step in barrier.ready if step not in barrier.steps)
+    return replace(barrier, late=_sort(nodes.union(barrier.late)), ready=ready, steps=())
 
 
 def _begin_next_phase(
@@ -116,16 +146,48 @@ def _begin_next_phase(
         CloneAction.DEMOTE: set(barrier.promoted) - clone.find_remaining(clone.primaries),
         CloneAction.STOP: set(barrier.active) - clone.find_remaining(clone.copies),
     }
+    arrived = clone.find_started(clone.copies).intersection(barrier.late).difference(barrier.active)
+    is_urgent = _is_urgent(barrier, clone, due)
     for action in _PHASES:
         if nodes := ended.get(action):
             return _finish_phase(_plan_phase(barrier, clone, action, nodes), clone)
+        if action is CloneAction.START and arrived:
+            barrier = _plan_phase(barrier, clone, action, arrived)
+            return _finish_phase(replace(barrier, active=_sort(arrived.union(barrier.active))), clone)
         # Starts and promotions run together as soon as one is ready; a node withdraws what it cannot run yet.
-        steps = [step for step, record in due.items() if get_due_action(record) is action]
+        steps = [
+            step
+            for step, record in due.items()
+            if get_due_action(record) is action
+            and not (
+                _is_joining_start(record)
+                and (is_urgent or clone.name_nodes([record.owner]) <= {*barrier.late})
+            )
+        ]
         if ready := [step for step in steps if step in barrier.ready]:
             steps = ready if action in ended else steps
             barrier = _plan_phase(barrier, clone, action, clone.name_nodes(due[step].owner for step in steps))
             return _notify_copies(replace(barrier, steps=tuple(steps)), clone, BarrierStage.PRE)
-    return None
+    return _repeat_post_promote(barrier, clone)
+
+
+def _repeat_post_promote(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarrier | None:
+    """Notify the copies that were starting during a promotion, because agents learn from it which primary to follow."""
+    uninformed = set(barrier.late).intersection(barrier.active)
+    if not uninformed:
+        return None
+    barrier = replace(barrier, late=_sort(set(barrier.late) - uninformed))
+    waiting = uninformed.intersection(clone.members).difference(barrier.promoted)
+    if not (barrier.promoted and waiting):
+        return barrier
+    return replace(
+        barrier,
+        stage=BarrierStage.POST,
+        action=CloneAction.PROMOTE,
+        plan=ClonePlan(active=barrier.active, promote=barrier.promoted),
+        waiting=_sort(waiting),
+        key=clone.key,
+    )
 
 
 def _plan_phase(
@@ -140,13 +202,15 @@ def _plan_phase(
         running = set(past.active).difference(past.stop).union(past.start)
         if running == set(barrier.active) and set(past.active).issuperset(past.stop):
             plan = past
-    lists = {action: nodes} | {phase: _predict_nodes(phase, clone) for phase in _list_later_phases(action)}
+    lists = {action: nodes} | {
+        phase: _predict_nodes(barrier, phase, clone) for phase in _list_later_phases(action)
+    }
     return replace(
         barrier, action=action, plan=replace(plan, **{a.value: _sort(n) for a, n in lists.items()})
     )
 
 
-def _predict_nodes(action: CloneAction, clone: CloneSnapshot) -> set[str]:
+def _predict_nodes(barrier: NotifyBarrier, action: CloneAction, clone: CloneSnapshot) -> set[str]:
     """Return the nodes on which the operations in progress will lead to a stop, start or promotion."""
     nodes = []
     for record in clone.primaries if action is CloneAction.PROMOTE else clone.copies:
@@ -158,7 +222,7 @@ def _predict_nodes(action: CloneAction, clone: CloneSnapshot) -> set[str]:
         ):
             node = intent.origin if intent.goal in _RESTART_GOALS else intent.target
             nodes.append(None if node in intent.tried else node)
-    return clone.name_nodes(nodes).intersection(clone.members)
+    return clone.name_nodes(nodes).intersection(clone.members).difference(barrier.late)
 
 
 def _finish_phase(barrier: NotifyBarrier, clone: CloneSnapshot) -> NotifyBarrier:

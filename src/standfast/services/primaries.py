@@ -82,7 +82,8 @@ def decide_primary(
 def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -> Reason:
     """Return why no copy may be promoted now, or NO_REASON.
 
-    A copy that has failed or is out of reach may act as a primary, and one that is starting may have the newest data.
+    A copy that has failed or is out of reach may act as a primary, and one that is starting may have the newest data,
+    unless a primary has served since its start began. A switchover can wait, and so waits for that one too.
     """
     counts, reachable = get_counts(context.placement), context.reachable
     obstacle = NO_REASON
@@ -95,7 +96,8 @@ def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -
                 copy.state is ServiceState.DISABLED and nodeid in reachable and not copy.is_new
             ):
                 return ReasonCode.PROMOTION_BLOCKED(service=copy.name)
-            if nodeid not in reachable or copy.state not in (ServiceState.STARTED, ServiceState.STOPPING):
+            is_settled = copy.state in (ServiceState.STARTED, ServiceState.STOPPING)
+            if nodeid not in reachable or not (is_settled or (copy.joins_primary and primary.owner is None)):
                 obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)
             if _predates_primaries(copy, context.placement):
                 obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)

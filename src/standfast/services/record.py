@@ -137,6 +137,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
         tuple[NodeId, str], ...
     ] = ()  # nodes in may_run_on that are slow to answer, each with the agent call
     pinned_to: NodeId | None = None  # for a copy of a clone: the only node that can run it
+    joins_primary: bool = False  # this copy is starting, and a primary has served since that start began
     may_change: bool = False  # it is this copy's turn to apply `definition`
     failed_change: int = (
         0  # the definition with which this copy failed in its turn; 0 once it has started again

@@ -124,6 +124,8 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceRequest.for_whole_clone": 3,
     "Tick.protocol": 3,
     "ServiceRecord.has_left_last_owner": 4,
+    "NotifyBarrier.late": 4,
+    "ServiceRecord.joins_primary": 4,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 

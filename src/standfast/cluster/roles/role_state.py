@@ -6,6 +6,7 @@ from typing import Concatenate, ParamSpec
 
 from msgspec.structs import replace
 
+from standfast.cluster.replication.releases import SUSPENSION_SINCE, UNIT_PLACEMENT_SINCE
 from standfast.cluster.roles.facts import ActionReady, ActionWithdrawn, BarrierFact, CopyNotified
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name, make_primary_name
@@ -25,6 +26,7 @@ from standfast.wire.reasons import Reason, ReasonCode
 _Arguments = ParamSpec("_Arguments")
 _Apply = Callable[Concatenate[ClusterState, _Arguments], ClusterState]
 _UP = (ServiceState.STARTING, ServiceState.STARTED)
+_DOWN = (ServiceState.STOPPING, ServiceState.STOPPED, ServiceState.RECOVERING, ServiceState.DISABLED)
 
 
 def find_barrier(state: ClusterState, instance: ServiceName) -> NotifyBarrier | None:
@@ -60,7 +62,9 @@ def _update_roles(before: ClusterState, state: ClusterState) -> ClusterState:
     else:
         names = clones.keys() & {get_configured_name(record.name) for record in changed}
     for name in sorted(names):
-        state = _demote_failed_copies(state, name)
+        state = _demote_without_copy(state, name)
+        if state.protocol >= UNIT_PLACEMENT_SINCE:
+            state = _mark_joining_copies(state, name)
         if clones[name].notify:
             state = _store_advanced_barrier(state, state.notifications.get(name) or NotifyBarrier(name=name))
     return state
@@ -133,13 +137,31 @@ def is_check_suspended(state: ClusterState | None, instance: ServiceName) -> boo
     return is_announced and get_due_action(primary) is CloneAction.DEMOTE
 
 
-def _demote_failed_copies(state: ClusterState, clone: ServiceName) -> ClusterState:
-    """Begin the recovery of each primary whose copy has failed."""
+def _demote_without_copy(state: ClusterState, clone: ServiceName) -> ClusterState:
+    """Begin the recovery of each primary whose copy has failed, and end a frozen role whose copy stops."""
     for primary in list_primaries(state, clone):
         if primary.owner is not None and primary.state in _UP:
             copy = find_copy(state, clone, primary.owner)
-            if copy is not None and copy.state is ServiceState.RECOVERABLE:
+            if copy is None:
+                continue
+            if copy.state is ServiceState.RECOVERABLE:
                 state = begin_demotion(state, primary, Goal.RECOVER, copy.because)
+            elif primary.frozen and copy.state in _DOWN and state.protocol >= SUSPENSION_SINCE:
+                # The scheduler, which does this for other roles, leaves a frozen one alone.
+                state = begin_demotion(state, primary, Goal.RECONFIGURE, copy.because)
+    return state
+
+
+def _mark_joining_copies(state: ClusterState, clone: ServiceName) -> ClusterState:
+    """Mark the copies that are starting while a primary serves, until their start ends."""
+    members = _list_members(state)
+    is_served = any(
+        r.state is ServiceState.STARTED and r.owner in members for r in list_primaries(state, clone)
+    )
+    for copy in filter(None, (find_copy(state, clone, node.nodeid) for node in state.config.nodes)):
+        joins = copy.state is ServiceState.STARTING and (is_served or copy.joins_primary)
+        if joins != copy.joins_primary:
+            state = replace(state, services=upsert_record(state.services, replace(copy, joins_primary=joins)))
     return state
 
 

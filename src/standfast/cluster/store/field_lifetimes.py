@@ -89,6 +89,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     **_declare(_INVENTORY, "may_run_on running_definition removed delays change_interrupts interrupted"),
     **_declare(_INVENTORY, "takes_from leftovers removed_in added_in"),
     "may_change": Rebuilt("the next decision; an unfinished turn is stored as `failed_change`"),
+    "joins_primary": Lost("a daemon restart interrupts the start that it describes"),
     "retry_at_ms": Lost("the service runs nowhere, and its start is only retried earlier"),
     "transition_s": Lost("it is displayed, and breaks the tie between equally good surplus copies"),
     **_declare(Lost("it only refines forecasts, and is measured again"), "start_ms stop_ms"),
@@ -207,7 +208,9 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "RecordVersion": _declare(STORED, "epoch stamp"),
     "TokenBlock": _declare(_LOG, "number view_id store_index"),
     "NodeAttribute": _declare(_HELLO, "node name value kind damping_ms damped_value"),
-    "NotifyBarrier": _declare(_BARRIER, "name active promoted ready stage action plan steps waiting key"),
+    "NotifyBarrier": _declare(
+        _BARRIER, "name active promoted ready stage action plan steps waiting key late"
+    ),
     "ClonePlan": _declare(_BARRIER, "active promoted demote stop start promote"),
     "ReplicaSet": {
         "record": STORED,

@@ -238,6 +238,57 @@ def test_failed_primary_yields_to_a_higher_score():
     assert db.locate() == [3]
 
 
+def start_slowly(db, node):
+    """Restart a secondary, and leave its start unfinished. Other agents finish at once."""
+    copy = f"copy:db@node{node}"
+    db.run("agents by hand", f"check {copy} failed", f"ended {node} {copy} ok")
+    db.world.agents.by_hand = False
+
+
+@pytest.mark.parametrize(
+    ("fault", "calls"),
+    [
+        ("dies 1", "post-demote 2, post-stop 2, pre-promote 2, promote 2, post-promote 2"),
+        (
+            "check copy:db@node1 failed",
+            (
+                "pre-demote 12, demote 1, post-demote 12, pre-stop 12, stop 1, post-stop 2, "
+                "pre-start 2, start 1, post-start 12, pre-promote 12, promote 2, post-promote 12"
+            ),
+        ),
+    ],
+)
+def test_failover_does_not_wait_for_a_slow_secondary(fault, calls):
+    db = Database(10, 20, 30)
+    start_slowly(db, 3)
+    assert db.run(fault) == calls
+    assert not any("node3" in (*plan.active, *plan.start) for plan in db.plans.values())
+    nodes = "".join(map(str, db.locate("copy")))
+    assert db.run("ended 3 copy:db@node3 ok") == f"post-start {nodes}, post-promote 3"
+    assert db.plans["post-promote"].promote == ("node2",)
+    assert db.state.notifications["service:db"].late == ()
+
+
+def test_failover_without_notifications_does_not_wait_for_a_slow_secondary():
+    db = Database(10, 5, 1, notify=False)
+    start_slowly(db, 3)
+    assert db.run("dies 1") == "promote 2"
+
+
+def test_slow_secondary_is_promoted_if_no_other_is_eligible():
+    db = Database(10, -1, 1)
+    start_slowly(db, 3)
+    assert "promote" not in db.run("dies 1")
+    assert db.run("ended 3 copy:db@node3 ok") == "post-start 23, pre-promote 23, promote 3, post-promote 23"
+
+
+def test_switchover_is_refused_while_a_secondary_starts():
+    db = Database(10, 5, 1)
+    start_slowly(db, 3)
+    assert db.run("ask -r primary:db by=2 on=2") == ""
+    assert "until the copy on node3 is known to have started" in db.output
+
+
 def test_failed_secondary_is_announced_as_a_restart():
     db = Database(10, 5, 1)
     assert "demote" not in db.run("check copy:db@node2 failed")
