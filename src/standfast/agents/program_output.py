@@ -14,6 +14,8 @@ from typing import BinaryIO, TextIO
 
 from standfast.agents import contract
 from standfast.agents.failure_reason import extract_failure_reason
+from standfast.conf.redact import redact_agent_output
+from standfast.this_machine.process_settings import ENVIRONMENT_BYTES_MAX, parse_environment_file
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
 
 OUTPUT_BYTES_MAX = 1024 * 1024  # a larger file in /run is truncated
@@ -21,6 +23,7 @@ LOG_BYTES_MAX = 8 * 1024 * 1024  # a larger file on disk is rotated, keeping thi
 REPORT_BYTES_MAX = 4096  # length of the output tail that is reported after a failure
 REASON_BYTES_MAX = 64 * 1024  # how much of it is searched for the reason
 LAST_LINE_CHARS_MAX = 120
+SECRET_CHARS_MIN = 8  # a shorter value in an environment file is masked only if its name marks it as a secret
 LOGS = "/var/log/cluster/resources"
 
 _APPEND = os.O_RDWR | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
@@ -107,21 +110,43 @@ def read_new_log_lines(patterns: Iterable[str], before: Mapping[Path, int]) -> l
     return lines
 
 
-def report_failure_output(output: BinaryIO, begins_at: int, out: TextIO, logged: Iterable[str] = ()) -> str:
+def report_failure_output(
+    env: Mapping[str, str], output: BinaryIO, begins_at: int, out: TextIO, logged: Iterable[str] = ()
+) -> str:
     """Report the tail of the output after `begins_at`, and return the cause of the failure, or "".
 
     `logged` holds the new lines of the program's own log files.
     """
-    for line in _read_tail_lines(output, begins_at, REPORT_BYTES_MAX):
+    for line in _mask_secrets(env, _read_tail_lines(output, begins_at, REPORT_BYTES_MAX)):
         contract.log_line(out, line)
-    return extract_failure_reason([*_read_tail_lines(output, begins_at, REASON_BYTES_MAX), *logged])
+    return extract_failure_reason(
+        _mask_secrets(env, [*_read_tail_lines(output, begins_at, REASON_BYTES_MAX), *logged])
+    )
 
 
 def read_last_line(env: Mapping[str, str]) -> str:
     """Return the beginning of the last line in the resource's output file; "" if there is none."""
     with suppress(OSError), os.fdopen(os.open(output_path(env), _APPEND), "rb") as output:
-        return "".join(_read_tail_lines(output, 0, REPORT_BYTES_MAX)[-1:]).strip()[:LAST_LINE_CHARS_MAX]
+        last = _mask_secrets(env, _read_tail_lines(output, 0, REPORT_BYTES_MAX)[-1:])
+        return "".join(last).strip()[:LAST_LINE_CHARS_MAX]
     return ""
+
+
+def _mask_secrets(env: Mapping[str, str], lines: Iterable[str]) -> list[str]:
+    """Mask the resource's secrets in a program's output, which appears in the status and the event log.
+
+    The daemon masks them too, but it does not know the environment file, and cannot recognize a truncated secret.
+    """
+    secrets = list(contract.parameters(env).items())
+    with suppress(OSError, ValueError):
+        if (path := Path(contract.parameter(env, "environment_file"))).is_file():
+            with path.open("rb") as file:
+                variables = parse_environment_file(file.read(ENVIRONMENT_BYTES_MAX + 1))
+            secrets += (
+                ("secret" if len(value) >= SECRET_CHARS_MIN else name, value)
+                for name, value in variables.items()
+            )
+    return redact_agent_output("\n".join(lines), tuple(secrets), "").splitlines()
 
 
 def _read_tail_lines(file: BinaryIO, begins_at: int, bytes_max: int) -> list[str]:

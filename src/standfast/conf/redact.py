@@ -19,6 +19,7 @@ _SECRET_ENDS = (
     *("passwd", "password", "passphrase", "_pass", "_pwd", "_secret", "_token"),
     *("secret_key", "access_key", "apikey", "api_key", "hexadecimal_kg"),
 )
+_SCRIPT_ENDS = ("passwd_script", "password_script")
 _SECRET_END = rf"[\w.-]*(?:{'|'.join(_SECRET_ENDS).replace('_', '[_-]')})"
 _SECRET_NAME = rf"(?:{_SECRET_END}|community|key|secret|pass)"  # pass: in options of mounts
 _QUOTED = re.compile(rf"""(?<![\w.-])({_SECRET_NAME}\s*=\s*)("[^"]*"?|'[^']*'?|[^\s"'<>]+)""", re.IGNORECASE)
@@ -49,6 +50,11 @@ _EMBEDDED = tuple(
 )
 """Secrets inside a value. Group 1 precedes the secret, group 2 is the secret; a value without the hint cannot match."""
 
+_PRINTED_PASSWORD = re.compile(
+    r"""\s*(?:\S*/)?(?:echo(?:\s+-[ne]+)*|printf(?:\s+\S*%s\S*)?)\s+(\S.*)""", re.DOTALL
+)
+"""A password script that merely prints its argument."""
+
 # separates values in text that is not parsed
 _MARKUP = re.compile(r"""((?<![\w.-])[\w.-]+="|"\s*/?>|<!--|-->)""")
 _SECRET_ATTRIBUTE = re.compile(rf"(?<![\w.-])(?:{_SECRET_NAME}\s*=|{_TOKEN})", re.IGNORECASE)
@@ -61,15 +67,17 @@ def contains_secret(text: str) -> bool:
     )
 
 
-def find_embedded_secrets(value: str) -> list[str]:
-    """Return the secrets inside a value, such as a command line or a URL, without their quotes."""
-    return [_strip_quotes(value[start:end]) for start, end in _locate_embedded_secrets(value)]
+def find_embedded_secrets(value: str, name: str = "") -> list[str]:
+    """Return the secrets inside the value of the attribute `name`, such as a command line or a URL, without their quotes."""
+    return [_strip_quotes(value[start:end]) for start, end in _locate_embedded_secrets(value, name)]
 
 
-def _locate_embedded_secrets(value: str) -> list[tuple[int, int]]:
+def _locate_embedded_secrets(value: str, name: str) -> list[tuple[int, int]]:
     """Return the start and end of each secret inside a value, in order, with overlapping ones merged."""
     if "=" not in value and " " not in value and ":" not in value:  # true of nearly all values
         return []
+    if name.lower().replace("-", "_").endswith(_SCRIPT_ENDS) and (printed := _PRINTED_PASSWORD.match(value)):
+        return [printed.span(1)]
     spans: list[tuple[int, int]] = []
     for start, end in sorted(
         match.span(2) for hint, pattern in _EMBEDDED if hint in value for match in pattern.finditer(value)
@@ -85,10 +93,10 @@ def _strip_quotes(word: str) -> str:
     return word.strip("\"'")
 
 
-def _mask_embedded_secrets(value: str, mask: Callable[[str], str]) -> str:
+def _mask_embedded_secrets(value: str, name: str, mask: Callable[[str], str]) -> str:
     """Replace each secret inside a value by its `mask`, keeping the quotes around it."""
     pieces, done = [], 0
-    for start, end in _locate_embedded_secrets(value):
+    for start, end in _locate_embedded_secrets(value, name):
         if secret := _strip_quotes(value[start:end]):
             at = value.index(secret, start)
             pieces += [value[done:at], mask(secret)]
@@ -116,15 +124,15 @@ def redact_arguments(arguments: Arguments, element: str) -> Arguments:
     return replace_secrets(arguments, element, lambda _: HIDDEN)
 
 
-def redact_value(value: str) -> str:
+def redact_value(value: str, name: str = "") -> str:
     """Return an attribute's value with a secret inside it hidden, such as a password in the options of a mount."""
-    return _mask_embedded_secrets(value, lambda _: HIDDEN)
+    return _mask_embedded_secrets(value, name, lambda _: HIDDEN)
 
 
 def replace_secrets(arguments: Arguments, element: str, mask: Callable[[str], str]) -> Arguments:
     """Return the attributes of an element with `mask` of each secret in its place."""
     return tuple(
-        (name, mask(value) if is_secret(name, element) else _mask_embedded_secrets(value, mask))
+        (name, mask(value) if is_secret(name, element) else _mask_embedded_secrets(value, name, mask))
         for name, value in arguments
     )
 
@@ -162,7 +170,7 @@ def collect_secrets(document: Document) -> frozenset[str]:
             if is_secret(name, element.name):
                 found.add(value)
             else:
-                found.update(find_embedded_secrets(value))
+                found.update(find_embedded_secrets(value, name))
     return frozenset(found - {""})
 
 

@@ -133,7 +133,7 @@ def check_secrets(elements: Sequence[Element]) -> Iterator[Finding]:
             kind = known.get(name)
             if kind is None:
                 kind = known[name] = _classify_attribute(name, element.name)
-            embedded = () if kind.is_secret else find_embedded_secrets(value)
+            embedded = () if kind.is_secret else find_embedded_secrets(value, name)
             if HIDDEN in embedded:
                 yield error(
                     element.locate_attribute(name),

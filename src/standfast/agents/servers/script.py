@@ -79,7 +79,7 @@ def _run_action(env: Mapping[str, str], out: TextIO, operation: str) -> None:
             raise OperationError(Exit.GENERIC, _explain_exec_failure(file, error)) from None
         if status == 0:
             return
-        reason = program_output.report_failure_output(output, begins_at, out)
+        reason = program_output.report_failure_output(env, output, begins_at, out)
     if operation == "status":
         knows = has_status_action(_read_script_text(file))
         if status == DOES_NOT_RUN and (knows or (knows is None and _has_proven_status_support(env))):

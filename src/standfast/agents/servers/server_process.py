@@ -132,7 +132,7 @@ def start_server(
         give_up = time.monotonic() + within_s
         while pid is not None and not is_ready():
             if time.monotonic() > give_up:
-                program_output.report_failure_output(output, begins_at, out)
+                program_output.report_failure_output(env, output, begins_at, out)
                 stop_server(env, out, wait_s=FAILED_S)
                 raise OperationError(
                     Exit.GENERIC, f"{command.words[0]} was not ready after {within_s:.0f} s and was stopped"
@@ -143,7 +143,7 @@ def start_server(
             if command.logs:  # one of the remaining processes may still be writing its log
                 wait_until(lambda: not resource_processes.list_resource_pids(env), LOG_WAIT_S, _POLL_S)
             last = program_output.report_failure_output(
-                output, begins_at, out, program_output.read_new_log_lines(command.logs, logged)
+                env, output, begins_at, out, program_output.read_new_log_lines(command.logs, logged)
             )
             locate_process_record(env).unlink(missing_ok=True)
             raise OperationError(

@@ -81,7 +81,7 @@ def _diff_attributes(old: Element | Outline, new: Element | Outline, place: str)
 def _format_redacted_value(element: Element | Outline, name: str, value: str | None) -> str:
     if value is None:
         return "(not set)"
-    return HIDDEN if is_secret(name, element.name) else f'"{redact_value(value)}"'
+    return HIDDEN if is_secret(name, element.name) else f'"{redact_value(value, name)}"'
 
 
 def _index_children(element: _Part) -> Mapping[str, _Part]:

@@ -173,4 +173,4 @@ def _iter_comments(document: Document) -> Iterator[str]:
 def _format_redacted_value(element: Element, name: str, value: str | None) -> str:
     if value is None:
         return "not set"
-    return HIDDEN if is_secret(name, element.name) else f'"{redact_value(value)}"'
+    return HIDDEN if is_secret(name, element.name) else f'"{redact_value(value, name)}"'

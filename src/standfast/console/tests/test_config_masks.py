@@ -2,7 +2,7 @@
 
 import pytest
 
-from standfast.conf.document import Document
+from standfast.conf.document import Document, walk
 from standfast.conf.parse import parse_or_report
 from standfast.console.config.masks import mask_secrets, restore_secrets
 from standfast.console.http_errors import RequestError
@@ -52,3 +52,21 @@ def test_mask_at_another_place_is_refused() -> None:
 
 def test_text_that_is_no_xml_is_left_to_who_checks_it() -> None:
     assert restore_secrets("<cluster passwd='****'", parsed(FILE)) == "<cluster passwd='****'"
+
+
+@pytest.mark.parametrize(
+    ("script", "shown"),
+    [
+        ("echo tiger", "echo ****"),
+        ("/bin/echo -n 'a tiger'", "/bin/echo -n '****'"),
+        ("printf %s tiger", "printf %s ****"),
+        ("/usr/local/sbin/secret bmc1", "/usr/local/sbin/secret bmc1"),
+    ],
+)
+def test_password_that_a_script_merely_prints_is_hidden(script: str, shown: str) -> None:
+    text = FILE.replace('passwd="2"', f'passwd_script="{script}"')
+    masked = mask_secrets(parsed(text))
+    assert [one.get("passwd_script") for one in walk(parsed(masked).root) if one.get("name") == "b"] == [
+        shown
+    ]
+    assert restore_secrets(masked, parsed(text)) == text
