@@ -1,6 +1,8 @@
 from collections.abc import Iterator
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from standfast.command_line.declaration import Option, load_command
 from standfast.command_line.remote_access import (
@@ -167,6 +169,19 @@ def test_no_spelling_of_an_unlisted_option_is_allowed(name: str) -> None:
 def test_refusal_names_the_denied_part(command: str, message: str) -> None:
     with pytest.raises(RemoteAccessError, match=message):
         authorize_remote_command(command.split())
+
+
+@given(
+    st.sampled_from(REMOTE_COMMANDS),
+    st.lists(
+        st.sampled_from(["--", "-", "help", "-n", "--json", "-h"]) | st.text("-=@/ahnos1 ", max_size=6),
+        max_size=5,
+    ),
+)
+def test_any_command_line_gets_a_verdict_that_its_dry_run_shares(name: str, rest: list[str]) -> None:
+    words = [*name.split(), *rest]
+    if (right := get_required_permission(words)) and (dry_run := convert_to_dry_run(words)):
+        assert get_required_permission(dry_run) is right
 
 
 def test_only_a_file_argument_is_replaced_by_the_sent_text() -> None:
