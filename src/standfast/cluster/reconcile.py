@@ -59,6 +59,7 @@ from standfast.cluster.roles.role_work import add_unannounced_plan, apply_role_r
 from standfast.cluster.service_order import LocalOrder, OrderGate, get_dependency_graph
 from standfast.cluster.services_to_reconcile import ServiceComparison, compare_services
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, Member, MemberStatus, is_epoch_durable
+from standfast.cluster.store.stored_nodes import is_removed_node_stopping
 from standfast.cluster.unreported_failures import report_stopped_failure
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.instances import is_copy, is_primary
@@ -288,7 +289,7 @@ def _may_leave_without_waiting(state: ClusterState | None, me: Identity, allowed
     """Return True if this node need not wait for others. The node on which a full stop was requested leaves last."""
     if state is None or state.halt is None:
         return True
-    if allowed.may_act and _has_ordered_stops_pending(state):
+    if allowed.may_act and (_has_ordered_stops_pending(state) or is_removed_node_stopping(state)):
         return False
     return state.halt.asked_by != me.nodeid or allowed.is_last
 

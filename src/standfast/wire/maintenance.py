@@ -68,6 +68,14 @@ class MaintenancePlan(Struct, frozen=True, tag="maintenance-plan", kw_only=True)
     actions: tuple[str, ...] = ()
 
 
+def describe_omitted_node(name: str) -> str:
+    """Return the predicate that explains why the cluster waits for a node that cluster.conf does not list."""
+    return (
+        "is no longer in cluster.conf, so it cannot be fenced, but it may still be running services; "
+        f"power it off, then run: fence_ack_manual {name}"
+    )
+
+
 def describe_exit_obstacle(differences: tuple[Difference, ...], *, force: bool) -> str:
     """Return why these differences keep the cluster in maintenance mode, or ""."""
     for one in differences:

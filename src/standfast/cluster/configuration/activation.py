@@ -25,6 +25,7 @@ from standfast.cluster.state import (
     Outcome,
     finish_request,
 )
+from standfast.cluster.store.stored_nodes import mark_nodes_for_removal
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.membership.quorum import VoteTableChanged, apply_quorum_event
@@ -122,7 +123,7 @@ def begin_full_cluster_stop(state: ClusterState, proposal: BeginHalt) -> Cluster
         return state
     version = request.cluster.config_version
     return replace(
-        state,
+        mark_nodes_for_removal(state, request.cluster),
         staging=None,
         halt=Halt(version=version, document=request.document, asked_by=request.asked_by),
         requests=tuple(r for r in state.requests if r.id != request.id),

@@ -139,7 +139,7 @@ def _build_node_statuses(
         named.extend(
             (n, name)
             for n, name in state.estranged
-            if n not in configured and (n not in forgotten or _is_online(node, n))
+            if n not in configured and (n not in forgotten or _is_online(node, n) or state.fence.victim(n))
         )
     releases, decider = (
         get_node_releases(session),

@@ -6,7 +6,7 @@ from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import Victim
 from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import NodeId
-from standfast.wire.maintenance import NOT_FENCED
+from standfast.wire.maintenance import NOT_FENCED, describe_omitted_node
 
 SERVICES_MAX = 4  # more waiting services are counted instead of named
 
@@ -16,6 +16,8 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
     name = state.name_of(victim.nodeid)
     waits = _describe_waiting_services(state, victim.nodeid)
     why = f"{victim.reason}{waits}"
+    if state.node(victim.nodeid) is None and victim.incarnation is None:
+        return f"{name} {describe_omitted_node(name)}"
     if state.maintenance is not None:
         return f"{name} is absent and may be running services; {NOT_FENCED}; run on it: standfast up"
     if not is_decided:

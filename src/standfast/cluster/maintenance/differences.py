@@ -16,7 +16,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import Stop
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState, add_possible_host
 from standfast.services.transitions import apply_service_proposal
-from standfast.wire.maintenance import Difference, DifferenceKind
+from standfast.wire.maintenance import Difference, DifferenceKind, describe_omitted_node
 from standfast.wire.reasons import ReasonCode
 
 _ADOPTABLE = (ServiceState.STARTED, ServiceState.STOPPED, ServiceState.RECOVERING)
@@ -59,7 +59,9 @@ class SurveyComparison:
 
     def _report_victim(self, nodeid: NodeId) -> None:
         name = self._state.name_of(nodeid)
-        if gap := _describe_fencing_gap(self._state.config, nodeid):
+        if self._state.node(nodeid) is None:
+            self._report(DifferenceKind.CONFLICT, name, describe_omitted_node(name))
+        elif gap := _describe_fencing_gap(self._state.config, nodeid):
             text = (
                 f"is absent, and {gap}; "
                 f"run standfast up there, or power it off and run: fence_ack_manual {name}"

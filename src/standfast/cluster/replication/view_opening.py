@@ -15,6 +15,7 @@ from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.store.durable_store import REPLICATION, UNVERIFIED, merge_stores
 from standfast.cluster.store.restart_records import is_daemon_restart, list_founding_stores
 from standfast.cluster.store.stored_decisions import find_cleanly_stopped_nodes, restore_at_cluster_formation
+from standfast.cluster.store.stored_nodes import find_omitted_nodes
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
 
@@ -134,6 +135,7 @@ def create_founding_snapshot(session: Session, wall_s: int) -> Snapshot | None:
         ballot=get_quorum_votes(session),
         wall_s=wall_s,
         clean=find_cleanly_stopped_nodes(session.config, get_quorum_votes(session), own) - set(view.members),
+        omitted=find_omitted_nodes(session.config, own),
         may_run_services=is_daemon_restart(stores)
         or read_stored_maintenance(merge_stores(stores)) is not None,
     )

@@ -24,6 +24,7 @@ ATTRIBUTE = "attribute"  # by "NODE NAME": "=" and the value of a durable node a
 CONFIG = "config"  # the last config_version that was activated
 LOCK = "lock"  # YES
 MAINTENANCE = "maintenance"  # JSON of wire.maintenance.Maintenance
+NODE = "node"  # by node name: JSON of stored_nodes.StoredNode
 REPLICATION = "replication"  # by clone: JSON of its ReplicationRecord
 UNVERIFIED = "unverified"  # by "CLONE NODEID": YES if that node may once have had a newer replication record
 ROLLOUT = "rollout"  # JSON of the last rollout

@@ -34,6 +34,7 @@ from standfast.cluster.store.durable_store import (
     FREEZE,
     LOCK,
     MAINTENANCE,
+    NODE,
     ROLLOUT,
     SERVICE,
     YES,
@@ -50,6 +51,7 @@ from standfast.cluster.store.restart_records import (
     restore_restart_record,
 )
 from standfast.cluster.store.store_replication import write_record, write_record_if_changed
+from standfast.cluster.store.stored_nodes import record_nodes, release_returned_nodes
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, is_durable_majority
@@ -82,6 +84,8 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
         or len(before.members) > len(state.members)
     ):
         state = _record_absences(state)
+    elif state.halt or before.halt or before.distribution or before.protocol != state.protocol:
+        state = record_nodes(state)
     return record_restart_state(before, state)
 
 
@@ -97,7 +101,7 @@ def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:
 
 def restore_at_cluster_formation(state: ClusterState, stores: Iterable[Store]) -> ClusterState:
     """Return a new cluster's first state with the records of all nodes that are present."""
-    state = replace(state, store=_merge_current_records(stores))
+    state = replace(state, store=merge_current_records(stores))
     rollout = decode_value(get_record(state.store, ROLLOUT), Rollout)
     if rollout is not None and rollout.is_running:  # absent nodes may have taken it further
         rollout = replace(rollout, step=rollout.step + 1, stopped="all daemons restarted at the same time")
@@ -108,7 +112,8 @@ def merge_joiner_stores(state: ClusterState, joiners: Collection[Joiner]) -> Clu
     """Merge the stores of nodes that have just been admitted."""
     if state.protocol < STORE_SINCE:
         return _record_absences(state)
-    before, merged = state.store, _merge_current_records((state.store, *(joiner.store for joiner in joiners)))
+    state = release_returned_nodes(state, joiners)
+    before, merged = state.store, merge_current_records((state.store, *(joiner.store for joiner in joiners)))
     if merged != before:
         state = _record_drains_and_rollout(restore_decisions(before, replace(state, store=merged)))
     for joiner in joiners:
@@ -160,12 +165,14 @@ def find_cleanly_stopped_nodes(
     return frozenset(clean)
 
 
-def _merge_current_records(stores: Iterable[Store]) -> Store:
+def merge_current_records(stores: Iterable[Store]) -> Store:
     """Merge stores, dropping records older than the last rebuild unless a mixed-release cluster cannot have known them."""
     merged = merge_stores(stores)
     baseline = get_record(merged, BASELINE).version
     return tuple(
-        r for r in merged if r.version >= baseline or (r.permanent and r.kind not in (DRAIN, MAINTENANCE))
+        r
+        for r in merged
+        if r.version >= baseline or (r.permanent and r.kind not in (DRAIN, MAINTENANCE, NODE))
     )
 
 
@@ -205,6 +212,7 @@ def _record_absences(state: ClusterState) -> ClusterState:
         state = write_record_if_changed(
             state, StoredRecord(ABSENT, node.name, temporary=YES if is_absent else "")
         )
+    state = record_nodes(state)
     # Once every node has joined or been fenced, it is certain that none stayed up through the last full stop.
     return state if state.fence.victims else replace(state, store=discard_expired(state.store))
 
