@@ -103,6 +103,7 @@ class Permission(Struct, frozen=True, kw_only=True):
     must_stop: str
     evicted: bool
     keeps_services: bool = False  # maintenance mode overrides `must_stop`
+    may_write_config: bool = True  # False while the store must reach the disk first
     is_last: bool = False  # during a full stop, no other member remains in the view
     view_protocol: int = PROTOCOL_VERSION  # the protocol common to all nodes in the view, including joiners
     overdue_stops: Container[ServiceName] = ()  # unplanned stops that no longer wait for dependents
@@ -407,7 +408,7 @@ def _reconcile_online(  # noqa: PLR0917
     # A newer local file is kept until its offer is decided, unless another version is being distributed.
     keeps_newer_file = own_work.brought is not None and state.distribution is None
     is_written = version == own_work.disk_version or is_pausing or keeps_newer_file
-    if not is_written and own_work.writing is None:
+    if not is_written and own_work.writing is None and allowed.may_write_config:
         tasks.append(WriteConfig(version=version, document=document))
     if state.distribution is not None and me.nodeid in state.distribution.waiting:
         if own_work.disk_version == state.distribution.version:

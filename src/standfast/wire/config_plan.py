@@ -37,6 +37,21 @@ class Dependent(Struct, frozen=True):
     depends_on: str
 
 
+class DecisionPlan(Struct, frozen=True):
+    """The decisions about a service that loses its name, such as "disabled". Without `renamed_to`, they are discarded."""
+
+    service: str
+    decisions: tuple[str, ...]
+    renamed_to: str = ""
+
+    def describe(self) -> str:
+        """Return the line for a plan."""
+        words = " and ".join(self.decisions)
+        if self.renamed_to:
+            return f"{self.service} is renamed to {self.renamed_to}, which stays {words}"
+        return f"{self.service} is {words}; if a new service replaces it, that one will not be"
+
+
 class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     """All effects of a new cluster.conf, in execution order.
 
@@ -56,3 +71,4 @@ class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     refusals: tuple[str, ...] = ()
     needs: tuple[str, ...] = ()
     dependents: tuple[Dependent, ...] = ()
+    decisions: tuple[DecisionPlan, ...] = ()

@@ -263,7 +263,7 @@ def _change_cluster(
             result = replace(result, plan=plan)
             if plan.refusals:
                 raise make_edit_error("\n".join((*plan.refusals, "nothing was changed")))
-            effects = (result.changes, _list_interruptions(plan))
+            effects = (result.changes, _list_interruptions(plan), plan.decisions)
             if effects != accepted:
                 asked_at = monotonic()
                 _confirm_change(args, result, plan)
@@ -318,16 +318,20 @@ def _list_interruptions(plan: Plan) -> list[tuple[str, str]]:
 
 
 def _confirm_change(args: Invocation, result: ChangeResult, plan: Plan) -> None:
-    """Print the plan, and ask for confirmation if it interrupts a service. Raises ConfError if it is not given."""
+    """Print the plan, and ask for confirmation if it interrupts a service or discards a decision. Raises ConfError."""
     _print_warnings(args, result.warnings)
     _print_lines(
         args, list(render_plan(_NAME, replace(plan, changes=plan.changes or ("comments or order",))))
     )
     names = replace_unprintable(", ".join(name for name, _ in _list_interruptions(plan)))
-    if not names or result.dry_run or args.values.get("yes"):
+    lost = replace_unprintable(", ".join(one.service for one in plan.decisions if not one.renamed_to))
+    effects = [("interrupt", names)] if names else []
+    effects += [("discard", f"the decisions about {lost}")] if lost else []
+    if not effects or result.dry_run or args.values.get("yes"):
         return
-    if args.values.get("json") or not args.confirm(f"\nThis interrupts {names}. Continue?"):
-        raise make_edit_error(f"nothing was changed; to interrupt {names} without confirmation, add --yes")
+    does, do = (" and ".join(f"{verb}{ending} {what}" for verb, what in effects) for ending in ("s", ""))
+    if args.values.get("json") or not args.confirm(f"\nThis {does}. Continue?"):
+        raise make_edit_error(f"nothing was changed; to {do} without confirmation, add --yes")
 
 
 def _propose_config(ask: DaemonRequestSender, text: str, plan: Plan) -> Answer:

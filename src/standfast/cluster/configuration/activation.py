@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from standfast.cluster import leaving
 from standfast.cluster.configuration import staging
 from standfast.cluster.configuration.plan_staleness import compute_plan_fingerprint
+from standfast.cluster.configuration.renames import find_renames
 from standfast.cluster.entry import ConfigWritten
 from standfast.cluster.fence_delays import apply_new_fence_delays
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
@@ -25,6 +26,7 @@ from standfast.cluster.state import (
     Outcome,
     finish_request,
 )
+from standfast.cluster.store.renamed_services import carry_over_decisions
 from standfast.cluster.store.stored_nodes import mark_nodes_for_removal
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
@@ -100,7 +102,7 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
             waiting=tuple(m.nodeid for m in state.members),
         ),
     )
-    active = _carry_over_order(state, active, changes)
+    active = carry_over_decisions(_carry_over_order(state, active, changes), find_renames(old, new))
     return (
         active if new.fence_daemon == old.fence_daemon else apply_new_fence_delays(active, old.fence_daemon)
     )
@@ -122,7 +124,7 @@ def begin_full_cluster_stop(state: ClusterState, proposal: BeginHalt) -> Cluster
     if not isinstance(request, HaltRequest) or not staging.is_staged_on_all_members(state, request.id):
         return state
     version = request.cluster.config_version
-    return replace(
+    halting = replace(
         mark_nodes_for_removal(state, request.cluster),
         staging=None,
         halt=Halt(version=version, document=request.document, asked_by=request.asked_by),
@@ -136,6 +138,7 @@ def begin_full_cluster_stop(state: ClusterState, proposal: BeginHalt) -> Cluster
             waiting=tuple(m.nodeid for m in state.members),
         ),
     )
+    return carry_over_decisions(halting, find_renames(state.config, request.cluster))
 
 
 def describe_handover_conflict(state: ClusterState, new: Cluster) -> Reason:

@@ -6,6 +6,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from standfast.cluster.explanation.service_reason import describe_handover_wait
+from standfast.cluster.forecast.decision_plan import plan_decisions
 from standfast.cluster.forecast.planned_actions import (
     RESOURCES_CHANGED,
     Action,
@@ -51,6 +52,7 @@ def build_config_plan(state: ClusterState, forecast: RequestForecast, *, version
         dependents=tuple(Dependent(name, affected[name]) for name in running if name in affected),
         refusals=(forecast.obstacle,) if forecast.obstacle else (),
         needs=tuple(_list_manual_steps(state, forecast)),
+        decisions=tuple(plan_decisions(state, forecast.after.config)),
     )
 
 

@@ -41,7 +41,7 @@ def create_initial_state(
         settings = replace(settings, clean_start=False, skip_undefined=False)
     omitted = () if settings.clean_start else omitted
     deadline_ms = fencing.compute_fence_delay_end_ms(settings.post_join_delay_s, 0)
-    victims = dict.fromkeys(
+    victims: dict[NodeId, int | None] = dict.fromkeys(
         fencing.find_startup_victims(cluster.nodes, present | clean, settings), deadline_ms
     )
     victims.update((nodeid, None) for nodeid, _ in omitted)

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError, from_json
@@ -25,6 +25,7 @@ CONFIG = "config"  # the last config_version that was activated
 LOCK = "lock"  # YES
 MAINTENANCE = "maintenance"  # JSON of wire.maintenance.Maintenance
 NODE = "node"  # by node name: JSON of stored_nodes.StoredNode
+RENAME = "rename"  # by the old name of a service: its new name, until the old one is gone
 REPLICATION = "replication"  # by clone: JSON of its ReplicationRecord
 UNVERIFIED = "unverified"  # by "CLONE NODEID": YES if that node may once have had a newer replication record
 ROLLOUT = "rollout"  # JSON of the last rollout
@@ -33,6 +34,8 @@ FIELDS = "fields"  # by service name: JSON of the stored fields of its ServiceRe
 MEMBER = "member"  # by node id: the boot ID with which it is online, or LOST until it has been fenced
 STOP_ORDER = "stop-order"  # JSON of ClusterState.removed_edges
 BASELINE = "baseline"  # its version is the time at which the store was last rebuilt from the state
+
+BACKUP_KINDS = (SERVICE, FREEZE, DRAIN, ATTRIBUTE, TOKENS)  # their permanent values are part of a backup
 
 ENABLED = "enabled"
 DISABLED = "disabled"
@@ -46,6 +49,9 @@ class RecordVersion(Struct, frozen=True, order=True):
 
     epoch: int = 0
     stamp: int = 0
+
+
+BACKUP_VERSION = RecordVersion(0, 1)  # of the records in a backup: below all that a cluster writes
 
 
 class StoredRecord(Struct, frozen=True, order=True, omit_defaults=True):
@@ -70,6 +76,13 @@ class StoredRecord(Struct, frozen=True, order=True, omit_defaults=True):
 
 Store = tuple[StoredRecord, ...]
 """Sorted by kind and name, with one record for each."""
+
+
+class StoreFile(Struct, frozen=True):
+    """The content of a store file on a disk or in a backup."""
+
+    records: Store
+
 
 T = TypeVar("T")
 _key = attrgetter("kind", "name")
@@ -127,6 +140,16 @@ def discard_expired(store: Store) -> Store:
         for r in store
     )
     return store if cleared == store else cleared
+
+
+def encode_store(store: Store) -> bytes:
+    """Return the content of a store file."""
+    return json.encode(StoreFile(store))
+
+
+def decode_store(data: bytes) -> Store:
+    """Return the records of a store file, or none if it is empty. Raises UnreadableError."""
+    return merge_stores([from_json(data, StoreFile, bytes_max=VALUE_BYTES_MAX).records]) if data else ()
 
 
 def decode_value(record: StoredRecord, kind: type[T]) -> T | None:

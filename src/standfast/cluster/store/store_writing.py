@@ -10,7 +10,16 @@ from standfast.cluster.participant_events import StoreWritten
 from standfast.cluster.replication.releases import STORE_SINCE
 from standfast.cluster.replication.replica import Session, find_common_protocol
 from standfast.cluster.state import ClusterState, OperatorRequest, Outcome, is_epoch_durable
-from standfast.cluster.store.durable_store import ABSENT, FIELDS, Store, expire_records, omit_kind
+from standfast.cluster.store.durable_store import (
+    ABSENT,
+    FIELDS,
+    RENAME,
+    Store,
+    expire_records,
+    omit_kind,
+    select_kind,
+)
+from standfast.cluster.store.renamed_services import list_unfinished_renames
 from standfast.cluster.store.store_replication import StorePersisted, is_store_durable
 from standfast.cluster.store.stored_decisions import should_store_request
 from standfast.cluster.store.stored_fields import add_failure
@@ -95,6 +104,14 @@ def _may_collect(state: ClusterState, work: StoreWork) -> bool:
         and (state.store_index, state.halt is not None) == (work.index, work.keep_temporary)
         and omit_kind(state.store, FIELDS) == omit_kind(work.source, FIELDS)
     )
+
+
+def is_writing_renamed_decisions(session: Session, work: StoreWork) -> bool:
+    """Whether the decisions about a renamed service have yet to reach this disk. Its cluster.conf must not precede them."""
+    state = session.state
+    if state is None or not list_unfinished_renames(state):
+        return False
+    return bool(work.pending) or select_kind(work.source, RENAME) != select_kind(state.store, RENAME)
 
 
 def finish_write(work: StoreWork, event: StoreWritten, local_ms: int) -> StoreWork:

@@ -25,7 +25,7 @@ from standfast.cluster.state import (
     OperatorRequest,
     Outcome,
 )
-from standfast.cluster.store import stored_services
+from standfast.cluster.store import renamed_services, stored_services
 from standfast.cluster.store.durable_store import (
     ABSENT,
     BASELINE,
@@ -75,7 +75,7 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
     if before.services is not state.services:
         state = stored_services.record_services(before, state)
     if (is_reconfigured or before.distribution is not None) and state.distribution is None:
-        state = stored_services.discard_removed_services(state)
+        state = _discard_unconfigured(state)
     if is_reconfigured or before.drained is not state.drained or before.rollout is not state.rollout:
         state = _record_drains_and_rollout(state)
     if (
@@ -176,6 +176,12 @@ def merge_current_records(stores: Iterable[Store]) -> Store:
     )
 
 
+def _discard_unconfigured(state: ClusterState) -> ClusterState:
+    if state.halt is not None and renamed_services.list_unfinished_renames(state):
+        return state  # the new names are in the configuration of the next start
+    return renamed_services.discard_old_names(stored_services.discard_removed_services(state))
+
+
 def _rebuild_store(state: ClusterState) -> ClusterState:
     """Derive the store from the state. A member of an older release, present now or until now, does not pass it on."""
     state = write_record(state, StoredRecord(BASELINE), confirm=False)
@@ -191,7 +197,9 @@ def _record_requests(requests: tuple[OperatorRequest, ...], state: ClusterState)
         if request is None or not should_store_request(request, outcome):
             continue
         if isinstance(request, ServiceRequest):
-            state = stored_services.record_request(state, request)
+            state = renamed_services.unfreeze_other_names(
+                stored_services.record_request(state, request), request
+            )
         elif isinstance(request, DrainRequest):
             state = write_record(state, _build_drain_record(state, request.nodeid))
         elif isinstance(request, LockRequest):

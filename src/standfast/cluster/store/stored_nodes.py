@@ -15,19 +15,16 @@ from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.membership import remove_departed_node
 from standfast.cluster.replication.releases import NODE_REMOVAL_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.cluster.store.decision_subjects import find_record_node
 from standfast.cluster.store.durable_store import (
-    ATTRIBUTE,
     DRAIN,
-    FREEZE,
     NODE,
-    SERVICE,
     Store,
     StoredRecord,
     decode_value,
     merge_stores,
 )
 from standfast.cluster.store.store_replication import write_record_if_changed
-from standfast.conf.instances import get_copy_node
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.wire.reasons import ReasonCode
@@ -138,15 +135,6 @@ def record_nodes(state: ClusterState) -> ClusterState:
         if stored.get(name) != node:
             state = write_record_if_changed(state, build_node_record(name, node))
     return state
-
-
-def find_record_node(record: StoredRecord) -> str:
-    """Return the name of the node that a record describes, or "". A drain names its node by ID instead."""
-    if record.kind == ATTRIBUTE:
-        return record.name.rpartition(" ")[0]
-    if record.kind in (SERVICE, FREEZE):
-        return get_copy_node(record.name) or ""
-    return record.name if record.kind == NODE else ""
 
 
 def _discard_other_nodes(state: ClusterState, kept: dict[str, StoredNode]) -> ClusterState:

@@ -94,7 +94,7 @@ def build_plan_effects(answer: Moves | Forecasts | Plan) -> PredictedEffects:
         case Plan():
             return PredictedEffects(
                 effects=tuple(map(_describe_service_plan, answer.services)),
-                notes=answer.needs,
+                notes=(*(one.describe() for one in answer.decisions), *answer.needs),
                 refusal="; ".join(answer.refusals),
             )
 

@@ -148,7 +148,9 @@ def _hash_review(draft: Draft, review: Review, plan: Plan, retried: set[str]) ->
         if one.service not in retried
     ]
     warnings = [one.text for one in review.warnings]
-    return sha256(json.encode([draft.shown, plan.changes, plan.needs, steps, warnings])).hexdigest()[:16]
+    return sha256(
+        json.encode([draft.shown, plan.changes, plan.needs, plan.decisions, steps, warnings])
+    ).hexdigest()[:16]
 
 
 async def _render_review(

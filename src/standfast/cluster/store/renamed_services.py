@@ -1,0 +1,94 @@
+"""Carries operators' decisions over to the new name of a renamed service.
+
+A RENAME record links both names until the old one is gone from the disks and the nodes. Part of `apply`.
+"""
+
+from msgspec.structs import replace
+
+from standfast.cluster.configuration.renames import Renames, rename_instance
+from standfast.cluster.replication.releases import NODE_REMOVAL_SINCE
+from standfast.cluster.state import ClusterState
+from standfast.cluster.store.decision_subjects import find_record_service, rename_record
+from standfast.cluster.store.durable_store import ATTRIBUTE, FIELDS, RENAME, StoredRecord, select_kind
+from standfast.cluster.store.store_replication import write_record, write_record_if_changed
+from standfast.cluster.store.stored_fields import restore_fields
+from standfast.cluster.store.stored_services import record_request
+from standfast.conf.instances import get_configured_name
+from standfast.ids import ServiceName
+from standfast.services.proposal import ServiceRequest
+from standfast.services.record import ServiceState
+from standfast.services.targets import has_failed_in_place
+from standfast.wire.operations import Operation
+from standfast.wire.reasons import ReasonCode
+
+
+def carry_over_decisions(state: ClusterState, renames: Renames) -> ClusterState:
+    """Copy the decisions about renamed services, including a disable or freeze that is still in progress."""
+    if state.protocol < NODE_REMOVAL_SINCE or not renames:
+        return state
+    copies = [copy for record in state.store if record.value and (copy := rename_record(record, renames))]
+    for copy in copies:
+        state = write_record(state, copy)
+    names = list(filter(None, map(find_record_service, copies)))
+    for request in state.requests:
+        if isinstance(request, ServiceRequest) and request.operation in (Operation.DISABLE, Operation.FREEZE):
+            name = rename_instance(request.service, renames)
+            if name != request.service:
+                state = record_request(state, replace(request, service=name))
+                names.append(name)
+    decided = set(map(get_configured_name, names))
+    for old, new in sorted(renames.items()):
+        if new in decided:
+            state = write_record(state, StoredRecord(RENAME, old, permanent=new))
+    return _carry_over_fields(state, renames)
+
+
+def list_unfinished_renames(state: ClusterState) -> Renames:
+    """Return the renames with decisions whose old name is still in use."""
+    return {ServiceName(r.name): ServiceName(r.value) for r in select_kind(state.store, RENAME) if r.value}
+
+
+def unfreeze_other_names(state: ClusterState, request: ServiceRequest) -> ClusterState:
+    """Repeat a finished unfreeze for the service's other name. A frozen service keeps running under the old one."""
+    if request.operation is not Operation.UNFREEZE or request.parent or state.protocol < NODE_REMOVAL_SINCE:
+        return state
+    for old, new in list_unfinished_renames(state).items():
+        name = rename_instance(request.service, {old: new, new: old})
+        is_frozen = any(r.frozen and name in (r.name, get_configured_name(r.name)) for r in state.services)
+        if name != request.service and is_frozen:
+            repeated = ServiceRequest(
+                id=f"renamed-{state.epoch}-{state.index}-{name}",
+                operation=Operation.UNFREEZE,
+                service=name,
+                asked_by=request.asked_by,
+            )
+            state = replace(state, requests=(*state.requests, repeated))
+    return state
+
+
+def discard_old_names(state: ClusterState) -> ClusterState:
+    """Discard the bans of services that are no longer configured, and the links of renames that are complete."""
+    if state.protocol < NODE_REMOVAL_SINCE:
+        return state
+    configured = {service.name for service in state.config.rm.services}
+    remaining = {get_configured_name(record.name) for record in state.services if record.removed}
+    for record in state.store:
+        banned = find_record_service(record) if record.kind == ATTRIBUTE else None
+        is_complete = record.kind == RENAME and record.name not in remaining
+        if is_complete or (banned and get_configured_name(banned) not in configured):
+            state = write_record_if_changed(state, StoredRecord(record.kind, record.name))
+    return state
+
+
+def _carry_over_fields(state: ClusterState, renames: Renames) -> ClusterState:
+    """Copy what the cluster remembers of each service, such as a block. A recovery or failed stop ends with the old name."""
+    for record in select_kind(state.store, FIELDS):
+        old = state.service(record.name)
+        if old is None or not record.value or (name := rename_instance(old.name, renames)) == old.name:
+            continue
+        is_recovering = old.state in (ServiceState.RECOVERABLE, ServiceState.RECOVERING)
+        if is_recovering or (has_failed_in_place(old) and old.because.code is not ReasonCode.ON_FAIL_BLOCK):
+            continue
+        copy = replace(record, name=name)
+        state = restore_fields(state, copy) if state.halt is None else write_record(state, copy)
+    return state
