@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from standfast.cluster.store.durable_store import Store
 from standfast.conf.document import Document
 from standfast.conf.load import load, load_cluster
 from standfast.conf.model import Cluster
@@ -16,7 +17,7 @@ from standfast.node.files.cluster_conf import write_config
 from standfast.node.files.files import read_file, remove_file, replace_file_durably
 from standfast.node.files.lock import take_lock
 from standfast.node.files.node_paths import NodePaths
-from standfast.node.files.store_files import export_permanent_decisions
+from standfast.node.files.store_files import export_permanent_decisions, merge_into_disk_store
 from standfast.node.startstop.systemctl import DAEMON_UNIT, Systemd, find_systemd
 from standfast.ricci.cluster_files import (
     decode_key,
@@ -66,7 +67,7 @@ def install_files(paths: NodePaths, step: node_steps.InstallFiles) -> bool:
     call = FoundCluster(cluster_conf=files.conf, key=b64encode(files.key).decode(), user="")
     decode_key(call.key)
     _check_site_paths(file.path for file in files.site_files)
-    conf, _, key = read_conf_and_key(paths)
+    conf, current, key = read_conf_and_key(paths)
     if (conf, key) == (files.conf, files.key):
         return _write_site_files(paths, files.site_files) | _set_start_at_boot(paths, enabled=True)
     with _exclude_daemon(paths):
@@ -77,7 +78,9 @@ def install_files(paths: NodePaths, step: node_steps.InstallFiles) -> bool:
         _write_site_files(paths, files.site_files)
         if not has_conf and not step.overwrite:
             _archive_state(paths)
-        if not paths.store.exists() or key not in (b"", files.key):
+        if not paths.store.exists() or (
+            key not in (b"", files.key) and not _is_same_cluster(current, cluster)
+        ):
             _replace_decisions(paths, files.decisions)
         if has_conf:
             _overwrite_conf_and_key(paths, files, cluster)
@@ -87,11 +90,17 @@ def install_files(paths: NodePaths, step: node_steps.InstallFiles) -> bool:
     return True
 
 
+def merge_store(paths: NodePaths, records: Store) -> bool:
+    """Merge records into this stopped node's store, and return whether it has changed. Raises StandfastError."""
+    with _exclude_daemon(paths):
+        return merge_into_disk_store(paths, records)
+
+
 def revert_files(paths: NodePaths, step: node_steps.RevertFiles) -> bool:
     """Restore the files from before an installation, unless another command has since installed its own."""
     previous = step.previous
     _check_site_paths((*step.paths, *(file.path for file in previous.site_files)))
-    conf, _, key = read_conf_and_key(paths)
+    conf, current, key = read_conf_and_key(paths)
     if conf != previous.conf and compute_key_digest(key) != step.key_digest:
         return False
     if not previous.conf:
@@ -104,9 +113,10 @@ def revert_files(paths: NodePaths, step: node_steps.RevertFiles) -> bool:
             replace_file_durably(find_key_path(paths, None), previous.key, mode=0o400)
     elif (conf, key) != (previous.conf, previous.key):
         with _exclude_daemon(paths):
-            if previous.key not in (b"", key):
+            cluster = load("cluster.conf", previous.conf.encode()).cluster
+            if previous.key not in (b"", key) and not _is_same_cluster(current, cluster):
                 _replace_decisions(paths, previous.decisions)
-            _overwrite_conf_and_key(paths, previous, load("cluster.conf", previous.conf.encode()).cluster)
+            _overwrite_conf_and_key(paths, previous, cluster)
     for path in set(step.paths) - {file.path for file in previous.site_files}:
         remove_file(Path(f"{paths.prefix}/{path}"))
     _write_site_files(paths, previous.site_files)
@@ -144,6 +154,11 @@ def _overwrite_conf_and_key(paths: NodePaths, files: NodeFiles, cluster: Cluster
     version = cluster.config_version if cluster else 0
     if error := write_config(paths.cluster_conf, files.conf, version, os.uname().nodename):
         raise RefusedError(error, code="conf-not-written")
+
+
+def _is_same_cluster(one: Cluster | None, other: Cluster | None) -> bool:
+    """Whether two configurations are of one cluster, whose key may have been rotated between them."""
+    return one is not None and other is not None and one.name == other.name
 
 
 def _replace_decisions(paths: NodePaths, decisions: bytes) -> None:

@@ -17,6 +17,7 @@ from standfast.ricci import (
     node_checks,
     node_files,
     postgresql_steps,
+    restore_steps,
     takeover_steps,
 )
 from standfast.this_machine.node_settings import find_name_override
@@ -27,6 +28,7 @@ from standfast.wire.drbd_steps import CreateMirror, InspectMirrorDisk, RemoveMir
 from standfast.wire.node_steps import MESSAGE_BYTES_MAX, NodeStep, StepResult
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.postgresql_steps import CheckPostgresqlTarget, InspectPostgresql, ReleasePostgresql
+from standfast.wire.restore_steps import CompareStores, ExportStore, MergeStore
 from standfast.wire.takeover_steps import EditPacemaker, InspectPacemaker, InspectTakeover, RunTakeoverStage
 
 
@@ -74,6 +76,8 @@ def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResul
             return StepResult(changed=node_files.revert_files(paths, step))
         case node_steps.RemoveFiles():
             return StepResult(changed=node_files.remove_files(paths))
+        case ExportStore() | CompareStores() | MergeStore():
+            return restore_steps.run_step(step, paths)
         case node_steps.CheckKey():
             corosync_steps.check_key(paths)
             return StepResult()

@@ -20,7 +20,14 @@ from msgspec.structs import replace
 from standfast.cluster.attributes.values import build_stored_record
 from standfast.cluster.maintenance.requests import build_maintenance_record
 from standfast.cluster.state import Drained
-from standfast.cluster.store.durable_store import DRAIN, RecordVersion, Store, StoredRecord, put_record
+from standfast.cluster.store.durable_store import (
+    DRAIN,
+    RecordVersion,
+    Store,
+    StoredRecord,
+    encode_store,
+    put_record,
+)
 from standfast.conf.load import load_cluster
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
@@ -29,7 +36,6 @@ from standfast.node.corosync.corosync_process import CONF
 from standfast.node.files import files
 from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.node_paths import NodePaths, create_node_directories
-from standfast.node.files.store_files import encode_store_file
 from standfast.node.startstop.systemctl import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Systemd
 from standfast.ricci import node_checks, node_files, pacemaker_tools, takeover_files
 from standfast.wire import takeover_steps
@@ -170,7 +176,7 @@ def _install_standfast(paths: NodePaths, systemd: Systemd, journal: Journal) -> 
     create_node_directories(paths)
     takeover_files.move_agent_state(takeover_files.PACEMAKER_AGENT_STATE, paths.output)
     # The store is written before cluster.conf, so that no daemon can start outside maintenance mode.
-    decisions = encode_store_file(build_initial_store(journal, int(time.time())))
+    decisions = encode_store(build_initial_store(journal, int(time.time())))
     node_files.install_files(
         paths, InstallFiles(NodeFiles(conf=journal.conf, key=journal.key, decisions=decisions))
     )

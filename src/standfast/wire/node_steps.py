@@ -17,6 +17,7 @@ from standfast.wire.postgresql_steps import (
     PostgresqlServer,
     ReleasePostgresql,
 )
+from standfast.wire.restore_steps import RestoreStep, StoreComparison
 from standfast.wire.takeover_steps import PacemakerFacts, TakeoverFacts, TakeoverStep
 
 STEP_COMMAND = ("standfast", "node", "step")
@@ -143,6 +144,7 @@ NodeStep = (
     | ExportFiles
     | InstallFiles
     | RevertFiles
+    | RestoreStep
     | RemoveFiles
     | StopAllMembers
     | CheckKey
@@ -189,6 +191,8 @@ class StepResult(Struct, frozen=True, kw_only=True):
     error: str = ""
     facts: NodeFacts | None = None
     files: NodeFiles | None = None
+    store: bytes = b""
+    comparison: StoreComparison | None = None
     postgresql: PostgresqlServer | None = None
     mirror: MirrorFacts | None = None
     takeover: TakeoverFacts | None = None

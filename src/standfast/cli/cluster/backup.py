@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from standfast.cli.admin.change import DRY_RUN, render_redacted_diff, renumber_config
-from standfast.cli.cluster import preflight, provisioning
+from standfast.cli.cluster import preflight, provisioning, restored_state
 from standfast.cli.cluster.backup_archive import BYTES_MAX, decode_backup, encode_backup
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, describe_action, run_operation
 from standfast.cli.cluster.start_stop import WITHOUT, inspect_cluster
@@ -96,14 +96,21 @@ def _restore_cluster(operation: Operation) -> str:
             if found.is_running or found.has_corosync
         )
         preflight.run_preflight(operation, facts, files.conf)
-    for node in sorted({node for found in valid.values() for node in found.nodes} - facts.keys()):
+    for node in sorted({node.name for node in cluster.nodes} - facts.keys()):
         operation.warn(f"{node} keeps its current files; do not start it with them")
+    state = restored_state.StateRestore(store=files.decisions)
+    if not any(found.is_running for found in facts.values()):
+        state = restored_state.plan_state_restore(operation, cluster.name, files, facts, current)
+        files = replace(files, decisions=state.store)
     overwritten = ", ".join(node for node in outdated if facts[node].has_conf)
     plan = describe_action(f"install the backup as version {version} on", outdated)
-    plan += describe_action("enable the cluster at boot on", disabled)
-    if operation.approve(plan, f"replaces the configuration and key on {overwritten}" if overwritten else ""):
+    plan += [*state.plan, *describe_action("enable the cluster at boot on", disabled)]
+    consequences = [f"replaces the configuration and key on {overwritten}"] if overwritten else []
+    if operation.approve(plan, " and ".join(consequences + describe_action("removes", state.remove))):
+        restored_state.restore_state(operation, state)
         with provisioning.install_files(operation, outdated, files, overwrite=True):
             provisioning.enable_nodes(operation, [node for node in disabled if node not in outdated])
+        restored_state.remove_omitted_nodes(operation, state)
     advice = "; start it with: standfast cluster start" if provisioning.list_stopped_nodes(facts) else ""
     return f"Cluster {cluster.name} is restored as version {version}{advice}"
 

@@ -25,6 +25,7 @@ from standfast.cli.cluster.live_change import (
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, describe_action, run_operation
 from standfast.cli.cluster.remote import parse_node_name
 from standfast.cli.config.plan import ANSWER_S_MAX, describe_refusal
+from standfast.cli.services.attribute import write_attribute
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
@@ -35,6 +36,9 @@ from standfast.conf.load import load_cluster
 from standfast.conf.parse import parse
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import NotQuorateError, StandfastError
+from standfast.resources.data_attributes import is_data_attribute
+from standfast.wire.attributes import AttributeKind, NodeAttribute
+from standfast.wire.bans import BAN_PREFIX
 from standfast.wire.config import Changes, GetChanges
 from standfast.wire.control import GetStatus, NodeStatus, Status
 from standfast.wire.node_steps import NodeFiles, RemoveFiles, compute_key_digest
@@ -96,6 +100,7 @@ def add_node(args: Invocation) -> int:
 @Command(
     "standfast node replace",
     _NODE,
+    Option("--keep-attributes", "Keep the promotion scores, because the new machine has the old one's data"),
     *OPERATION_OPTIONS,
     *WAIT_OPTIONS,
     description="Sets up a new or reinstalled machine with the name and addresses of a node that has left or was fenced.",
@@ -151,6 +156,10 @@ def _join_node(operation: Operation, edit: Edit) -> str:
     elif change is not None:
         preflight.refuse_problems([f'{name}: its daemon is running; run "standfast down" there first'])
     plan = [] if change is None else [f"add {name} to the configuration"]
+    stale = _list_stale_attributes(operation, status, document) if new and not facts[name].has_conf else []
+    plan += describe_action(
+        "delete the attributes that describe the old machine's data:", [a.name for a in stale]
+    )
     plan += describe_action("install the configuration and key on", new)
     plan += describe_action(_RESTART, members if change and change.needs_restart else ())
     plan += [f"enable the cluster at boot on {name}"] if facts[name].is_enabled is False else []
@@ -160,6 +169,8 @@ def _join_node(operation: Operation, edit: Edit) -> str:
             f"{name} has no fence device, so its failure would block recovery; see: standfast fence device --help"
         )
     if operation.approve(plan):
+        for attribute in stale:
+            write_attribute(operation.args, replace(attribute, value=None))
         if change is None:
             _install_and_start(operation, facts, files)
         elif change.needs_restart:
@@ -174,6 +185,26 @@ def _join_node(operation: Operation, edit: Edit) -> str:
     known = preflight.find_node_status(status, name)
     advice = f"; end its standby with: standfast node unstandby {name}" if known and known.drained else ""
     return f"{name} is a member of cluster {status.cluster}{advice}"
+
+
+def _list_stale_attributes(operation: Operation, status: Status, document: Document) -> list[NodeAttribute]:
+    """Return the durable attributes that an empty machine must not inherit, and warn of the others that it does."""
+    args, config = operation.args, load_cluster(_FILE, document.text.encode())
+    if args.values.get("keep_attributes"):
+        return []
+    own = [
+        one
+        for one in status.attributes
+        if one.node.lower() == args.node.lower()
+        and one.kind is AttributeKind.DURABLE
+        and not one.name.startswith(BAN_PREFIX)
+    ]
+    if kept := [one.name for one in own if not is_data_attribute(one.name, config)]:
+        operation.warn(
+            f"{args.node} keeps the attributes {', '.join(kept)}; if one describes the old machine, "
+            f"run: standfast attribute delete NAME --node {args.node}"
+        )
+    return [one for one in own if one.name not in kept]
 
 
 def _install_and_start(operation: Operation, facts: preflight.Facts, files: NodeFiles) -> None:

@@ -101,7 +101,7 @@ def _fetch_attributes(args: Invocation) -> tuple[str, tuple[NodeAttribute, ...]]
     for name in (
         *names,
         *(a.node for a in status.attributes if a.node),
-    ):  # a removed node keeps durable values
+    ):  # an earlier release keeps the durable values of a removed node
         if name.lower() == args.node.lower():
             return name, status.attributes
     raise StandfastError(

@@ -14,7 +14,8 @@ from standfast.cluster.participant_effects import WriteStore
 from standfast.cluster.state import Drained
 from standfast.cluster.store.durable_store import (
     ABSENT,
-    ATTRIBUTE,
+    BACKUP_KINDS,
+    BACKUP_VERSION,
     BASELINE,
     DISABLED,
     DRAIN,
@@ -23,12 +24,13 @@ from standfast.cluster.store.durable_store import (
     LOCK,
     ROLLOUT,
     SERVICE,
-    TOKENS,
     YES,
     RecordVersion,
     Store,
     StoredRecord,
+    StoreFile,
     decode_value,
+    encode_store,
     expire_records,
     get_record,
     merge_stores,
@@ -62,14 +64,10 @@ class _VolatileStoreFile(Struct, frozen=True):
     records: Store | None = None  # None: an earlier release wrote the file
 
 
-class _PersistentStoreFile(Struct, frozen=True):
-    records: Store
-
-
 def read_store(paths: NodePaths, boot_id: BootId) -> Store:
     """Return this node's copy of the store. A damaged file is logged and counts as empty; other nodes have copies."""
     disk, boot = (
-        _read_store_file(paths.store, _PersistentStoreFile),
+        _read_store_file(paths.store, StoreFile),
         _read_store_file(paths.decisions, _VolatileStoreFile),
     )
     stored = () if disk is None else merge_stores([disk.records])
@@ -99,15 +97,10 @@ def write_persistent_store(paths: NodePaths, task: WriteStore) -> str:
     # A rollout's command line may contain secrets, and is of no use after a reboot.
     records = tuple(record for record in records if record.kind != ROLLOUT or task.keep_temporary)
     try:
-        files.replace_file_durably(paths.store, encode_store_file(records))
+        files.replace_file_durably(paths.store, encode_store(records))
     except OSError as failure:
         return f"{paths.store}: {failure.strerror or failure}"
     return ""
-
-
-def encode_store_file(records: Store) -> bytes:
-    """Return the content of a disk copy."""
-    return json.encode(_PersistentStoreFile(records))
 
 
 def export_permanent_decisions(paths: NodePaths) -> bytes:
@@ -115,13 +108,31 @@ def export_permanent_decisions(paths: NodePaths) -> bytes:
 
     It omits what may be false by the time of a restore, such as which nodes are off. Any surviving record supersedes it.
     """
-    disk = _read_store_file(paths.store, _PersistentStoreFile)
+    disk = _read_store_file(paths.store, StoreFile)
     records = tuple(
-        StoredRecord(record.kind, record.name, RecordVersion(0, 1), record.permanent)
+        StoredRecord(record.kind, record.name, BACKUP_VERSION, record.permanent)
         for record in (disk.records if disk else ())
-        if record.permanent and record.kind in (SERVICE, FREEZE, DRAIN, ATTRIBUTE, TOKENS)
+        if record.permanent and record.kind in BACKUP_KINDS
     )
-    return encode_store_file(records) if records else b""
+    return encode_store(records) if records else b""
+
+
+def export_disk_store(paths: NodePaths) -> bytes:
+    """Return the disk copy without its temporary values, or b"" if there is none."""
+    if (disk := _read_store_file(paths.store, StoreFile)) is None:
+        return b""
+    return encode_store(tuple(StoredRecord(r.kind, r.name, r.version, r.permanent) for r in disk.records))
+
+
+def merge_into_disk_store(paths: NodePaths, records: Store) -> bool:
+    """Merge records into the disk copy of a stopped node, and return whether it has changed. Raises OSError."""
+    disk = _read_store_file(paths.store, StoreFile)
+    own = disk.records if disk else ()
+    if (merged := merge_stores([own, records])) == own:
+        return False
+    paths.state_dir.mkdir(parents=True, exist_ok=True)
+    files.replace_file_durably(paths.store, encode_store(merged))
+    return True
 
 
 def remove_volatile_store(paths: NodePaths) -> None:

@@ -12,11 +12,20 @@ from msgspec.structs import replace
 
 from standfast.cli.cluster.backup_archive import BYTES_MAX, decode_backup, encode_backup
 from standfast.cli.cluster.preflight import assess_nodes, list_foreign_nodes
-from standfast.cluster.store.durable_store import ABSENT, DISABLED, SERVICE, YES, StoredRecord
+from standfast.cluster.store.durable_store import (
+    ABSENT,
+    DISABLED,
+    MAINTENANCE,
+    SERVICE,
+    YES,
+    StoredRecord,
+    encode_store,
+)
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.edit.node_edits import render_initial_conf
 from standfast.errors import StandfastError
 from standfast.wire import node_steps as steps
+from standfast.wire.restore_steps import CompareStores, ExportStore, MergeStore
 
 FILES = steps.NodeFiles(
     conf=render_initial_conf("shop", ["a", "b"]),
@@ -103,12 +112,34 @@ def test_overwritten_files_are_reverted(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("key", "expected"), [(FILES.key, b"own"), (OTHER.key, b"saved")], ids=["same", "new"]
+    ("own", "expected"),
+    [(replace(OTHER, key=FILES.key), b"own"), (replace(FILES, key=OTHER.key), b"own"), (OTHER, b"saved")],
+    ids=["same key", "rotated key", "other cluster"],
 )
-def test_decisions_are_restored_if_the_key_differs(tmp_path: Path, key: bytes, expected: bytes) -> None:
-    run_step(tmp_path, steps.InstallFiles(replace(OTHER, key=key, decisions=b"own")))
+def test_only_the_decisions_of_another_cluster_are_replaced(
+    tmp_path: Path, own: steps.NodeFiles, expected: bytes
+) -> None:
+    run_step(tmp_path, steps.InstallFiles(replace(own, decisions=b"own")))
     run_step(tmp_path, steps.InstallFiles(replace(FILES, decisions=b"saved"), overwrite=True))
     assert (tmp_path / "var/lib/standfast/store.json").read_bytes() == expected
+
+
+def test_restore_records_an_omitted_node_and_keeps_maintenance_mode(tmp_path: Path) -> None:
+    """The store is that of an earlier release, which lists no nodes."""
+    current = render_initial_conf("shop", ["a", "b", "c", "d"])
+    decisions = encode_store((StoredRecord(MAINTENANCE, permanent="{}"),))
+    run_step(tmp_path, steps.InstallFiles(replace(FILES, conf=current, decisions=decisions)))
+    own = run_step(tmp_path, ExportStore()).store
+    step = CompareStores(
+        backup_conf=FILES.conf, backup_store=b"", conf=current, stores=(own,), stopped=("c",)
+    )
+    first = run_step(tmp_path, step).comparison
+    assert [run_step(tmp_path, MergeStore(first.store)).changed for _ in range(2)] == [True, False]
+
+    own = run_step(tmp_path, ExportStore()).store
+    again = run_step(tmp_path, replace(step, conf=FILES.conf, stores=(own,))).comparison
+    assert (again.omitted, again.unconfirmed, again.in_maintenance) == (("c", "d"), ("d",), True)
+    assert run_step(tmp_path, replace(step, backup_store=b"{")).code == "backup-invalid"
 
 
 def test_backup_is_private_and_does_not_claim_that_nodes_are_off(tmp_path: Path) -> None:
