@@ -19,7 +19,7 @@ from standfast.cluster.tests import story_machine
 from standfast.ids import NodeId
 from standfast.simulation import fault as faults
 from standfast.simulation.machine import Machine
-from standfast.simulation.run import ScenarioFamily, generate_scenario
+from standfast.simulation.run import ScenarioFamily, draw_family_scenario
 from standfast.simulation.scenario import SETTLED_MS, Scenario, Scheduled
 from standfast.simulation.world import World
 
@@ -101,7 +101,7 @@ def draw_mixed(
     seed: int, kind: ScenarioFamily, earlier: Sequence[int]
 ) -> tuple[Scenario, tuple[Install, ...]]:
     """Return a seed's scenario in which some nodes start with `earlier` releases, and are upgraded or downgraded."""
-    scenario = generate_scenario(seed, kind)
+    scenario = draw_family_scenario(seed, kind)
     rng = Random(f"{seed} releases")
     nodes = [NodeId(number) for number in range(1, scenario.nodes + 1)]
     old = rng.sample(nodes, rng.choice((min(len(earlier), len(nodes)), rng.randint(1, len(nodes)))))

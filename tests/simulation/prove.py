@@ -88,7 +88,12 @@ def _try(
                 scenes=breakage.scenes,
                 at_random=at_random
                 or breakage.kind
-                in (ScenarioFamily.STRUCTURE, ScenarioFamily.CLONES, ScenarioFamily.REPLICATION),
+                in (
+                    ScenarioFamily.OPERATIONS,
+                    ScenarioFamily.STRUCTURE,
+                    ScenarioFamily.CLONES,
+                    ScenarioFamily.REPLICATION,
+                ),
                 rule=breakage.rule,
                 kind=breakage.kind,
                 shorten_s=0 if parts else shorten_s,
@@ -131,8 +136,9 @@ def _tell(breakage: Breakage, found: Found, seeds: int) -> None:
     if found.scenario is None:
         print(f"{breakage.name:60} NOT FOUND in {seeds}", flush=True)
     else:
+        length = len(found.scenario.schedule) + len(found.scenario.operations)
         print(
-            f"{breakage.name:60} {found.scenario.seed:6d} ({len(found.scenario.schedule)}) {found.violations[0]}",
+            f"{breakage.name:60} {found.scenario.seed:6d} ({length}) {found.violations[0]}",
             flush=True,
         )
 

@@ -17,7 +17,7 @@ from standfast.simulation.chronicle import (
     StateAtPosition,
     Step,
 )
-from standfast.simulation.run import ScenarioFamily, generate_scenario, run_world
+from standfast.simulation.run import ScenarioFamily, draw_family_scenario, run_world
 from standfast.simulation.world import World
 
 
@@ -51,7 +51,7 @@ def played(seed: int) -> tuple[World, tuple[tapes.Reel, ...]]:
     """Run a seed while a tape runs along."""
     tape = tapes.RunRecorder()
     world = World(
-        generate_scenario(seed, ScenarioFamily.ANY if seed % 3 else ScenarioFamily.STRUCTURE),
+        draw_family_scenario(seed, ScenarioFamily.ANY if seed % 3 else ScenarioFamily.STRUCTURE),
         keep_log=True,
         tape=tape,
     )

@@ -9,7 +9,7 @@ from standfast.ledger.causes import trace_causes
 from standfast.simulation.ledgers import SimulatedEventLogs
 from standfast.simulation.rules.outage_reporting import check_outages_reported
 from standfast.simulation.rules.verdict import Verdict
-from standfast.simulation.run import ScenarioFamily, generate_scenario, run_world
+from standfast.simulation.run import ScenarioFamily, draw_family_scenario, run_world
 from standfast.simulation.world import World
 from standfast.wire.ledger import LedgerLine
 
@@ -18,6 +18,7 @@ SEEDS = {
     ScenarioFamily.STRUCTURE: range(0),
     ScenarioFamily.FAILOVERS: range(0),
     ScenarioFamily.CLONES: range(0),
+    ScenarioFamily.OPERATIONS: range(0),
     ScenarioFamily.REPLICATION: range(0),
 }
 OTHER_SEEDS = range(1, 3)  # of each other kind
@@ -30,7 +31,7 @@ def worlds() -> list[World]:
         if kind is ScenarioFamily.MAINTENANCE:  # outages go undetected there by design
             continue
         for seed in SEEDS.get(kind, OTHER_SEEDS):
-            world = World(generate_scenario(seed, kind))
+            world = World(draw_family_scenario(seed, kind))
             world.ledgers.is_kept = True
             assert run_world(world).violations == ()
             found.append(world)

@@ -162,9 +162,8 @@ def _minimize_failed_seeds(
     breaches: list[FailedSeed] = []
     for number, result in enumerate(sorted(failed, key=lambda r: r.seed)):
         scenario = run.generate_scenario(result.seed, kind)
-        breach = FailedSeed(
-            seed=result.seed, sentences=result.violations, kind=kind, length=len(scenario.schedule)
-        )
+        length = len(scenario.schedule) + len(scenario.operations)
+        breach = FailedSeed(seed=result.seed, sentences=result.violations, kind=kind, length=length)
         if look_for_shorter and number < SHORTEN_MAX:
             print(f"looking for a shorter schedule of seed {result.seed}", file=err)
             try:

@@ -30,6 +30,7 @@ from standfast.simulation.chronicle import (
     ServiceActionEnded,
     Step,
 )
+from standfast.simulation.defects import Defects
 from standfast.simulation.fault import Agents, Moment
 from standfast.simulation.machine import AgentCall, Machine, Resource
 from standfast.simulation.replicated_data import ReplicatedDatabase
@@ -48,6 +49,7 @@ LOOK_MS = (1, 20)  # how long a status check, or a call with nothing to do, take
 SUCCESS = AgentOutcome(exit_code=0)
 PROMOTED = AgentOutcome(exit_code=RUNNING_PROMOTED)
 FAILURE = AgentOutcome(exit_code=1, output="simulated")
+REJECTION = AgentOutcome(exit_code=6, output="simulated")  # OCF_ERR_CONFIGURED
 TIMEOUT = AgentOutcome(exit_code=None, timed_out=True)
 KILLED = AgentOutcome(exit_code=None, cancelled=True)
 
@@ -75,6 +77,7 @@ class ServiceAgents:
     ) -> None:
         """`see` notifies the fault triggers; `reach` tests connectivity between two machines."""
         self.resources = Resources(time, chronicle, counts)
+        self.defects = Defects()
         self.database: ReplicatedDatabase | None = None
         self._scenario = scenario
         self._time = time
@@ -89,6 +92,11 @@ class ServiceAgents:
         self.broken_until: dict[ServiceName, int] = {}  # no start of these succeeds before
         self.crashing_until: dict[ServiceName, int] = {}  # these fail right after every start before
 
+    def vary_delays(self, variant: int) -> None:
+        """Draw the agents' delays and outcomes from another sequence of random numbers."""
+        for nodeid, rng in self._chance.items():
+            rng.seed(f"{self._scenario.seed} {nodeid} {variant}")
+
     def launch(self, machine: Machine, call: AgentCall) -> None:
         """Start an agent's process."""
         there = machine.resources.get(call.resource)
@@ -102,7 +110,8 @@ class ServiceAgents:
         ):
             text = f"{machine.name} runs two agents of {call.service} at once"
             self._chronicle.append(InvalidAction(self._time.now_ms, text))
-        if call.starts and (there is None or there.truth is not ActualState.WHOLE):
+        is_rejected = self.defects.is_rejected(call.resource)
+        if call.starts and not is_rejected and (there is None or there.truth is not ActualState.WHOLE):
             is_early = self._scenario.structural and self._get_rng(machine).random() < 0.5
             self.resources.set_resource_state(
                 machine, call.resource, Resource(call.service, ActualState.PART, is_early)
@@ -112,7 +121,7 @@ class ServiceAgents:
         if call.notice is not None and not call.notice.is_pre:
             self._record_notification(call.notice)
         machine.calls.append(call)
-        ms, outcome = self._draw_outcome(machine, call)
+        ms, outcome = (LOOK_MS[1], REJECTION) if is_rejected else self._draw_outcome(machine, call)
         self._time.call_in(ms, partial(self.finish, machine, call, outcome))
         if call.starts or call.operation in (AgentOperation.STOP, AgentOperation.NOTIFY, *_ROLE_CHANGES):
             self._see(Moment.AGENT_CALLED, machine.nodeid, machine.nodeid)
@@ -166,11 +175,11 @@ class ServiceAgents:
             for name in sorted(names):
                 self.resources.set_resource_state(machine, name, Resource(service, ActualState.WHOLE))
 
-    def crash_resource(self, machine: Machine, service: ServiceName) -> None:
+    def crash_resource(self, machine: Machine, service: ServiceName, rng: Random | None = None) -> None:
         """Fail one resource of a service, or its primary role. In half of the cases, the daemon is notified immediately."""
         if machine.services.get(service) is not ActualState.WHOLE:
             return
-        rng = self._get_rng(machine)
+        rng = rng or self._get_rng(machine)
         name = rng.choice(
             [n for n, r in machine.resources.items() if r.service == service and not is_shared(n)]
         )
@@ -245,7 +254,7 @@ class ServiceAgents:
         ms = rng.randint(*(AGENT_MS if call.resource in machine.resources else LOOK_MS))
         if rng.randrange(100) < machine.slow:
             ms += rng.randint(0, SLOW_MS)
-        is_broken = (
+        is_broken = self.defects.is_failing(machine, call) or (
             call.starts and self.broken_until.get(get_configured_name(call.service), 0) > self._time.now_ms
         )
         return ms, FAILURE if fails or is_broken or call.operation in machine.failing_actions else SUCCESS

@@ -257,9 +257,10 @@ class Notified(Struct, frozen=True):
 
 
 class AttributeChanged(Struct, frozen=True):
-    """A node's health, promotion score or durable attribute changed."""
+    """A node's health, promotion score or durable attribute changed. For a ban, `service` is what it bans."""
 
     at_ms: int
+    service: str = ""
 
 
 class StartDecided(Struct, frozen=True):
@@ -283,7 +284,7 @@ class StopDecided(Struct, frozen=True):
 
 
 class PolicyActivated(Struct, frozen=True):
-    """A node began to use a configuration, in a run with clones and constraints."""
+    """A node began to use a configuration, which may be the one that it had."""
 
     at_ms: int
     config: Cluster
@@ -475,11 +476,68 @@ class ManagementSwitched(Struct, frozen=True):
 
 
 class StoppedByHand(Struct, frozen=True):
-    """An operator is stopping a resource."""
+    """An operator is stopping a resource of a service, or demoting a primary, for which `resource` is empty."""
 
     at_ms: int
     nodeid: NodeId
     resource: str
+    service: ServiceName
+
+
+class StartedByHand(Struct, frozen=True):
+    """An operator is starting a service or promoting a copy."""
+
+    at_ms: int
+    nodeid: NodeId
+    service: ServiceName
+    config: Cluster
+
+
+class ConditionsChanged(Struct, frozen=True):
+    """A fault of agents, disks or devices began or ended. It may cost `nodes` their services without a visible failure."""
+
+    at_ms: int
+    nodes: tuple[NodeId, ...] = ()
+
+
+class NodeExpelled(Struct, frozen=True):
+    """A coordinator decided to have a member fenced because of a service."""
+
+    at_ms: int
+    nodeid: NodeId
+    service: ServiceName
+
+
+class OperationBegan(Struct, frozen=True):
+    """The next of a scenario's operations begins, on a cluster that is idle."""
+
+    at_ms: int
+
+
+class OperationsEnded(Struct, frozen=True):
+    """The scenario's operations are over, and its defects end."""
+
+    at_ms: int
+
+
+class PlanShown(Struct, frozen=True):
+    """An operator accepted a plan that stops, demotes or changes the `interrupted` instances, and fences `fenced`."""
+
+    at_ms: int
+    interrupted: frozenset[tuple[ServiceName, NodeId]]
+    fenced: frozenset[NodeId] = frozenset()
+
+
+class BecameIdle(Struct, frozen=True):
+    """All nodes are members, and nothing has happened for some seconds.
+
+    `facts` describe what runs where and the decisions in effect. `deferred` are services with a change that has to wait.
+    """
+
+    at_ms: int
+    running: frozenset[tuple[ServiceName, NodeId]] = frozenset()
+    facts: frozenset[str] = frozenset()
+    deferred: frozenset[ServiceName] = frozenset()
 
 
 class StateCorrupted(Struct, frozen=True):
@@ -565,6 +623,13 @@ Step = (
     | MaintenanceChanged
     | ManagementSwitched
     | StoppedByHand
+    | StartedByHand
+    | ConditionsChanged
+    | NodeExpelled
+    | OperationBegan
+    | OperationsEnded
+    | PlanShown
+    | BecameIdle
     | NodeCameOnline
     | StorageAccessLost
     | StorageAccessRestored

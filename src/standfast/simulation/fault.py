@@ -127,6 +127,17 @@ class ResourceBroken(Struct, frozen=True, tag=True):
     ms: int
 
 
+class Defect(Struct, frozen=True, tag=True):
+    """Every `start`, `stop` or `promote` of a service fails on these nodes, for longer than any retry interval.
+
+    A defect outlasts the other faults and the scenario's operations.
+    """
+
+    service: int
+    nodeids: tuple[NodeId, ...]
+    action: str
+
+
 class CrashLoop(Struct, frozen=True, tag=True):
     """For `ms`, a service fails right after each start."""
 
@@ -244,6 +255,36 @@ class Restructure(Struct, frozen=True, tag=True):
 
     nodeid: NodeId
     seed: int
+
+
+class Edit(StrEnum):
+    """A change to one service."""
+
+    PRIMARIES = "primaries"  # another number of primaries
+    DOMAIN = "domain"  # a new restricted failover domain
+    ON_FAIL = "on_fail"
+    HARD_RECOVERY = "hardrecovery"
+    RENAME = "rename"
+    BAD_CHANGE = "bad change"  # a resource gets a value with which no start succeeds
+    TYPO = "typo"  # a new resource, whose agent rejects every action
+
+
+class EditService(Struct, frozen=True, tag=True):
+    """An operator proposes a configuration in which one service is changed; `seed` draws the new value."""
+
+    nodeid: NodeId
+    service: int
+    edit: Edit
+    seed: int
+
+
+class BanService(Struct, frozen=True, tag=True):
+    """An operator bans a service or its primary role from `target`, or clears that ban if it exists."""
+
+    nodeid: NodeId
+    service: int
+    target: NodeId
+    is_for_primary: bool
 
 
 class Drain(Struct, frozen=True, tag=True):
@@ -474,6 +515,9 @@ Fault = (
     | KillAllDaemons
     | ForceDown
     | CrashLoop
+    | Defect
+    | EditService
+    | BanService
     | InstanceDies
     | RoleActionsFail
     | SetAttribute
@@ -484,3 +528,45 @@ Fault = (
     | QdiskdStalls
     | HeuristicFails
 )
+
+
+class RestartDaemons(Struct, frozen=True, tag=True):
+    """These daemons restart at once, each after its own time. The run is compared with one that skips the restart.
+
+    `variant` selects the random delays of agents from then on.
+    """
+
+    nodeids: tuple[NodeId, ...]
+    away_ms: tuple[int, ...]
+    is_skipped: bool = False
+    variant: int = 0
+
+
+class ManualWork(StrEnum):
+    """What an operator does while the cluster does not manage a service."""
+
+    NOTHING = "nothing"
+    SWITCH = "switch"  # a switchover of its primary, or in maintenance mode a move of the service
+    STOP_PART = "stop part"  # stop one of its resources
+    RESTART_DAEMONS = "restart daemons"
+
+
+class Suspend(Struct, frozen=True, tag=True):
+    """An operator freezes a service or enters maintenance mode, works by hand, and resumes management."""
+
+    nodeid: NodeId
+    service: int
+    target: NodeId
+    is_freeze: bool
+    work: ManualWork
+
+
+class ReplaceNode(Struct, frozen=True, tag=True):
+    """An operator removes a node, or restores a file that omits it while it runs, and later adds it again."""
+
+    nodeid: NodeId
+    by_restore: bool
+
+
+IdleOperation = Fault | RestartDaemons | Suspend | ReplaceNode
+"""What may happen to an idle cluster."""

@@ -1,12 +1,14 @@
 """Injects faults into the simulation and clears them."""
 
 from functools import partial
+from random import Random
 from typing import assert_never
 
 from msgspec.structs import replace
 
+from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.participant_events import AttributeSubmitted
-from standfast.conf.instances import list_instances, make_copy_name
+from standfast.conf.instances import get_configured_name, list_instances, make_copy_name, make_primary_name
 from standfast.engine.contract import EngineEvent
 from standfast.errors import RefusedError
 from standfast.ids import NodeId, ServiceName
@@ -18,9 +20,11 @@ from standfast.simulation.fault import Aimed, Blow, Fault
 from standfast.simulation.machine import Machine
 from standfast.simulation.maintenance import move_by_hand, switch_maintenance
 from standfast.simulation.policy_configs import HEALTH, edit_policy
+from standfast.simulation.service_edits import edit_service
 from standfast.simulation.structured_services import apply_random_config_edits
 from standfast.simulation.world import World
 from standfast.wire.attributes import AttributeKind, NodeAttribute
+from standfast.wire.bans import Ban, build_ban_write, list_bans
 from standfast.wire.operations import Operation
 
 KNOCK_MS = 3_000  # restart interval of a foreign machine's daemon
@@ -31,6 +35,8 @@ def inject_fault(world: World, fault: Fault) -> None:
     world.counts[f"faults: {type(fault).__name__}"] += 1
     if world.time.keep_log:
         world.time.log_line(f"FAULT {fault}")
+    world.idleness.look()
+    _record_conditions(world, fault)
     machines, later = world.machines, world.time.call_in
     match fault:
         case faults.Crash():
@@ -64,10 +70,14 @@ def inject_fault(world: World, fault: Fault) -> None:
         case faults.ForceDown():
             _force_down(world, machines[fault.nodeid], fault.away_ms)
         case faults.CrashLoop():
-            world.agents.crashing_until[_select_target_service(world, fault.service)] = (
+            world.agents.crashing_until[select_target_service(world, fault.service)] = (
                 world.time.now_ms + fault.ms
             )
             inject_fault(world, faults.ServiceDies(fault.service))
+        case faults.Defect():
+            world.agents.defects.add(select_target_service(world, fault.service), fault.nodeids, fault.action)
+        case faults.BanService():
+            _switch_ban(world, fault)
         case faults.NotesLost():
             machines[fault.nodeid].notes_lost = True
             world.chronicle.append(steps.RunningServiceListLost(world.time.now_ms, fault.nodeid))
@@ -95,20 +105,22 @@ def inject_fault(world: World, fault: Fault) -> None:
         case faults.RouterOff():
             world.clients.stop_router(fault.ms)
         case faults.ServiceDies():
-            name = _select_target_service(world, fault.service)
+            name = select_target_service(world, fault.service)
             for machine in machines.values():
                 for instance in (name, make_copy_name(name, machine.name)):
                     world.agents.crash_resource(machine, instance)
         case faults.InstanceDies():
             if local := sorted(machines[fault.nodeid].services):
-                world.agents.crash_resource(machines[fault.nodeid], local[fault.number % len(local)])
+                # Both runs that S9 compares must have the same crash.
+                rng = Random(fault.number) if world.scenario.operations else None
+                world.agents.crash_resource(machines[fault.nodeid], local[fault.number % len(local)], rng)
         case faults.RoleActionsFail():
             machines[fault.nodeid].failing_actions.add(fault.action)
             later(fault.ms, machines[fault.nodeid].failing_actions.clear)
         case faults.SetAttribute() | faults.SetScore():
             _set_attribute(world, machines[fault.nodeid], fault)
         case faults.ResourceBroken():
-            name = _select_target_service(world, fault.service)
+            name = select_target_service(world, fault.service)
             until_ms = max(world.agents.broken_until.get(name, 0), world.time.now_ms + fault.ms)
             world.agents.broken_until[name] = until_ms
         case faults.AgentsDiffer():
@@ -126,6 +138,7 @@ def inject_fault(world: World, fault: Fault) -> None:
             | faults.AskVotes()
             | faults.UpdateFile()
             | faults.Restructure()
+            | faults.EditService()
             | faults.Drain()
             | faults.LeaveOrderly()
         ):
@@ -133,7 +146,7 @@ def inject_fault(world: World, fault: Fault) -> None:
         case faults.Maintain():
             switch_maintenance(world, machines[fault.nodeid], is_on=fault.is_on)
         case faults.MoveByHand():
-            move_by_hand(world, _select_target_service(world, fault.service), machines[fault.target])
+            move_by_hand(world, select_target_service(world, fault.service), machines[fault.target])
         case faults.SwapFile():
             _reboot_with_other_config(world, fault)
         case faults.ClockJumps():
@@ -162,6 +175,7 @@ def inject_fault(world: World, fault: Fault) -> None:
 def end_faults(world: World) -> None:
     """Clear all link, agent, fencing and disk faults. Machines that are off stay off."""
     world.time.log_line("faults end")
+    world.chronicle.append(steps.ConditionsChanged(world.time.now_ms))
     world.aims.disarm()
     world.links.heal_all()
     world.clients.clear_faults()
@@ -199,6 +213,55 @@ def send_noop_requests(world: World) -> None:
         _send_operator_request(world, faults.Ask(machine.nodeid, Operation.UNFREEZE, 0, None))
 
 
+def _record_conditions(world: World, fault: Fault) -> None:
+    """Record the beginning and the end of a fault that no other step of the history shows."""
+    nodes: tuple[NodeId, ...] = ()
+    match fault:
+        case faults.Defect():
+            ms = 0
+        case faults.AgentsFail() | faults.RoleActionsFail() | faults.ResourceBroken() | faults.CrashLoop():
+            ms = fault.ms
+        case faults.AgentsDiffer() | faults.DiskFull():
+            nodes, ms = (fault.nodeid,), fault.ms
+        case (
+            faults.FenceDisksFail()
+            | faults.QuorumDiskFails()
+            | faults.QdiskdStalls()
+            | faults.HeuristicFails()
+        ):
+            nodes, ms = fault.nodeids, fault.ms
+        case _:
+            return
+
+    def record() -> None:
+        world.chronicle.append(steps.ConditionsChanged(world.time.now_ms, nodes))
+
+    record()
+    world.time.call_in(ms, record)
+    world.idleness.postpone(ms)
+
+
+def _switch_ban(world: World, fault: faults.BanService) -> None:
+    machine, name = world.machines[fault.nodeid], select_target_service(world, fault.service)
+    if machine.daemon is None or (state := machine.daemon.participant.session.state) is None:
+        return
+    is_promotable = any(s.name == name and s.clone and s.clone.primaries for s in state.config.rm.services)
+    subject = make_primary_name(name) if fault.is_for_primary and is_promotable else name
+    ban = Ban(subject, world.machines[fault.target].name)
+    write_ban(world, machine, ban, is_cleared=ban in list_bans(list_attributes(state)))
+
+
+def write_ban(world: World, machine: Machine, ban: Ban, *, is_cleared: bool) -> None:
+    """Set or clear a ban through a machine's daemon."""
+    assert machine.daemon is not None
+    write = build_ban_write(ban, is_cleared=is_cleared)
+    world.chronicle.append(
+        steps.AttributeChanged(world.time.now_ms, get_configured_name(ServiceName(ban.service)))
+    )
+    world.plans.show_attribute_plan(machine.daemon.participant.session.state, write)
+    world.deliver_event(machine, machine.daemon.incarnation, AttributeSubmitted(write))
+
+
 def _set_attribute(world: World, machine: Machine, fault: faults.SetAttribute | faults.SetScore) -> None:
     world.chronicle.append(steps.AttributeChanged(world.time.now_ms))
     if isinstance(fault, faults.SetScore):
@@ -210,7 +273,7 @@ def _set_attribute(world: World, machine: Machine, fault: faults.SetAttribute | 
         world.deliver_event(machine, machine.daemon.incarnation, AttributeSubmitted(attribute))
 
 
-def _select_target_service(world: World, number: int, *, with_instances: bool = False) -> ServiceName:
+def select_target_service(world: World, number: int, *, with_instances: bool = False) -> ServiceName:
     """Return a fault's target service. If updates rename services, select it by position in the newest file."""
     if not world.scenario.structural:
         return service_name(number)
@@ -295,6 +358,7 @@ def _send_operator_request(
     | faults.AskVotes
     | faults.UpdateFile
     | faults.Restructure
+    | faults.EditService
     | faults.Drain
     | faults.LeaveOrderly,
 ) -> None:
@@ -316,7 +380,7 @@ def _send_operator_request(
             world.send_operator_request(
                 machine,
                 world.operators.service_request(
-                    machine, fault, _select_target_service(world, fault.service, with_instances=True)
+                    machine, fault, select_target_service(world, fault.service, with_instances=True)
                 ),
             )
         case faults.UpdateFile():
@@ -324,11 +388,15 @@ def _send_operator_request(
                 machine, world.operators.config_request(machine, partial(apply_config_update, update=fault))
             )
         case faults.Restructure():
-            edit = apply_random_config_edits if world.policy is None else edit_policy
+            edit = apply_random_config_edits if world.scenario.policy is None else edit_policy
             world.send_operator_request(
                 machine,
                 world.operators.config_request(machine, partial(edit, seed=fault.seed)),
             )
+        case faults.EditService():
+            name = select_target_service(world, fault.service)
+            change = partial(edit_service, name=name, edit=fault.edit, seed=fault.seed)
+            world.send_operator_request(machine, world.operators.config_request(machine, change))
         case faults.Drain():
             world.send_operator_request(machine, world.operators.drain_request(machine, fault))
         case faults.LeaveOrderly():

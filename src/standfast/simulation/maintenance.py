@@ -1,23 +1,26 @@
-"""An operator who uses maintenance mode, and moves services without telling the cluster."""
+"""An operator who uses maintenance mode, and moves services and primaries without telling the cluster."""
 
+from standfast.conf.instances import make_copy_name, make_primary_name
 from standfast.ids import ServiceName
-from standfast.simulation.chronicle import ActualState, StoppedByHand
+from standfast.simulation.chronicle import ActualState, StartedByHand, StoppedByHand
 from standfast.simulation.machine import Machine
 from standfast.simulation.trees import is_shared, list_exclusive_resources
 from standfast.simulation.world import World
+from standfast.wire.maintenance import MaintenanceAction
 
 
 def switch_maintenance(world: World, machine: Machine, *, is_on: bool) -> None:
     """Ask a machine's daemon to turn maintenance mode on or off, if it responds."""
     if machine.is_daemon_responsive():
-        world.send_operator_request(machine, world.operators.maintenance_request(machine, is_on=is_on))
+        action = MaintenanceAction.ON if is_on else MaintenanceAction.OFF
+        world.send_operator_request(machine, world.operators.maintenance_request(machine, action))
 
 
 def end_remaining_maintenance(world: World) -> bool:
     """Ask to end maintenance mode wherever it is on, and return whether it is on anywhere."""
     is_on = False
     for machine in world.machines.values():
-        if world.scenario.maintenance and machine.daemon and machine.daemon.participant.own_work.is_suspended:
+        if machine.daemon and machine.daemon.participant.own_work.is_suspended:
             is_on = True
             if not machine.daemon.participant.own_work.asked:
                 switch_maintenance(world, machine, is_on=False)
@@ -40,7 +43,34 @@ def move_by_hand(world: World, service: ServiceName, target: Machine) -> None:
     world.counts["moves: by hand"] += 1
     world.time.log_line(f"operator moves {service} from {source.name} to {target.name}")
     for name in moved:
-        world.chronicle.append(StoppedByHand(world.time.now_ms, source.nodeid, name))
+        world.chronicle.append(StoppedByHand(world.time.now_ms, source.nodeid, name, service))
         world.agents.resources.remove(source, name)
+    world.chronicle.append(StartedByHand(world.time.now_ms, target.nodeid, service, target.disk))
     for name, resource in moved.items():
         world.agents.resources.set_resource_state(target, name, resource)
+
+
+def switch_over_by_hand(world: World, clone: ServiceName, target: Machine) -> None:
+    """Demote a healthy primary, and promote the healthy secondary on the target."""
+    role, copy = make_primary_name(clone), make_copy_name(clone, target.name)
+    source = next((m for m in world.machines.values() if m.roles.get(role) is ActualState.WHOLE), None)
+    if source is None or role in target.roles or target.services.get(copy) is not ActualState.WHOLE:
+        return
+    world.counts["moves: by hand"] += 1
+    world.time.log_line(f"operator switches {clone} over from {source.name} to {target.name}")
+    world.chronicle.append(StoppedByHand(world.time.now_ms, source.nodeid, "", role))
+    world.agents.resources.set_role(source, clone, None)
+    world.chronicle.append(StartedByHand(world.time.now_ms, target.nodeid, role, target.disk))
+    world.agents.resources.set_role(target, clone, ActualState.WHOLE)
+
+
+def stop_part_by_hand(world: World, service: ServiceName) -> None:
+    """Stop the last resource of a running service that has several."""
+    for machine in world.machines.values():
+        names = [
+            name for name, one in machine.resources.items() if one.service == service and not is_shared(name)
+        ]
+        if len(names) > 1 and machine.services[service] is ActualState.WHOLE:
+            world.time.log_line(f"operator stops {names[-1]} on {machine.name}")
+            world.chronicle.append(StoppedByHand(world.time.now_ms, machine.nodeid, names[-1], service))
+            world.agents.resources.remove(machine, names[-1])

@@ -42,6 +42,7 @@ class Operators:
         self._chronicle = chronicle
         self._counts = counts
         self._requests: dict[str, OperatorRequest] = {}
+        self._succeeded: set[str] = set()
         self._last_maintenance_request = ""
         self.may_work_by_hand = False  # all nodes have confirmed maintenance mode
         self.asked: set[tuple[str, Operation]] = set()
@@ -98,11 +99,10 @@ class Operators:
             DrainRequest(id=request_id, asked_by=machine.nodeid, nodeid=drain.target, drained=drain.drained)
         )
 
-    def maintenance_request(self, machine: Machine, *, is_on: bool) -> OperatorRequest:
-        """Turn maintenance mode on or off."""
-        action = MaintenanceAction.ON if is_on else MaintenanceAction.OFF
+    def maintenance_request(self, machine: Machine, action: MaintenanceAction) -> OperatorRequest:
+        """Turn maintenance mode on or off, or probe the nodes."""
         self._last_maintenance_request = request_id = self._next_id(machine, f"maintenance {action}")
-        if not is_on:
+        if action is MaintenanceAction.OFF:
             self._set_maintenance(is_on=False)
         return self._register_request(
             MaintenanceRequest(id=request_id, asked_by=machine.nodeid, action=action, force=True)
@@ -172,6 +172,8 @@ class Operators:
         self._counts[f"answers: {outcome.code.name.lower().replace('_', ' ')}"] += 1
         self._time.log_line(f"answer to {outcome.request}: {outcome.code.name} {outcome.text}")
         request = self._requests.get(outcome.request)
+        if outcome.code is Code.SUCCESS:
+            self._succeeded.add(outcome.request)
         if (
             isinstance(request, MaintenanceRequest)
             and (request.id, request.action) == (self._last_maintenance_request, MaintenanceAction.ON)
@@ -196,6 +198,10 @@ class Operators:
         if isinstance(request, ConfigRequest) and request.brought:
             return ConfigOffered(again=is_transient_rejection(outcome.reason))
         return None
+
+    def has_last_request_succeeded(self) -> bool:
+        """Return True if the latest request has been answered with success."""
+        return next(reversed(self._requests), "") in self._succeeded
 
     def _next_id(self, machine: Machine, operation: str, service: str = "") -> str:
         request_id = f"{machine.name}-{len(self._requests) + 1}"

@@ -37,7 +37,7 @@ Rule = Constraint | AttributeRule
 
 def draw_policy(cluster: Cluster, rng: Random, count: int) -> Cluster:
     """Return the cluster with attributes and capacity on its nodes, and `count` new services."""
-    cluster = _set_services(replace(cluster, nodes=tuple(_draw_node(rng, n) for n in cluster.nodes)), ())
+    cluster = set_services(replace(cluster, nodes=tuple(_draw_node(rng, n) for n in cluster.nodes)), ())
     for number in rng.sample(range(count), count):
         cluster = _retry_until_valid(_add_service, cluster, rng, f"s{number}")
     return cluster
@@ -62,13 +62,18 @@ def format_policy(cluster: Cluster) -> str:
     )
 
 
+def has_rule_conflicts(cluster: Cluster) -> bool:
+    """Return True if `standfast check` finds a contradiction among the rules."""
+    return any(check_rule_conflicts(parse("cluster.conf", format_policy(cluster).encode()).root, cluster))
+
+
 def _retry_until_valid(
     edit: Callable[[Cluster, Random, str], Cluster], cluster: Cluster, rng: Random, tag: str
 ) -> Cluster:
     """Repeat a random edit until `standfast check` finds no contradiction in its result."""
     while True:
         edited = edit(cluster, rng, tag)
-        if not any(check_rule_conflicts(parse("cluster.conf", format_policy(edited).encode()).root, edited)):
+        if not has_rule_conflicts(edited):
             return edited
 
 
@@ -92,10 +97,10 @@ def _apply_edit(cluster: Cluster, rng: Random, tag: str) -> Cluster:
             del services[at]
         case _:
             return replace(cluster, nodes=tuple(_draw_node(rng, node) for node in cluster.nodes))
-    return _set_services(cluster, services)
+    return set_services(cluster, services)
 
 
-def _set_services(cluster: Cluster, services: Sequence[Service]) -> Cluster:
+def set_services(cluster: Cluster, services: Sequence[Service]) -> Cluster:
     """Return the cluster with these services, less the rules about services and roles that do not exist."""
     clones = {service.name: service.clone for service in services}
     promotable = {name for name, clone in clones.items() if clone and clone.primaries}
@@ -131,7 +136,7 @@ def _add_service(cluster: Cluster, rng: Random, name: str) -> Cluster:
     element = ResourceElement(type="service", attributes=(("name", name),), children=tuple(children))
     clone = _draw_clone(rng, element, len(cluster.nodes)) if not earlier or rng.random() < 0.35 else None
     service = Service(name=ServiceName(f"service:{name}"), element=element, clone=clone)
-    return _set_services(cluster, (*earlier, _draw_settings(rng, service, earlier)))
+    return set_services(cluster, (*earlier, _draw_settings(rng, service, earlier)))
 
 
 def _make_resource(kind: str, name: str, edition: str) -> ResourceElement:

@@ -5,14 +5,17 @@ from collections.abc import Collection
 from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.entry import Decision
 from standfast.cluster.participant_effects import Effect, Send
+from standfast.cluster.proposal import Kill
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
-from standfast.ids import NodeId
-from standfast.services.proposal import Start, Stop
+from standfast.ids import NodeId, ServiceName
+from standfast.services.proposal import Migrate, Start, Stop
 from standfast.simulation import chronicle as steps
 from standfast.simulation.machine import Daemon, Machine
 from standfast.simulation.policy_configs import HEALTH, format_policy
 from standfast.simulation.rules.final_placement import FinalPlacement
+from standfast.simulation.rules.interruptions import find_failure
 from standfast.simulation.timeline import Timeline
 
 STABLE_MS = 15_000  # without a start or stop; longer than the retry of a promotion
@@ -21,12 +24,15 @@ STABLE_MS = 15_000  # without a start or stop; longer than the retry of a promot
 class PolicyObserver:
     """Adds the daemons' decisions, configurations and membership to the chronicle."""
 
-    def __init__(self, time: Timeline, chronicle: list[steps.Step]) -> None:
+    def __init__(self, time: Timeline, chronicle: list[steps.Step], *, has_health_checks: bool) -> None:
+        self._has_health_checks = has_health_checks
         self._time = time
         self._chronicle = chronicle
         self._active: set[Daemon] = set()
         self._configs: dict[Daemon, Cluster] = {}
         self._last_decision = (0, "")
+        self._failed: set[tuple[ServiceName, NodeId]] = set()
+        self._seen = 0  # steps of the chronicle that `_failed` covers
 
     def observe_step(self, nodeid: NodeId, daemon: Daemon, effects: tuple[Effect, ...]) -> None:
         """Record a step of a daemon's core, before its effects are performed."""
@@ -49,8 +55,12 @@ class PolicyObserver:
         for effect in effects:
             if isinstance(effect, Send) and isinstance(effect.entry, Decision):
                 for proposal in effect.entry.proposals:
-                    if isinstance(proposal, Start | Stop):
+                    if isinstance(proposal, Start | Stop | Migrate):
                         self._record_decision(proposal, state)
+                    elif isinstance(proposal, Kill) and (name := proposal.because.arguments.get("service")):
+                        self._chronicle.append(
+                            steps.NodeExpelled(now_ms, proposal.nodeid, ServiceName(str(name)))
+                        )
 
     def _record_membership(self, nodeid: NodeId, daemon: Daemon, *, is_active: bool) -> None:
         if is_active != (daemon in self._active):
@@ -63,26 +73,34 @@ class PolicyObserver:
         at_ms, service = self._last_decision
         if self._time.now_ms - at_ms < STABLE_MS:
             return [f"L6 {service} is still being started or stopped"]
-        attributes = {machine.nodeid: _read_attributes(state, machine.nodeid) for machine in machines}
-        running = {machine.nodeid: (*machine.services, *machine.roles) for machine in machines}
         return [
             *(
                 f"L5 {HEALTH} of {m.name} is outdated"
                 for m in machines
-                if attributes[m.nodeid].get(HEALTH) != m.health
+                if self._has_health_checks and _read_attributes(state, m.nodeid).get(HEALTH) != m.health
             ),
-            *FinalPlacement(state, running, attributes).iter_violations(),
+            *self.read_placement(state, machines).iter_violations(),
         ]
 
-    def _record_decision(self, proposal: Start | Stop, state: ClusterState) -> None:
+    def read_placement(self, state: ClusterState, machines: Collection[Machine]) -> FinalPlacement:
+        """Return what runs on the machines, for the rules about placement."""
+        attributes = {machine.nodeid: _read_attributes(state, machine.nodeid) for machine in machines}
+        running = {machine.nodeid: (*machine.services, *machine.roles) for machine in machines}
+        failures = filter(None, map(find_failure, self._chronicle[self._seen :]))
+        self._failed.update((get_configured_name(name), nodeid) for name, nodeid in failures)
+        self._seen = len(self._chronicle)
+        return FinalPlacement(state, running, attributes, self._failed)
+
+    def _record_decision(self, proposal: Start | Stop | Migrate, state: ClusterState) -> None:
         now_ms, name = self._last_decision = self._time.now_ms, proposal.service
-        if isinstance(proposal, Start):
+        if not isinstance(proposal, Stop):
+            nodeid = proposal.owner if isinstance(proposal, Start) else proposal.target
             attributes, victims = (
-                _read_attributes(state, proposal.owner),
+                _read_attributes(state, nodeid),
                 tuple(v.nodeid for v in state.fence.victims),
             )
             self._chronicle.append(
-                steps.StartDecided(now_ms, proposal.owner, name, state.config, attributes, victims)
+                steps.StartDecided(now_ms, nodeid, name, state.config, attributes, victims)
             )
         elif (record := state.service(name)) and (owner := proposal.owner or record.owner):
             self._chronicle.append(steps.StopDecided(now_ms, owner, name, proposal.intent.goal))

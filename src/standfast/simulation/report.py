@@ -68,7 +68,8 @@ def render_failed_seed(breach: FailedSeed, commit: str) -> str:
     lines = ["", f"seed {breach.seed}{f' of commit {commit}' if commit else ''}"]
     lines.extend(f"  {sentence}" for sentence in breach.sentences)
     if breach.shortest is not None:
-        lines.append(f"  shortest schedule found: {len(breach.shortest.schedule)} of {breach.length} faults")
+        length = len(breach.shortest.schedule) + len(breach.shortest.operations)
+        lines.append(f"  shortest schedule found: {length} of {breach.length} faults")
         lines.append(indent(format_scenario_as_python(breach.shortest), "    "))
     lines.append(f"  everything that happened: ./run sim --kind {breach.kind} --seed {breach.seed} --log")
     return "\n".join(lines)
@@ -134,8 +135,8 @@ def format_scenario_as_python(scenario: Scenario) -> str:
         value = getattr(scenario, field.name)
         if value == field.default:
             continue
-        if field.name == "schedule" and value:
-            lines.append("    schedule=(")
+        if field.name in ("schedule", "operations") and value:
+            lines.append(f"    {field.name}=(")
             lines.extend(f"        {_format_as_python(scheduled)}," for scheduled in value)
             lines.append("    ),")
         else:

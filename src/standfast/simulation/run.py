@@ -9,13 +9,23 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.replication.replica import has_epoch_begun
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.instances import get_configured_name, list_instances
 from standfast.services.record import ServiceState
 from standfast.simulation import fault_effects
-from standfast.simulation.chronicle import FreezesAndDrainsObserved, RecoveryPeriodEnded
-from standfast.simulation.fault import Ask, Drain
+from standfast.simulation.chronicle import ConditionsChanged, FreezesAndDrainsObserved, RecoveryPeriodEnded
+from standfast.simulation.fault import (
+    Ask,
+    BanService,
+    Defect,
+    Drain,
+    EditService,
+    IdleOperation,
+    RestartDaemons,
+)
+from standfast.simulation.idle_operations import IdleOperations
 from standfast.simulation.machine import Machine
 from standfast.simulation.maintenance import end_remaining_maintenance
 from standfast.simulation.rules.convergence import (
@@ -23,6 +33,7 @@ from standfast.simulation.rules.convergence import (
     ServiceExemptions,
     find_convergence_violations,
 )
+from standfast.simulation.rules.daemon_restarts import describe_difference, list_outcomes
 from standfast.simulation.rules.fencing import truncate_at_false_fencing
 from standfast.simulation.rules.rules import evaluate_rules
 from standfast.simulation.rules.verdict import RuleOutcome, format_verdict
@@ -31,6 +42,7 @@ from standfast.simulation.scenarios import variants
 from standfast.simulation.scenarios.clones import draw_clone_scenario
 from standfast.simulation.scenarios.faulty_fence_devices import draw_with_faulty_fence_devices
 from standfast.simulation.scenarios.maintenance import draw_maintenance_scenario
+from standfast.simulation.scenarios.operations import add_operations, draw_operations_scenario
 from standfast.simulation.scenarios.quorum_disk import draw_quorum_disk_scenario
 from standfast.simulation.scenarios.replication import draw_replication_scenario
 from standfast.simulation.scenarios.self_fencing import draw_self_fencing_scenario
@@ -39,6 +51,7 @@ from standfast.simulation.scenarios.two_node_partition import draw_two_node_part
 from standfast.simulation.shortening import minimize_schedule
 from standfast.simulation.structured_services import remove_unknown_resources
 from standfast.simulation.world import World
+from standfast.wire.bans import list_bans
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
 
@@ -47,6 +60,7 @@ ALONE_MS = 240_000  # virtual time for a quorate partition to recover, at the sl
 LOOK_MS = 1_000
 ADMIN_MS = 7_000  # interval for restarting daemons and machines after the faults
 STEPS_MAX = 300_000  # more steps indicate a livelock
+TIMING_VARIANTS = 4  # pairs of runs that must differ for a violation of S9
 AT_ONCE = 1_000  # events between livelock checks
 
 
@@ -69,6 +83,7 @@ class ScenarioFamily(StrEnum):
     MAINTENANCE = "maintenance"  # faults and manual moves in and around maintenance mode
     REPLICATION = "replication"  # a replicated database, with cold starts and erased disks
     CLONES = "clones"  # clones, primaries, constraints, attributes and capacity
+    OPERATIONS = "operations"  # the same clusters, with one operation or defect at a time
 
 
 class Result(Struct, frozen=True, kw_only=True):
@@ -83,6 +98,11 @@ class Result(Struct, frozen=True, kw_only=True):
 
 def generate_scenario(seed: int, kind: ScenarioFamily = ScenarioFamily.ANY) -> Scenario:
     """Return the scenario that a seed generates."""
+    return add_operations(draw_family_scenario(seed, kind))
+
+
+def draw_family_scenario(seed: int, kind: ScenarioFamily) -> Scenario:
+    """Return a seed's scenario without the faults and operations that all families share."""
     match kind:
         case ScenarioFamily.ANY:
             return draw_scenario(seed)
@@ -112,6 +132,8 @@ def generate_scenario(seed: int, kind: ScenarioFamily = ScenarioFamily.ANY) -> S
             return draw_replication_scenario(seed)
         case ScenarioFamily.CLONES:
             return draw_clone_scenario(seed)
+        case ScenarioFamily.OPERATIONS:
+            return draw_operations_scenario(seed)
         case ScenarioFamily.MAINTENANCE:
             return draw_maintenance_scenario(seed)
         case ScenarioFamily.PARTS:
@@ -125,7 +147,46 @@ def run_seed(seed: int, kind: ScenarioFamily = ScenarioFamily.ANY, *, keep_log: 
 
 def run_scenario(scenario: Scenario, *, keep_log: bool = False) -> Result:
     """Run a scenario: power on the machines, inject the faults and wait for the cluster to recover."""
-    return run_world(World(scenario, keep_log=keep_log))
+    world = World(scenario, keep_log=keep_log)
+    result = run_world(world)
+    if result.violations or not any(isinstance(one, RestartDaemons) for one in scenario.operations):
+        return result
+    counts = {**result.counts, "compared": 1}
+    return replace(
+        result, counts=counts, violations=_compare_with_control(scenario, list_outcomes(world.chronicle))
+    )
+
+
+def _compare_with_control(scenario: Scenario, outcomes: list[frozenset[str]]) -> tuple[str, ...]:
+    """S9: each operation has the same outcome as in a run in which no daemon restarts.
+
+    A restart also shifts timers and the random delays of agents and messages, which may decide a race differently. A
+    difference therefore counts only if no run with a restart agrees with any without, over several delays.
+    """
+    restarted, controls = [outcomes], [_replay_operations(scenario, 0, is_skipped=True)]
+    for variant in range(1, TIMING_VARIANTS):
+        if any(one in controls for one in restarted):
+            return ()
+        restarted.append(_replay_operations(scenario, variant, is_skipped=False))
+        controls.append(_replay_operations(scenario, variant, is_skipped=True))
+    for number in range(min(map(len, restarted + controls))):
+        if {one[number] for one in restarted}.isdisjoint(one[number] for one in controls):
+            if any(one[:number] != outcomes[:number] for one in restarted + controls):
+                break
+            difference = describe_difference(outcomes[number], controls[0][number])
+            return (f"S9 after operation {number + 1}, {scenario.operations[number]}: {difference}",)
+    return ()
+
+
+def _replay_operations(scenario: Scenario, variant: int, *, is_skipped: bool) -> list[frozenset[str]]:
+    """Repeat a run to the end of its operations, with other delays after each restart, and return their outcomes."""
+    operations = tuple(
+        replace(one, is_skipped=is_skipped, variant=variant) if isinstance(one, RestartDaemons) else one
+        for one in scenario.operations
+    )
+    with World(replace(scenario, operations=operations)) as world:
+        _simulate_faults_and_operations(world)
+        return list_outcomes(world.chronicle)
 
 
 def run_world(world: World) -> Result:
@@ -153,6 +214,14 @@ def run_world(world: World) -> Result:
 
 def simulate_until_settled(world: World) -> list[str]:
     """Run the simulation to its end and return the problems that remain."""
+    violations = _simulate_faults_and_operations(world)
+    if world.steps <= STEPS_MAX:
+        violations += _recover_with_operator(world)
+        world.chronicle.append(RecoveryPeriodEnded(world.time.now_ms))
+    return violations
+
+
+def _simulate_faults_and_operations(world: World) -> list[str]:
     scenario = world.scenario
     late_ms = scenario.late_starts_ms or tuple(0 for _ in world.machines)
     for at_ms, machine in zip(late_ms, world.machines.values(), strict=True):
@@ -164,10 +233,16 @@ def simulate_until_settled(world: World) -> list[str]:
     if not _advance_until(world, scenario.faults_end_ms):
         return [_describe_livelock(world)]
     fault_effects.end_faults(world)
-    alone = _recover_unattended(world)
-    still = _recover_with_operator(world)
-    world.chronicle.append(RecoveryPeriodEnded(world.time.now_ms))
-    return [*alone, *still]
+    violations = _recover_unattended(world)
+    if not violations and (scenario.operations or _has_defects(world)):
+        violations = IdleOperations(world, lambda ms: _advance_until(world, world.time.now_ms + ms)).run()
+    world.agents.defects.repair()
+    world.chronicle.append(ConditionsChanged(world.time.now_ms))
+    return violations
+
+
+def _has_defects(world: World) -> bool:
+    return any(world.agents.defects.exist(machine.disk) for machine in world.machines.values())
 
 
 def _recover_unattended(world: World) -> list[str]:
@@ -188,7 +263,7 @@ def _recover_unattended(world: World) -> list[str]:
             collect_final_states(world), _collect_exemptions(world)
         ):
             return []
-        if world.scenario.structural and _find_converged_state(world) is not None:
+        if _needs_operator(world) and _find_converged_state(world) is not None:
             return []
         for machine in world.machines.values():
             if state.member(machine.nodeid) is None and state.fence.victim(machine.nodeid) is None:
@@ -209,7 +284,7 @@ def _recover_with_operator(world: World) -> list[str]:
         if world.time.now_ms >= admin_ms:
             admin_ms += ADMIN_MS
             fault_effects.start_everything(world)
-            if world.scenario.structural and (state := _find_converged_state(world)) is not None:
+            if _needs_operator(world) and (state := _find_converged_state(world)) is not None:
                 clear_recovery_blockers(world, state)
             if world.corrupted:
                 fault_effects.send_noop_requests(world)
@@ -218,7 +293,7 @@ def _recover_with_operator(world: World) -> list[str]:
         still = find_convergence_violations(collect_final_states(world), _collect_exemptions(world))
         if end_remaining_maintenance(world):
             still.append("L1 maintenance mode does not end")
-        if world.policy is not None and not still and (state := _find_quorate_state(world)) is not None:
+        if not still and (state := _find_quorate_state(world)) is not None:
             still = world.policy.list_convergence_violations(state, world.machines.values())
         if world.agents.database is not None:
             still += world.agents.database.list_convergence_violations()
@@ -231,6 +306,13 @@ def _recover_with_operator(world: World) -> list[str]:
                 if not world.locks.has_recovered(m)
             ]
     return still
+
+
+def _needs_operator(world: World) -> bool:
+    """Whether the scenario may leave freezes, drains, bans or blocked services, which only an operator can clear."""
+    scenario = world.scenario
+    is_edited = any(isinstance(one.fault, BanService | Defect | EditService) for one in scenario.schedule)
+    return scenario.structural or is_edited or bool(scenario.operations)
 
 
 def _has_vote_majority(world: World) -> bool:
@@ -285,13 +367,16 @@ def minimize_failing_scenario(
     """Return the shortest schedule found that still breaks `rule` or one of the same rules; stop when `is_enough`."""
     rules = {rule} if rule else list_violated_rules(run_scenario(scenario).violations)
 
-    def shows(schedule: tuple[Scheduled, ...]) -> bool:
-        return bool(
-            list_violated_rules(run_scenario(replace(scenario, schedule=schedule)).violations) & rules
-        )
+    def build(items: tuple[Scheduled | IdleOperation, ...]) -> Scenario:
+        schedule = tuple(one for one in items if isinstance(one, Scheduled))
+        operations = tuple(one for one in items if not isinstance(one, Scheduled))
+        return replace(scenario, schedule=schedule, operations=operations)
+
+    def shows(items: tuple[Scheduled | IdleOperation, ...]) -> bool:
+        return bool(list_violated_rules(run_scenario(build(items)).violations) & rules)
 
     return (
-        replace(scenario, schedule=minimize_schedule(scenario.schedule, shows, is_enough))
+        build(minimize_schedule((*scenario.schedule, *scenario.operations), shows, is_enough))
         if rules
         else scenario
     )
@@ -306,7 +391,7 @@ def _collect_exemptions(world: World) -> ServiceExemptions:
     return ServiceExemptions(
         asked=frozenset(world.operators.asked),
         stuck=frozenset(world.agents.stuck),
-        has_constraints=world.policy is not None,
+        has_constraints=world.scenario.policy is not None or _needs_operator(world),
     )
 
 
@@ -324,9 +409,12 @@ def _synced_state(machine: Machine) -> ClusterState | None:
 
 def _advance_until(world: World, until_ms: int) -> bool:
     """Advance virtual time. Return False on a livelock."""
-    while not world.time.advance(until_ms, AT_ONCE):
-        if world.steps > STEPS_MAX:
-            return False
+    while world.time.now_ms < until_ms:
+        look_ms = min(until_ms, world.time.now_ms + LOOK_MS)
+        while not world.time.advance(look_ms, AT_ONCE):
+            if world.steps > STEPS_MAX:
+                return False
+        world.idleness.look()
     return world.steps <= STEPS_MAX
 
 
@@ -343,7 +431,7 @@ def _describe_exception(error: Exception) -> str:
 
 
 def clear_recovery_blockers(world: World, state: ClusterState) -> None:
-    """Record the decisions in effect; then undrain, unfreeze, stop what has failed, and remove what has no agent."""
+    """Record the decisions in effect; then undrain, unban, unfreeze, stop what has failed, and remove what has no agent."""
     machine, operators = next(iter(world.machines.values())), world.operators
     in_effect = (
         *(("freeze", record.name) for record in state.services if record.frozen),
@@ -355,6 +443,8 @@ def clear_recovery_blockers(world: World, state: ClusterState) -> None:
         world.send_operator_request(
             machine, operators.drain_request(machine, Drain(machine.nodeid, drain.nodeid, drained=False))
         )
+    for ban in list_bans(list_attributes(state)):
+        fault_effects.write_ban(world, machine, ban, is_cleared=True)
     for record in state.services:
         is_stuck = record.state in (ServiceState.FAILED, ServiceState.DISABLED) and record.may_run_on
         is_blocked = record.state is ServiceState.FAILED and record.because.code is ReasonCode.ON_FAIL_BLOCK
@@ -362,5 +452,6 @@ def clear_recovery_blockers(world: World, state: ClusterState) -> None:
             ask = Ask(machine.nodeid, Operation.UNFREEZE if record.frozen else Operation.DISABLE, 0, None)
             name = get_configured_name(record.name) if record.frozen else record.name
             world.send_operator_request(machine, operators.service_request(machine, ask, name))
-    if world.policy is None and remove_unknown_resources(state.config).rm != state.config.rm:
+    has_edited_trees = world.scenario.structural and world.scenario.policy is None
+    if has_edited_trees and remove_unknown_resources(state.config).rm != state.config.rm:
         world.send_operator_request(machine, operators.config_request(machine, remove_unknown_resources))

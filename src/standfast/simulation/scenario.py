@@ -10,7 +10,7 @@ from standfast.ids import NodeId
 from standfast.simulation import fault as faults
 from standfast.simulation.client_network import NetworkTopology
 from standfast.simulation.device_wiring import Device
-from standfast.simulation.fault import Fault
+from standfast.simulation.fault import Fault, IdleOperation
 from standfast.simulation.scenes import OF_THREE, SCENES, SceneContext
 from standfast.wire.operations import Operation
 
@@ -63,6 +63,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
     scene: str = ""  # which scene the schedule is; empty: faults at random
     schedule: tuple[Scheduled, ...] = ()
     faults_end_ms: int = 60_000
+    operations: tuple[IdleOperation, ...] = ()  # after the faults, each once the cluster is idle
 
 
 def draw_scenario(seed: int) -> Scenario:

@@ -4,15 +4,16 @@ Pure.
 """
 
 from collections.abc import Callable
+from typing import TypeVar
 
-from standfast.simulation.scenario import Scheduled
-
-Schedule = tuple[Scheduled, ...]
+T = TypeVar("T")
 
 
 def minimize_schedule(
-    schedule: Schedule, shows: Callable[[Schedule], bool], is_enough: Callable[[], bool] = lambda: False
-) -> Schedule:
+    schedule: tuple[T, ...],
+    shows: Callable[[tuple[T, ...]], bool],
+    is_enough: Callable[[], bool] = lambda: False,
+) -> tuple[T, ...]:
     """Remove ever smaller parts of the schedule while it still `shows` the failure, or until `is_enough`."""
     size = len(schedule)
     while size and not is_enough():

@@ -63,7 +63,12 @@ def _get_elements(cluster: Cluster) -> structural_edits.Services:
 
 
 def _make_next_version(cluster: Cluster, elements: structural_edits.Services) -> Cluster:
-    rm = replace(cluster.rm, services=tuple(map(_make_service, elements)))
+    known = {service.name: service for service in cluster.rm.services}
+    services = (
+        replace(new, domain=known.get(new.name, new).domain, on_fail=known.get(new.name, new).on_fail)
+        for new in map(_make_service, elements)
+    )
+    rm = replace(cluster.rm, services=tuple(services))
     return replace(cluster, config_version=cluster.config_version + 1, rm=rm)
 
 

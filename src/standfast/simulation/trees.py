@@ -18,6 +18,8 @@ CHECK_S = 3  # interval of the status checks
 PART = "script"  # the type of which a machine may have another agent, or none
 SHARED = "clusterfs"  # the type that several services and nodes may use at once
 STATEFUL = "ocf.sim.stateful"  # the type that has roles and takes notifications
+BAD_SUFFIX = ".bad"  # of a file with which no start succeeds
+TYPO_SUFFIX = ".typo"  # of a file for which the agent rejects every action
 _STATEFUL_METADATA = f"""<resource-agent name="stateful">
 <parameters><parameter name="file" unique="1"/></parameters>
 <actions>

@@ -49,11 +49,13 @@ from standfast.simulation.fault import AskVotes, Moment
 from standfast.simulation.fault_triggers import FaultTriggers
 from standfast.simulation.fence_races import FenceRaces
 from standfast.simulation.fences import LAG_MS, FenceAgents
+from standfast.simulation.idleness import IdleObserver
 from standfast.simulation.ledgers import SimulatedEventLogs
 from standfast.simulation.links import Links, is_outvoted_by_foreign_nodes
 from standfast.simulation.lock_clients import LockClients
 from standfast.simulation.machine import Daemon, Machine, make_foreign_machine
 from standfast.simulation.operators import Operators
+from standfast.simulation.plans import Plans
 from standfast.simulation.policy_observer import PolicyObserver
 from standfast.simulation.quorum_disk import SimulatedQuorumDisk
 from standfast.simulation.replicated_data import ReplicatedDatabase
@@ -175,7 +177,9 @@ class World:
             feed=self.deliver_event,
             has_health_checks=scenario.policy is not None,
         )
-        self.policy = None if scenario.policy is None else PolicyObserver(self.time, self.chronicle)
+        self.policy = PolicyObserver(self.time, self.chronicle, has_health_checks=scenario.policy is not None)
+        self.idleness = IdleObserver(self.time, self.chronicle, self.machines)
+        self.plans = Plans(self.time, self.chronicle, self.counts, self.idleness)
         self.locks = LockClients(*told, scenario=scenario, feed=self.deliver_event)
         self._cleanup = ExitStack()
         self.corrupted = False
@@ -346,6 +350,7 @@ class World:
     def send_operator_request(self, machine: Machine, request: OperatorRequest | None) -> None:
         """Send an operator's request to a responsive daemon."""
         if request is not None and machine.daemon is not None:
+            self.plans.show_request_plan(machine.daemon.participant.session.state, request)
             self._process_event_in_order(machine, machine.daemon, events.RequestSubmitted(request))
 
     def deliver_event(self, machine: Machine, incarnation: Incarnation, event: Event) -> None:
@@ -413,7 +418,7 @@ class World:
             self._judged[machine.nodeid] = state
             self.chronicle.append(make_state_step(self.time.now_ms, machine.nodeid, state))
             machine.memory = update_fence_race_history(machine.memory, state, machine.nodeid)
-        if self.policy is not None:
+        if machine.belongs:
             self.policy.observe_step(machine.nodeid, daemon, effects)
         daemon.services.handle_core_step()
         if self.self_fencing is not None:

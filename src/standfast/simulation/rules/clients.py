@@ -39,6 +39,8 @@ def check_reachable_node_wins(history: Sequence[chronicle.Step]) -> Verdict:
                     return make_broken_verdict("W1", step.at_ms, "both nodes are off")
                 for nodes in serving.values():
                     nodes.discard(step.nodeid)
+            case chronicle.OperationBegan():  # the partitions are over, and operators interrupt services
+                break
             case chronicle.ClientReachability():
                 reached = step.nodes
             case chronicle.ServiceStateChanged():

@@ -53,7 +53,10 @@ class Promotion(InstanceRule):
             return
         if not any(copy.nodeid == one.nodeid for copy in _list_serving_copies(self.instances, one.service)):
             yield f"{one} is promoted without a started copy"
-        if read_score(one.service, one.decision.attributes, "-1") < 0:
+        is_replicated = any(
+            s.clone and s.clone.replication for s in one.list_definitions()
+        )  # S6 judges the choice
+        if not is_replicated and read_score(one.service, one.decision.attributes, "-1") < 0:
             yield f"{one} is promoted with a missing or negative score"
         for lost in self.instances.unfenced:
             if lost.service == one.service and lost.nodeid in one.decision.victims:

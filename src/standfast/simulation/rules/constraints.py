@@ -146,6 +146,7 @@ class FailurePolicy(InstanceRule):
             or one.truth is not ActualState.DEAD
             or changed
             or service.on_fail is OnFail.RECOVER
+            or (service.on_fail is OnFail.FENCE and one.service in self.instances.fenced_for)
         ):
             return
         role = self.instances.present.get((make_primary_name(one.service), one.nodeid))

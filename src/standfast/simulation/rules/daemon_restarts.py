@@ -1,4 +1,4 @@
-"""Checks that a daemon restart without other faults causes no fencing and does not affect services.
+"""Checks that restarts of daemons cause no fencing, do not affect services, and change no later decision.
 
 Pure.
 """
@@ -25,6 +25,42 @@ def check_restart_is_harmless(history: Sequence[Step]) -> Verdict:
             return make_broken_verdict("D1", step.at_ms, text)
         calm.process_step(step)
     return make_held_verdict("D1")
+
+
+def list_outcomes(history: Sequence[Step]) -> list[frozenset[str]]:
+    """Return, for each operation on the idle cluster, what it interrupted and what was true once it was over."""
+    outcomes: list[frozenset[str]] = []
+    healthy: set[tuple[ServiceName, NodeId]] = set()
+    running: set[tuple[ServiceName, NodeId]] = set()
+    events: set[str] = set()
+    for step in history:
+        match step:
+            case steps.OperationBegan():
+                outcomes.append(frozenset())
+                healthy, events = set(running), set()
+            case steps.ServiceStateChanged() | steps.RoleChanged():
+                key = step.service, step.nodeid
+                (running.add if step.truth is steps.ActualState.WHOLE else running.discard)(key)
+                if key in healthy and key not in running:
+                    events.add(f"{step.service} was interrupted on node {step.nodeid}")
+            case steps.PowerOff():
+                running = {key for key in running if key[1] != step.nodeid}
+                events.add(f"node {step.nodeid} lost power")
+            case steps.BecameIdle() if outcomes:
+                outcomes[-1] = step.facts | events
+            case steps.OperationsEnded():
+                break
+            case _:
+                pass
+    return outcomes
+
+
+def describe_difference(restarted: frozenset[str], control: frozenset[str]) -> str:
+    """Return how an operation's outcome after a restart of daemons differs from the one without the restart."""
+    only_with, only_without = (
+        "; ".join(sorted(facts)) or "nothing" for facts in (restarted - control, control - restarted)
+    )
+    return f"only with the restart: {only_with}. Only without it: {only_without}"
 
 
 class _QuietPeriod:
@@ -83,6 +119,7 @@ class _QuietPeriod:
                 steps.OperatorRequestSent()
                 | steps.ServiceActionBegan()
                 | steps.ClockChanged()
+                | steps.ConditionsChanged()
                 | steps.RoleChanged()
                 | steps.AttributeChanged()
                 | steps.StateCorrupted()

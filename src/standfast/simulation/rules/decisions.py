@@ -34,7 +34,7 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
     contested: set[str] = set()
     promises: dict[str, _AcknowledgedDecision] = {}
     up_since: dict[NodeId, float] = {}  # a member may have lost power just before the answer
-    configured: set[ServiceName] | None = None
+    configured: set[str] | None = None
     two_node = False
     for step in history:
         match step:
@@ -49,15 +49,14 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
                 promises = {
                     subject: kept for subject, kept in promises.items() if not _overlap(subject, step.service)
                 }
-            case chronicle.PolicyActivated():  # removing a copy or primary discards the decisions about it
-                names = {one.name for one in (*step.config.rm.services, *list_instances(step.config))}
+            case chronicle.PolicyActivated():  # removing a node or an instance discards the decisions about it
+                names = {
+                    one.name
+                    for one in (*step.config.rm.services, *list_instances(step.config), *step.config.nodes)
+                }
                 # One that is added again does not inherit a decision made after its removal.
                 retained, configured = names if configured is None else names & configured, names
-                promises = {
-                    subject: kept
-                    for subject, kept in promises.items()
-                    if subject in retained or ":" not in subject
-                }
+                promises = {subject: kept for subject, kept in promises.items() if subject in retained}
             case chronicle.DecisionAcknowledged() if step.request not in contested and (
                 asked := unanswered.get(step.request)
             ):

@@ -4,15 +4,21 @@ Pure.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from copy import copy
 
 from standfast.cluster.state import ClusterState
-from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
-from standfast.conf.model import ClusterNode, Service
+from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, make_primary_name
 from standfast.conf.policy_model import AttributeRule, Constraint, Relation, Role
 from standfast.ids import NodeId, ServiceName
-from standfast.services.record import ServiceState
+from standfast.services.record import ServiceRecord, ServiceState
 from standfast.simulation.rules.instances import list_requirements, passes_test, read_score
+from standfast.simulation.rules.relations import find_related
+from standfast.wire.bans import make_ban_name
+
+_Running = tuple[ServiceName, bool, NodeId]  # a service, whether it is its primary role, and the node
+IsDefective = Callable[[ServiceName, NodeId], bool]
+"""Tells whether every start or promotion of an instance fails on a node."""
 
 
 class FinalPlacement:
@@ -23,31 +29,96 @@ class FinalPlacement:
         state: ClusterState,
         running: Mapping[NodeId, Sequence[ServiceName]],
         attributes: Mapping[NodeId, Mapping[str, str]],
+        failed: Container[tuple[ServiceName, NodeId]],
     ) -> None:
+        """`failed` has each service with the nodes on which it has ever failed."""
+        self._failed = failed
         self._state = state
         self._attributes = attributes
+        self._nodes = {node.nodeid: node for node in state.config.nodes}
         self._services = {service.name: service for service in state.config.rm.services}
         self._running = sorted(
             (get_configured_name(name), is_primary(name), n) for n in running for name in running[n]
         )
 
-    def iter_violations(self) -> Iterator[str]:
-        """Yield the violations of L5."""
-        nodes = {node.nodeid: node for node in self._state.config.nodes}
+    def iter_violations(self, is_defective: IsDefective = lambda *_: False) -> Iterator[str]:
+        """Yield the violations of L5 and L1, except for services related to one that waits for an operator."""
+        waiting = (get_configured_name(r.name) for r in self._state.services if _needs_operator(r))
+        exempt = find_related(waiting, (self._state.config,))
         for name, primary, nodeid in self._running:
-            for text in self._iter_obstacles(
-                self._services[name], nodes[nodeid], primary=primary, is_new=False
-            ):
-                yield f"L5 {'the primary of ' * primary}{name} stays on node {nodeid} despite {text}"
+            if name in self._services and name not in exempt:
+                for text in self._iter_obstacles(name, nodeid, primary=primary, is_new=False):
+                    yield f"L5 {'the primary of ' * primary}{name} stays on node {nodeid} despite {text}"
         for record in self._state.services:
-            if record.state is not ServiceState.STOPPED or record.parked:
+            name, primary = get_configured_name(record.name), is_primary(record.name)
+            if (
+                record.state is not ServiceState.STOPPED
+                or record.parked
+                or name in exempt
+                or name not in self._services
+            ):
                 continue
-            service, primary = self._services[get_configured_name(record.name)], is_primary(record.name)
-            for node in nodes.values():
-                is_free = (service.name, primary, node.nodeid) not in self._running
-                obstacles = self._iter_obstacles(service, node, primary=primary, is_new=True)
-                if is_free and get_copy_node(record.name) in (None, node.name) and not any(obstacles):
-                    yield f"L5 {record.name} could run on node {node.nodeid}, but is stopped: {record.because}"
+            for nodeid, node in self._nodes.items():
+                if (
+                    (name, primary, nodeid) in self._running
+                    or get_copy_node(record.name) not in (None, node.name)
+                    or is_defective(record.name, nodeid)
+                ):
+                    continue
+                if not any(self._iter_obstacles(name, nodeid, primary=primary, is_new=True)):
+                    yield f"L5 {record.name} could run on node {nodeid}, but is stopped: {record.because}"
+                elif self._could_move_leaders(record.name, nodeid, is_defective):
+                    yield f"L1 {record.name} could run on node {nodeid} with its leader, but is stopped: {record.because}"
+
+    def _could_move_leaders(self, follower: ServiceName, nodeid: NodeId, is_defective: IsDefective) -> bool:
+        """Return True if a stopped follower and its leaders would all work on this node, where none has failed before."""
+        service = self._services[get_configured_name(follower)]
+        if service.clone is not None:
+            return False
+        unit = self._find_unit(service.name)
+        moved = [one for one in self._running if one[:2] in unit]
+        if not moved or any((name, nodeid) in self._failed for name, _ in unit):
+            return False
+        if any(
+            is_defective(make_primary_name(name) if primary else name, nodeid) for name, primary, _ in moved
+        ):
+            return False
+        order = list(self._services)  # a rule refers only to an earlier service
+        unit_in_order = sorted(
+            (*(one[:2] for one in moved), (service.name, False)), key=lambda one: order.index(one[0])
+        )
+        return copy(self).try_move(moved, unit_in_order, nodeid)
+
+    def try_move(self, moved: list[_Running], unit: list[tuple[ServiceName, bool]], nodeid: NodeId) -> bool:
+        """Replace the `moved` instances with the unit on a node, and return True if all requirements hold then."""
+        self._running = [one for one in self._running if one not in moved]
+        for name, primary in unit:
+            if any(self._iter_obstacles(name, nodeid, primary=primary, is_new=True)):
+                return False
+            self._running.append((name, primary, nodeid))
+        return not any(
+            any(self._iter_obstacles(name, n, primary=primary, is_new=False))
+            for name, primary, n in self._running
+            if name in self._services
+        )
+
+    def _find_unit(self, name: ServiceName) -> set[tuple[ServiceName, bool]]:
+        """Return the services and sole primaries that required colocations tie to a service."""
+        single = {
+            (s.name, s.clone is not None)
+            for s in self._services.values()
+            if s.clone is None or s.clone.primaries == 1
+        }
+        pairs = [
+            {(service, primary), (rule.service, rule.role is Role.PRIMARY)}
+            for service, primary in single
+            for rule in list_requirements(self._services[service], for_primary=primary, with_soft=False)
+            if isinstance(rule, Constraint) and rule.relation is Relation.COLOCATE
+        ]
+        unit = {(name, False)}
+        while reached := [pair for pair in pairs if pair <= single and len(pair & unit) == 1]:
+            unit.update(*reached)
+        return unit
 
     def _find_nodes(self, service: ServiceName, role: Role) -> set[NodeId]:
         nodes = {
@@ -56,10 +127,17 @@ class FinalPlacement:
         return nodes - self._find_nodes(service, Role.PRIMARY) if role is Role.SECONDARY else nodes
 
     def _iter_obstacles(
-        self, service: Service, node: ClusterNode, *, primary: bool, is_new: bool
+        self, name: ServiceName, nodeid: NodeId, *, primary: bool, is_new: bool
     ) -> Iterator[str]:
         """Yield the reasons why an instance may not start (`is_new`) or stay on a node."""
-        clone, attributes = service.clone, self._attributes[node.nodeid]
+        service, node = self._services[name], self._nodes[nodeid]
+        clone, attributes = service.clone, self._attributes[nodeid]
+        if make_ban_name(name) in attributes or (
+            primary and make_ban_name(make_primary_name(name)) in attributes
+        ):
+            yield "a ban"
+        if any(drain.nodeid == nodeid for drain in self._state.drained):
+            yield "a drain"
         limit = 1 if clone is None else clone.primaries if primary else clone.copies
         if len(self._find_nodes(service.name, Role.PRIMARY if primary else Role.ANY)) + is_new > limit:
             yield f"the limit of {limit}"
@@ -78,12 +156,18 @@ class FinalPlacement:
             ):
                 yield "its failover domain"
         local = [
-            (self._services[name], role) for name, role, nodeid in self._running if nodeid == node.nodeid
+            (self._services[other], role)
+            for other, role, n in self._running
+            if n == nodeid and other in self._services
         ]
+        if is_new and not primary and any(service.exclusive or other.exclusive for other, _ in local):
+            yield "an exclusive service"
         if primary:
-            if (service, False) not in local or read_score(
-                service.name, attributes, "-1" if is_new else "0"
-            ) < 0:
+            has_own_rule = (
+                clone is not None and clone.replication is not None
+            )  # L7 checks that one is promoted
+            score = read_score(service.name, attributes, "-1" if is_new else "0")
+            if (service, False) not in local or (is_new if has_own_rule else score < 0):
                 yield "a missing or ineligible copy"
         elif service.demand:
             users = [other for other, role in local if not role] + [service] * is_new
@@ -97,3 +181,9 @@ class FinalPlacement:
         if rule.relation is Relation.AFTER and not rule.local:
             return bool(nodes)
         return (nodeid in nodes) != (rule.relation is Relation.SEPARATE)
+
+
+def _needs_operator(record: ServiceRecord) -> bool:
+    """Return True if the instance is frozen, has failed for good, or waits for another's resources."""
+    is_stuck = record.owner is None and bool(record.may_run_on)
+    return record.frozen or record.state is ServiceState.FAILED or is_stuck or bool(record.takes_from)

@@ -121,6 +121,8 @@ class Instances:
         self.assigned: dict[Key, Instance] = {}  # the latest decision to start each
         self.lives: defaultdict[ServiceName, list[Instance]] = defaultdict(list)  # by configured service
         self.unfenced: list[Instance] = []  # their node has lost power, and the cluster cannot know that yet
+        self.cut_off: set[NodeId] = set()  # fenced from the storage; what is left on them does not count
+        self.fenced_for: set[ServiceName] = set()  # services that have had a node fenced
         self.frozen: set[ServiceName] = set()  # services that an operator has asked to freeze
         self.trouble_began_ms: dict[NodeId, int] = {}
         self._troubles: defaultdict[NodeId, dict[str, float]] = defaultdict(dict)  # when each kind ended
@@ -135,6 +137,7 @@ class Instances:
             other
             for other in self.present.values()
             if other is not instance
+            and not {other.nodeid, instance.nodeid} & self.cut_off
             and (other.service, other.is_primary) == (instance.service, instance.is_primary)
         ]
 
@@ -167,6 +170,13 @@ class Instances:
                 one.is_stuck |= not step.start
             case steps.StartDecided():
                 self._assign(step)
+            case steps.NodeExpelled():
+                self.fenced_for.add(get_configured_name(step.service))
+            case steps.StartedByHand():
+                self._assign(steps.StartDecided(step.at_ms, step.nodeid, step.service, step.config))
+            case steps.StoppedByHand() if one := self.present.get((step.service, step.nodeid)):
+                one.stop_began_ms = step.at_ms
+                one.is_leftover = True
             case steps.StopDecided():
                 key = make_key(step.service, step.nodeid)
                 if one := self.present.get(key) or self.assigned.get(key):
@@ -207,7 +217,14 @@ class Instances:
                 self._troubles[step.nodeid].pop("suspended", None)
                 for key in [key for key in self.present if key[1] == step.nodeid]:
                     self.present[key].truth = None
-                    self.unfenced.append(self.present.pop(key))
+                    lost = self.present.pop(key)
+                    if step.nodeid not in self.cut_off:
+                        self.unfenced.append(lost)
+                self.cut_off.discard(step.nodeid)
+            case steps.StorageAccessLost():
+                self.cut_off.add(step.nodeid)
+            case steps.StorageAccessRestored():
+                self.cut_off.discard(step.nodeid)
             case steps.FenceEnded(ok=True) | steps.FencingOverridden():
                 self.unfenced = [one for one in self.unfenced if one.nodeid != step.victim]
             case _:
@@ -289,4 +306,6 @@ def evaluate_instance_rules(
             for text in texts:
                 broken.setdefault(rule.name, make_broken_verdict(rule.name, step.at_ms, text))
         instances.process_step(step)
-    return [broken.get(rule.name) or make_held_verdict(rule.name) for rule in rules]
+    return [
+        broken.get(name) or make_held_verdict(name) for name in dict.fromkeys(rule.name for rule in rules)
+    ]

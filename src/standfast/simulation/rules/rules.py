@@ -16,6 +16,7 @@ from standfast.simulation.rules import (
     decisions,
     fencing,
     foreign_nodes,
+    interruptions,
     lineage,
     locks,
     maintenance,
@@ -73,6 +74,9 @@ INSTANCE_RULES = (
     constraints.StartOrder,
     constraints.StopOrder,
     constraints.FailurePolicy,
+    interruptions.NeedlessInterruption,
+    interruptions.RestartInPlace,
+    interruptions.NeedlessFencing,
 )
 NEED_LOG_POSITIONS = (
     quorate.check_inquorate_node_stops,
