@@ -12,8 +12,13 @@ from standfast.cluster.attributes.facts import AttributesWritten, apply_attribut
 from standfast.cluster.configuration import activation, staging
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact, apply_lock_fact
-from standfast.cluster.maintenance.requests import advance_maintenance, refuse_during_maintenance
+from standfast.cluster.maintenance.requests import (
+    advance_maintenance,
+    apply_survey,
+    refuse_during_maintenance,
+)
 from standfast.cluster.maintenance.survey import Survey
+from standfast.cluster.maintenance.withdrawal import RequestWithdrawn, withdraw_request
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.replicas.replica_set import ReplicaReported, ReplicaRequest
 from standfast.cluster.replicas.replica_state import apply_replica_report
@@ -24,6 +29,7 @@ from standfast.cluster.replication.releases import (
     HEALTH_SINCE,
     ROLLOUT_SINCE,
     STORE_SINCE,
+    SUSPENSION_SINCE,
     get_min_protocol_for_type,
     reset_newer_protocol_fields,
 )
@@ -136,7 +142,9 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     if isinstance(fact, ReplicaReported):
         return apply_replica_report(state, fact, sender)
     if isinstance(fact, Survey):
-        return membership.replace_member(state, replace(member, survey=fact)) if state.maintenance else state
+        return apply_survey(state, fact, sender)
+    if isinstance(fact, RequestWithdrawn):
+        return withdraw_request(state, fact.request)
     if isinstance(fact, LockFact):
         return apply_lock_fact(state, fact, sender)
     if isinstance(fact, AttributesWritten):
@@ -316,6 +324,12 @@ def _apply_service_proposal(state: ClusterState, proposal: ServiceProposal) -> C
     record = state.service(proposal.service)
     if record is None or record.generation != proposal.generation:
         return state
+    if (
+        isinstance(proposal, service_proposal.Freeze)
+        and state.protocol >= SUSPENSION_SINCE
+        and all(request.id != proposal.request for request in state.requests)
+    ):
+        return state  # its request was withdrawn
     changed = transitions.apply_service_proposal(record, proposal, state.wall_s)
     state = _replace_service(_update_fail_count(state, record, proposal), record, changed)
     if (

@@ -11,6 +11,7 @@ from standfast.cluster.health_entries import HealthReported, LinksAndMountsRepor
 from standfast.cluster.locks.facts import LockFact
 from standfast.cluster.locks.table import LockMessage
 from standfast.cluster.maintenance.survey import Survey
+from standfast.cluster.maintenance.withdrawal import RequestWithdrawn
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replication.epoch import Epoch
@@ -207,6 +208,7 @@ Fact = (
     | AttributesWritten
     | ReplicaReported
     | Survey
+    | RequestWithdrawn
 )
 
 

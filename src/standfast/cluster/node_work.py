@@ -252,18 +252,22 @@ def record_inventory(own_work: NodeWork, inventory: InventoryCompleted) -> NodeW
 
 
 def record_survey(own_work: NodeWork, survey: Survey) -> NodeWork:
-    """Record the result of probing all services, unless maintenance has ended meanwhile."""
-    if not own_work.is_suspended:
+    """Record the result of a survey, unless maintenance has begun or ended meanwhile."""
+    if own_work.is_suspended == bool(survey.scope):
         return replace(own_work, surveying=False)
     found = map(own_work.get_service, (*survey.running, *survey.partial))
-    is_unmanaged = any(work.phase is Phase.STOPPED for work in found)
+    is_unmanaged = own_work.is_suspended and any(work.phase is Phase.STOPPED for work in found)
     return replace(own_work, surveying=False, survey=survey, has_unmanaged_services=is_unmanaged)
 
 
-def _resume_services(own_work: NodeWork, adopted: Collection[ServiceName]) -> NodeWork:
+def _resume_services(own_work: NodeWork, task: effects.ResumeServices) -> NodeWork:
     """Mark the adopted services as running, and forget the stopped ones so that each gets an initial stop."""
-    works = {work.name: work for work in own_work.services if work.phase is not Phase.STOPPED}
-    for name in adopted:
+    works = {
+        work.name: work
+        for work in own_work.services
+        if work.phase is not Phase.STOPPED or (task.scope is not None and work.name not in task.scope)
+    }
+    for name in (*task.services, *task.primaries):
         old = works.get(name) or ServiceWork(name=name)
         works[name] = replace(old, phase=Phase.RUNNING, failure=None)
     services = tuple(works[name] for name in sorted(works))
@@ -389,7 +393,7 @@ def mark_task_started(own_work: NodeWork, task: Task) -> NodeWork:
         case effects.SurveyServices():
             return replace(own_work, surveying=True)
         case effects.ResumeServices():
-            return _resume_services(own_work, (*task.services, *task.primaries))
+            return _resume_services(own_work, task)
         case effects.TakeInventory():
             return replace(own_work, inventory_asked=True)
         case effects.OfferConfig():

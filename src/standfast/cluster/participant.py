@@ -17,7 +17,7 @@ from standfast.cluster.configuration import startup_offer
 from standfast.cluster.configuration.startup_offer import OFFER_RETRY_MS
 from standfast.cluster.entry import Barrier, Entry, Observation, encode_entry_key
 from standfast.cluster.explanation import state_change_text
-from standfast.cluster.maintenance.local_mode import may_keep_services, reconcile_mode
+from standfast.cluster.maintenance.local_mode import may_keep_services, reconcile_mode, report_withdrawals
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import (
@@ -237,6 +237,8 @@ def _dispatch_event(
         case events.RequestSubmitted():
             own_work, effects = pending_requests.accept_request(node.own_work, node.session, event.request)
             return replace(node, own_work=own_work), effects
+        case events.RequestAbandoned():
+            return replace(node, own_work=pending_requests.forget_request(node.own_work, event.request)), []
         case events.AttributeSubmitted():
             return replace(node, attribute_queue=enqueue_write(node.attribute_queue, node.session, event)), []
         case ReplicaReported():
@@ -435,7 +437,8 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
                 own_work, list_local_instances(config, session.me.nodeid)
             )
         effects.append(task)
-    entries = wanted.entries + store_writing.build_store_persisted_report(session, node.store_work)
+    entries = report_withdrawals(session, own_work) + wanted.entries  # before a survey completes the request
+    entries += store_writing.build_store_persisted_report(session, node.store_work)
     if node.attribute_queue.pending:  # an agent's writes precede the result of its action
         queue, writes = report_pending_writes(node.attribute_queue, session)
         node, entries = replace(node, attribute_queue=queue), (*writes, *entries)

@@ -31,9 +31,10 @@ class SuspendServices(Struct, frozen=True, tag=True):
 
 
 class SurveyServices(Struct, frozen=True, tag=True):
-    """Probe all services without changing anything, and report a Survey with this key."""
+    """Probe services without changing anything, and report a Survey with this key and scope."""
 
     key: str
+    scope: tuple[ServiceName, ...] = ()
 
 
 class ResumeServices(Struct, frozen=True, tag=True, kw_only=True):
@@ -42,6 +43,9 @@ class ResumeServices(Struct, frozen=True, tag=True, kw_only=True):
     services: tuple[ServiceName, ...] = ()
     primaries: tuple[ServiceName, ...] = ()
     promoted: tuple[ServiceName, ...] = ()
+    scope: tuple[ServiceName, ...] | None = (
+        None  # the instances that were unfrozen; None: maintenance has ended
+    )
 
 
 MaintenanceTask = SuspendServices | SurveyServices | ResumeServices

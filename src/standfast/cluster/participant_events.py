@@ -47,6 +47,12 @@ class RequestSubmitted(Struct, frozen=True, tag="Asked"):
     request: OperatorRequest
 
 
+class RequestAbandoned(Struct, frozen=True, tag=True):
+    """The client that submitted this request has disconnected, and the request is to end with it."""
+
+    request: str
+
+
 class WorkEnded(Struct, frozen=True, tag=True, kw_only=True):
     """A local operation on a service has finished, or was abandoned (then `ok` is False).
 
@@ -230,6 +236,7 @@ Event = (
     | QuorumReported
     | EntryDelivered
     | RequestSubmitted
+    | RequestAbandoned
     | WorkEnded
     | WorkDelayed
     | Survey

@@ -31,6 +31,11 @@ def accept_request(
     return with_asked, []
 
 
+def forget_request(own_work: NodeWork, request_id: str) -> NodeWork:
+    """Stop waiting for a request. If it is or gets into the log, this node withdraws it."""
+    return replace(own_work, asked=tuple(r for r in own_work.asked if r.id != request_id))
+
+
 def fail_unrecorded_requests(own_work: NodeWork, session: Session) -> tuple[NodeWork, list[Effect]]:
     """On quorum loss, fail the requests that are not in the log yet. Resending them later could surprise the operator."""
     state = session.state

@@ -31,7 +31,7 @@ from standfast.cluster.entry import (
 from standfast.cluster.export_order import list_exports_to_keep
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockUseReported
-from standfast.cluster.maintenance.requests import get_survey_key
+from standfast.cluster.maintenance.requests import find_due_survey
 from standfast.cluster.node_work import NodeWork, has_no_active_services
 from standfast.cluster.participant_effects import (
     PersistEpoch,
@@ -216,12 +216,13 @@ def _cancel_fence_attempts(own_work: NodeWork) -> tuple[Task, ...]:
 def _reconcile_survey(
     state: ClusterState, member: Member, own_work: NodeWork
 ) -> tuple[list[Task], list[Fact]]:
-    """Return the task or the report for the survey that a maintenance request is waiting for."""
-    key, survey = get_survey_key(state), own_work.survey
+    """Return the task or the report for the survey that a maintenance request or an unfreeze is waiting for."""
+    (key, scope), survey = find_due_survey(state), own_work.survey
     if not key or own_work.surveying:
         return [], []
-    if survey is None or survey.key != key:
-        return [SurveyServices(key)], []
+    if survey is None or (survey.key, survey.scope) != (key, scope):
+        return [SurveyServices(key, scope)], []
+    survey = reset_newer_protocol_fields(survey, state.protocol)
     return [], [] if member.survey == survey else [survey]
 
 
@@ -359,14 +360,15 @@ def _reconcile_online(  # noqa: PLR0917
     facts: list[Fact] = []
     protocol = min(state.protocol, allowed.view_protocol)
     waiting: tuple[ServiceName, ...] = ()
-    if state.maintenance is not None:
-        tasks, facts = _reconcile_survey(state, member, own_work)
-    elif services.open or services.unseen:
+    if state.maintenance is None and (services.open or services.unseen):
         order = LocalOrder(own_work, allowed.overdue_stops)
         tasks, facts = _reconcile_services(state, member, allowed, services, order)
         waiting = tuple(order.waiting)
         if member.leaving and (kept := list_exports_to_keep(state, own_work)):
             tasks = [task for task in tasks if not (isinstance(task, StopService) and task.service in kept)]
+    if state.requests:
+        probes, surveys = _reconcile_survey(state, member, own_work)
+        tasks, facts = tasks + probes, facts + surveys
     if state.notifications and allowed.may_act and state.maintenance is None:
         steps = list(reconcile_notifications(state, me.nodeid, own_work))
         tasks += [step for step in steps if isinstance(step, NotifyCopy)]

@@ -11,6 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import build_placement_attributes
+from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import LOST, MEMBER, Store, get_record
@@ -24,7 +25,6 @@ from standfast.services.instance_index import (
 from standfast.services.pending_services import prepare_scheduler_context
 from standfast.services.placement import PlacementContext, cache_placement_counts, update_placement_counts
 from standfast.services.promotion_score import index_score_attributes
-from standfast.services.proposal import ServiceRequest
 from standfast.services.rule_index import index_rules
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.sorted_records import find_incremental_changes
@@ -145,7 +145,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             without_manager=without_manager,
             places=None,
         ),
-        requests=tuple([r for r in state.requests if isinstance(r, ServiceRequest)]),
+        requests=list_scheduler_requests(state) if state.requests else (),
         victims=victims,
         leaving=frozenset(leaving),
         now_ms=now_ms,

@@ -373,6 +373,11 @@ def _decide_disable(
 def _decide_freeze(record: ServiceRecord, request: ServiceRequest) -> ServiceProposal:
     if record.state not in (ServiceState.STOPPED, ServiceState.STARTED, ServiceState.DISABLED):
         return answer_request(request, Code.AGAIN, ReasonCode.WRONG_STATE(state=record.state.value))
+    return build_freeze(record, request)
+
+
+def build_freeze(record: ServiceRecord, request: ServiceRequest) -> Freeze:
+    """Return the proposal that freezes or unfreezes an instance, as the request says."""
     frozen = request.operation is Operation.FREEZE
     # The reason says why the service, or a part of it, is not running. A freeze does not change that.
     keeps_reason = record.state is not ServiceState.STARTED or record.is_partial

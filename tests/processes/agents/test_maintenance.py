@@ -69,6 +69,16 @@ def test_manual_changes_are_shown_and_adopted() -> None:
         report = cluster.run(owner, "standfast report")
         assert "maintenance mode, so not monitored" in report
 
+        cluster.run(owner, "standfast service freeze db")
+        cluster.run(primary, f"echo {promoted} >/run/db")
+        assert "it stays frozen" in run_refused(cluster, owner, "standfast service unfreeze db")
+        cluster.run(secondary, f"echo {unpromoted} >/run/db")
+        written = [cluster.run(node, "stat -c %y /run/db") for node in cluster.nodes]
+        cluster.run(owner, "standfast service unfreeze db")
+        wait_until_started(cluster)
+        assert cluster.find_primaries("db") == {primary}
+        assert [cluster.run(node, "stat -c %y /run/db") for node in cluster.nodes] == written
+
         cluster.run(owner, "standfast maintenance on")
         cluster.run(other, "standfast down")
         assert f"{other} could not be probed" in run_refused(

@@ -153,7 +153,7 @@ def _describe_cluster_proposal(
         case cluster_proposal.BeginCheck():
             return "every node checks its fence devices"
         case cluster_proposal.AdvanceMaintenance():
-            return "carry out the maintenance request"
+            return "carry out the maintenance or freeze request"
         case cluster_proposal.SetLock(locked=locked):
             return "no service starts" if locked else "services start again"
         case cluster_proposal.Tick(protocol=protocol):

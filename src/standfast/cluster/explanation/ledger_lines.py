@@ -282,6 +282,8 @@ def _find_service_cause(old: ServiceRecord, new: ServiceRecord, applied: Applied
     )
     if (freeze := next(freezing, None)) is not None:
         return Cause(CauseKind.REQUEST, get_parent_request(freeze.request) or freeze.request)
+    if old.frozen != new.frozen and (cause := _find_request_cause(AdvanceMaintenance, applied)):
+        return replace(cause, subject=get_parent_request(cause.subject) or cause.subject)
     intent = new.intent or old.intent
     if intent is not None and intent.request is not None:
         return Cause(CauseKind.REQUEST, get_parent_request(intent.request) or intent.request)

@@ -20,8 +20,9 @@ from standfast.cluster.forecast.planned_actions import (
     build_change_action,
     build_planned_action,
 )
+from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.node_work import FenceAttemptWork, NodeWork
-from standfast.cluster.participant_effects import PersistEpoch, StageConfig, Task, WriteConfig
+from standfast.cluster.participant_effects import PersistEpoch, StageConfig, SurveyServices, Task, WriteConfig
 from standfast.cluster.proposal import Proposal
 from standfast.cluster.reconcile import Permission, reconcile
 from standfast.cluster.replication.replica import Identity
@@ -333,10 +334,17 @@ def _derive_node_work(state: ClusterState, member: Member) -> NodeWork:
 
 
 def _complete_instant_task(own_work: NodeWork, task: Task) -> NodeWork:
-    """Complete a disk write or a notification immediately. Other tasks stay in progress."""
+    """Complete a disk write, a notification or a survey immediately. Other tasks stay in progress."""
     match task:
         case NotifyCopy():
             return node_work.record_notification_end(own_work, task.service, task.key)
+        case SurveyServices(key=key, scope=scope):
+            running = tuple(n for n in scope if own_work.get_service(n).phase is Phase.RUNNING)
+            promoted = tuple(n for n in running if is_primary(n))  # a role stands for its copy
+            others = tuple(n for n in running if n not in promoted)
+            return node_work.record_survey(
+                own_work, Survey(key=key, scope=scope, running=others, promoted=promoted)
+            )
         case StageConfig(request=request):
             return node_work.record_config_staged(own_work, request, ok=True, text="")
         case WriteConfig(version=version):

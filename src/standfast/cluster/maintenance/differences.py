@@ -1,18 +1,21 @@
 """Compares the members' surveys with the service records, and derives the records with which management resumes."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from functools import reduce
 
 from msgspec.structs import replace
 
+from standfast.cluster.replication.releases import SUSPENSION_SINCE
 from standfast.cluster.state import ClusterState, digest_document
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
 from standfast.conf.model import Cluster
+from standfast.conf.policy_model import OnFail
 from standfast.ids import NodeId, ServiceName
+from standfast.services.instance_index import index_instances
 from standfast.services.proposal import Stop
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState, add_possible_host
 from standfast.services.transitions import apply_service_proposal
@@ -23,10 +26,12 @@ _ADOPTABLE = (ServiceState.STARTED, ServiceState.STOPPED, ServiceState.RECOVERIN
 
 
 class SurveyComparison:
-    """`differences` are for the operator, and `records` take effect when maintenance ends."""
+    """`differences` are for the operator, and `records` take effect when maintenance or a freeze ends."""
 
-    def __init__(self, state: ClusterState) -> None:
+    def __init__(self, state: ClusterState, unfrozen: Collection[ServiceName] | None = None) -> None:
+        """Compare only the `unfrozen` instances, or all if that is None."""
         self._state = state
+        self._unfrozen = unfrozen
         self._found: list[Difference] = []
         self._running: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
         self._partial: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
@@ -41,19 +46,27 @@ class SurveyComparison:
                     promoted[get_configured_name(name)].append(member.nodeid)
         for clone, nodes in promoted.items():
             self._assign_primaries(clone, nodes)
-        for victim in state.fence.victims:
+        for victim in state.fence.victims if unfrozen is None else ():
             self._report_victim(victim.nodeid)
-        self.records = tuple(self._require_confirmation(self._resolve(record)) for record in state.services)
-        self.differences = tuple(self._found)
-        self.id = digest_document(
-            repr((state.config.config_version, [(d.kind.value, d.subject, d.text) for d in self._found]))
+        self.records = tuple(
+            self._require_confirmation(self._resolve(r)) if self._covers(r) else r for r in state.services
         )
+        self.differences = tuple(self._found)
+        findings = [(d.kind.value, d.subject, d.text) for d in self._found]
+        # The consequences of a partial stop depend on which resources are missing.
+        tolerated = [m.survey.tolerated for m in state.members if m.survey and m.survey.tolerated]
+        self.id = digest_document(repr((state.config.config_version, findings, *tolerated)))
+
+    def _covers(self, record: ServiceRecord) -> bool:
+        return self._unfrozen is None or record.name in self._unfrozen
 
     def _require_confirmation(self, record: ServiceRecord) -> ServiceRecord:
         """Block starts until every other node has stopped the service or is fenced: a failed probe proves no stop."""
         members = [member.nodeid for member in self._state.members]
         victims = [victim.nodeid for victim in self._state.fence.victims]
         record = reduce(add_possible_host, members + victims, record)
+        if self._unfrozen is not None:
+            return record
         # Nodes that rejoined during maintenance cause no failback.
         return replace(record, evaluate=0, retry_at_ms=None)
 
@@ -76,7 +89,7 @@ class SurveyComparison:
         """Match the promoted copies of a clone with its primary roles, keeping each role where it was."""
         state = self._state
         roles = [r for r in state.services if is_primary(r.name) and get_configured_name(r.name) == clone]
-        free = [r for r in roles if r.owner not in nodes and _is_adoptable(r)]
+        free = [r for r in roles if r.owner not in nodes and _is_adoptable(r) and self._covers(r)]
         for nodeid in nodes:
             role = next((r for r in roles if r.owner == nodeid), None)
             copy = state.service(make_copy_name(clone, state.name_of(nodeid)))
@@ -113,19 +126,31 @@ class SurveyComparison:
             self._report(DifferenceKind.DUPLICATE, name, text)
         if keeper != owner:
             return self._adopt(record, keeper)
-        if running or keeper in partial or self._state.member(keeper) is None:
+        is_checked = keeper in partial and not self._would_fence_unannounced(name, keeper)
+        if running or is_checked or self._state.member(keeper) is None:
             return record
         self._report(DifferenceKind.STOPPED, name, f"no longer runs on {node}")
         if record.frozen:
             return record
+        intent = Intent(goal=Goal.RECONFIGURE, origin=keeper)
+        if get_configured_name(name) != name and self._state.protocol >= SUSPENSION_SINCE:
+            # Some agents can stop a crashed server only if the notification announces its restart.
+            intent = Intent(goal=Goal.RESTART, origin=keeper, target=keeper)
         # An ordinary stop, so that the cleanup waits for the dependents.
         stop = Stop(
             service=name,
             generation=record.generation,
-            intent=Intent(goal=Goal.RECONFIGURE, origin=keeper),
+            intent=intent,
             because=ReasonCode.STOPPED_IN_MAINTENANCE(),
         )
         return apply_service_proposal(record, stop, self._state.wall_s) or record
+
+    def _would_fence_unannounced(self, name: ServiceName, nodeid: NodeId) -> bool:
+        """Return True if a partial stop would get the node fenced after an unfreeze, which has no plan to confirm."""
+        service, member = index_instances(self._state.config).get(name), self._state.member(nodeid)
+        if self._unfrozen is None or service is None or member is None or member.survey is None:
+            return False
+        return service.on_fail is OnFail.FENCE and name not in member.survey.tolerated
 
     def _report_unwanted(self, record: ServiceRecord, found: list[NodeId]) -> None:
         """Report where a service that cannot be adopted will be stopped."""

@@ -1,12 +1,18 @@
-"""What maintenance mode means for one node, including a node that has no quorum or no cluster state."""
+"""What maintenance mode and an unfreeze mean for one node, including a node that has no quorum or no cluster state."""
 
-from standfast.cluster.maintenance.requests import read_stored_maintenance
+from standfast.cluster.entry import Observation
+from standfast.cluster.maintenance.requests import find_due_survey, read_stored_maintenance
+from standfast.cluster.maintenance.survey import Survey
+from standfast.cluster.maintenance.withdrawal import iter_withdrawals
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import ResumeServices, SuspendServices
-from standfast.cluster.replication.replica import Session
+from standfast.cluster.replication.releases import SUSPENSION_SINCE
+from standfast.cluster.replication.replica import Identity, Session, find_common_protocol
+from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
 from standfast.conf.stack_restart import describe_stack_dependency
+from standfast.ids import ServiceName
 from standfast.services.record import ServiceState
 from standfast.services.work import Phase
 from standfast.wire.maintenance import Maintenance
@@ -37,12 +43,39 @@ def reconcile_mode(session: Session, own_work: NodeWork) -> SuspendServices | Re
     """Return the task that suspends or resumes the management of local services, if one is due."""
     if get_maintenance(session) is not None:
         return None if own_work.is_suspended else SuspendServices()
-    if not own_work.is_suspended:
+    state, survey = session.state, own_work.survey
+    if own_work.is_suspended:
+        if state is None or survey is None or survey.scope:
+            return ResumeServices()
+        return _build_resumption(state, session.me, own_work, survey, None)
+    if state is None or survey is None or survey.key == find_due_survey(state)[0]:
         return None
-    state, survey, me = session.state, own_work.survey, session.me
-    if state is None or survey is None:
-        return ResumeServices()
-    running = frozenset(survey.running)
+    # If the unfreeze was refused or withdrawn, the task covers nothing and only discards the survey.
+    unfrozen = tuple(r.name for r in map(state.service, survey.scope) if r is not None and not r.frozen)
+    return _build_resumption(state, session.me, own_work, survey, unfrozen)
+
+
+def report_withdrawals(session: Session, own_work: NodeWork) -> tuple[Observation, ...]:
+    """Return the reports that end this node's requests whose commands are gone."""
+    state, me = session.state, session.me
+    if (
+        state is None
+        or not state.requests
+        or min(state.protocol, find_common_protocol(session)) < SUSPENSION_SINCE
+    ):
+        return ()
+    facts = iter_withdrawals(state, me.nodeid, own_work.asked)
+    return tuple(Observation(incarnation=me.incarnation, fact=fact) for fact in facts)
+
+
+def _build_resumption(
+    state: ClusterState,
+    me: Identity,
+    own_work: NodeWork,
+    survey: Survey,
+    scope: tuple[ServiceName, ...] | None,
+) -> ResumeServices:
+    running = frozenset(name for name in survey.running if scope is None or name in scope)
     owned = [
         r.name
         for r in state.services
@@ -58,4 +91,5 @@ def reconcile_mode(session: Session, own_work: NodeWork) -> SuspendServices | Re
             n for n in owned if is_primary(n) and make_copy_name(get_configured_name(n), me.name) in promoted
         ),
         promoted=survey.promoted,
+        scope=scope,
     )

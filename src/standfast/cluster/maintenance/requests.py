@@ -1,9 +1,23 @@
-"""Enters and leaves maintenance mode in the replicated state. Part of `apply` and `decide`."""
+"""Enters and leaves maintenance mode, and orders the surveys that end it or a freeze. Part of `apply` and `decide`."""
 
 from msgspec import json
 from msgspec.structs import replace
 
 from standfast.cluster.maintenance.differences import SurveyComparison
+from standfast.cluster.maintenance.freeze_requests import (
+    awaits_operation,
+    find_refusal,
+    find_scope,
+    iter_current_scopes,
+)
+from standfast.cluster.maintenance.freezing import finish_freeze_request
+from standfast.cluster.maintenance.survey import Survey
+from standfast.cluster.maintenance.withdrawal import (
+    RESTORE_REQUEST_PREFIX,
+    find_orphaned_request,
+    withdraw_request,
+)
+from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.state import (
     ClusterState,
     DrainRequest,
@@ -19,6 +33,7 @@ from standfast.cluster.store.store_replication import write_record
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.model import Cluster
 from standfast.conf.stack_restart import describe_stack_dependency
+from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import ServiceState, is_guest
 from standfast.services.restart_needed import resolve_definitions
@@ -46,7 +61,9 @@ def restore_maintenance(state: ClusterState) -> ClusterState:
     if stored is not None or state.maintenance is None:
         return replace(state, maintenance=stored)
     request = MaintenanceRequest(
-        id=f"stored-{state.epoch}-{state.index}", asked_by=state.begun_by, action=MaintenanceAction.OFF
+        id=f"{RESTORE_REQUEST_PREFIX}{state.epoch}-{state.index}",
+        asked_by=state.begun_by,
+        action=MaintenanceAction.OFF,
     )
     return _set_maintenance(replace(state, requests=(*state.requests, request)), state.maintenance)
 
@@ -63,22 +80,54 @@ def find_maintenance_request(state: ClusterState) -> MaintenanceRequest | None:
     return next((r for r in state.requests if isinstance(r, MaintenanceRequest)), None)
 
 
-def get_survey_key(state: ClusterState) -> str:
-    """Return the key of the surveys that the cluster is waiting for, or ""."""
-    request = find_maintenance_request(state)
-    return "" if request is None else f"{request.id} {state.begun_view} {state.config.config_version}"
+def find_due_survey(state: ClusterState) -> tuple[str, tuple[ServiceName, ...]]:
+    """Return the key and the scope of the surveys that the cluster is waiting for. The key is "" if there are none."""
+    if not state.requests:
+        return "", ()
+    place = f"{state.begun_view} {state.config.config_version}"
+    if state.maintenance is not None:
+        request = find_maintenance_request(state)
+        return "" if request is None else f"{request.id} {place}", ()
+    for scope in iter_current_scopes(state):
+        if scope.probed:  # a frozen instance still stops when its node leaves or loses quorum
+            generations = sum(record.generation for record in scope.probed)
+            return f"{scope.request.id} {place} {generations}", tuple(record.name for record in scope.probed)
+    return "", ()
 
 
-def find_due_request(state: ClusterState) -> MaintenanceRequest | None:
-    """Return the current maintenance request, unless it is waiting for surveys."""
+def apply_survey(state: ClusterState, survey: Survey, sender: NodeId) -> ClusterState:
+    """Keep a member's survey during maintenance, or if an unfreeze is waiting for it."""
+    if state.maintenance is None and survey.key != find_due_survey(state)[0]:
+        return state
+    survey = reset_newer_protocol_fields(survey, state.protocol)
+    members = tuple(replace(m, survey=survey) if m.nodeid == sender else m for m in state.members)
+    return replace(state, members=members)
+
+
+def find_due_request(state: ClusterState) -> OperatorRequest | None:
+    """Return a request to suspend or resume management that waits for no survey and for no operation."""
+    if (orphan := find_orphaned_request(state)) is not None:
+        return orphan
     request = find_maintenance_request(state)
-    if request is None or state.maintenance is None:
+    if state.maintenance is not None:
+        return request if request is not None and _are_surveys_complete(state) else None
+    if request is not None:
         return request
-    key = get_survey_key(state)
-    is_complete = all(
-        m.status is MemberStatus.ONLINE and m.survey and m.survey.key == key for m in state.members
+    is_surveyed = _are_surveys_complete(state)
+    for scope in iter_current_scopes(state):
+        if find_refusal(state, scope) or (
+            is_surveyed if scope.probed else not awaits_operation(state, scope)
+        ):
+            return scope.request
+    return None
+
+
+def _are_surveys_complete(state: ClusterState) -> bool:
+    key, scope = find_due_survey(state)
+    return all(
+        m.status is MemberStatus.ONLINE and m.survey and (m.survey.key, m.survey.scope) == (key, scope)
+        for m in state.members
     )
-    return request if is_complete else None
 
 
 def forbids_starts(state: ClusterState) -> bool:
@@ -90,10 +139,16 @@ def forbids_starts(state: ClusterState) -> bool:
 
 
 def advance_maintenance(state: ClusterState, request_id: str) -> ClusterState:
-    """Carry out the next step of a maintenance request."""
+    """Carry out the next step of a request to suspend or resume management."""
     request = find_due_request(state)
     if request is None or request.id != request_id:
         return state
+    if request is find_orphaned_request(state):
+        return withdraw_request(state, request.id)
+    if not isinstance(request, MaintenanceRequest):
+        scope = find_scope(state, request)
+        assert scope is not None
+        return finish_freeze_request(state, scope)
     if request.action is MaintenanceAction.ON:
         if state.maintenance is None:
             return _enter(state, request)

@@ -1,4 +1,4 @@
-"""The result of probing every service on one node without changing anything."""
+"""The result of probing services on one node without changing anything."""
 
 from msgspec import Struct
 
@@ -12,3 +12,10 @@ class Survey(Struct, frozen=True, tag=True, kw_only=True):
     running: tuple[ServiceName, ...] = ()
     partial: tuple[ServiceName, ...] = ()  # only some resources run, or a probe timed out
     promoted: tuple[ServiceName, ...] = ()  # copies that are or may be in the primary role
+    scope: tuple[
+        ServiceName, ...
+    ] = ()  # the frozen instances that it covers; empty for maintenance, which covers all
+    tolerated: tuple[
+        ServiceName, ...
+    ] = ()  # partial ones that lack only independent or non-critical resources
+    outdated: tuple[ServiceName, ...] = ()  # their current definition stops or starts a resource

@@ -125,6 +125,9 @@ FIELDS_SINCE: dict[str, int] = {
     "Tick.protocol": 3,
     "ServiceRecord.has_left_last_owner": 4,
     "NotifyBarrier.late": 4,
+    "Survey.outdated": 4,
+    "Survey.scope": 4,
+    "Survey.tolerated": 4,
     "ServiceRecord.joins_primary": 4,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
@@ -224,6 +227,7 @@ KINDS_SINCE: dict[str, int] = {
     "StorageFeature": 3,
     "StoreKept": 3,
     "StoredRecord": 3,
+    "RequestWithdrawn": 4,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 

@@ -5,6 +5,8 @@ Part of `apply`.
 
 from msgspec.structs import replace
 
+from standfast.cluster.maintenance.freeze_requests import needs_survey
+from standfast.cluster.maintenance.withdrawal import RESTORE_REQUEST_PREFIX
 from standfast.cluster.replication.releases import STORE_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
@@ -35,9 +37,6 @@ from standfast.wire.operations import Operation
 from standfast.wire.reasons import ReasonCode
 
 STORED_OPERATIONS = frozenset({Operation.ENABLE, Operation.DISABLE, Operation.FREEZE, Operation.UNFREEZE})
-RESTORE_REQUEST_PREFIX = (
-    "stored-"  # begins the id of a request by which the cluster itself carries out a stored decision
-)
 
 _FREEZABLE = (ServiceState.STOPPED, ServiceState.STARTED, ServiceState.DISABLED)
 
@@ -122,6 +121,8 @@ def restore_service(state: ClusterState, record: StoredRecord) -> ClusterState:
     if service is None or service.removed:
         return state
     if record.kind == FREEZE:
+        if not record.value and needs_survey(state, service):
+            return _request_stored_unfreeze(state, service.name)
         service = service if record.value else replace(service, flags=service.flags & ~int(Flag.FROZEN))
     elif (
         _is_disabled(service)
@@ -129,6 +130,19 @@ def restore_service(state: ClusterState, record: StoredRecord) -> ClusterState:
     ):
         service = _set_state(service, ServiceState.STOPPED, record)
     return _enforce_stored_decision(_upsert_service_state(state, service), service)
+
+
+def _request_stored_unfreeze(state: ClusterState, name: ServiceName) -> ClusterState:
+    """Queue an unfreeze that another node has brought, so that the probes come first."""
+    if not get_record(state.store, FREEZE, get_configured_name(name)).value:
+        name = get_configured_name(name)
+    request = ServiceRequest(
+        id=f"{RESTORE_REQUEST_PREFIX}{state.epoch}-{state.index}-unfreeze-{name}",
+        operation=Operation.UNFREEZE,
+        service=name,
+        asked_by=state.begun_by,
+    )
+    return state if request in state.requests else replace(state, requests=(*state.requests, request))
 
 
 @cache_by_identity

@@ -21,7 +21,7 @@ holds. `time MS` passes; `clock N [jump=MS] [speed=PERCENT]`, `wall N off=S`. `e
 counts there only after `engine N counts`; `engine N repeats` what it says of quorum.
 
 Operators: `ask OPTION SERVICE by=N [on=N]`, `churn SERVICE by=N times=K` (freeze, unfreeze),
-`check SERVICE failed|partial` (all of it, or a part that is stopped then),
+`maintenance on|probe|off by=N`, `check SERVICE failed|partial` (all of it, or a part that is stopped then),
 `leave N [how=remove|unless_busy]`, `override N by=M`, `kill N by=M`, `lock|unlock by=N`,
 `fence_node N begins|drill by=M`, then `fence_node N [wrongly|fails] by=M` (the device says that N is off, and for `wrongly`
 another machine is, or it refuses),

@@ -3,9 +3,12 @@
 from collections.abc import Callable, Mapping
 from typing import assert_never
 
+from standfast.cluster.maintenance.survey import Survey
+from standfast.cluster.participant_effects import MaintenanceTask, SurveyServices
 from standfast.cluster.participant_events import InventoryCompleted, NotifyEnded, WorkEnded
 from standfast.cluster.tests.story_machine import BROKEN, HALF, RUNNING, Machine
 from standfast.cluster.tests.story_network import StoryNetwork
+from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
 from standfast.services.tasks import (
     AbortWork,
@@ -34,6 +37,8 @@ class StoryAgents:
         self.by_hand = False
         self.outdated: set[ServiceName] = set()  # what a new daemon finds running with old parameters
         self.slow_notify: set[NodeId] = set()  # nodes whose notifications do not end by themselves
+        self.slow_survey: set[NodeId] = set()  # nodes whose surveys do not end by themselves
+        self.surveys: dict[NodeId, Survey] = {}  # the last one of each node
         self.tasks: list[tuple[NodeId, ServiceTask | InitializeService | NotifyCopy]] = []
         self.start_fails: dict[str, set[NodeId]] = {}
         self.stop_fails: dict[str, set[NodeId]] = {}
@@ -68,6 +73,25 @@ class StoryAgents:
                     self.end(machine, task.service, ok=False, text="given up")
             case _:
                 assert_never(task)
+
+    def manage(self, machine: Machine, task: MaintenanceTask) -> None:
+        """Answer a survey. Suspending and resuming change nothing on a machine."""
+        if not isinstance(task, SurveyServices):
+            return
+        clones = {get_configured_name(name) for name in machine.truth if is_primary(name)}
+        names = [
+            n for n in sorted(machine.truth) if not is_primary(n) and (not task.scope or n in task.scope)
+        ]
+        self.surveys[machine.nodeid] = survey = Survey(
+            key=task.key,
+            scope=task.scope,
+            running=tuple(name for name in names if machine.truth[name] == RUNNING),
+            partial=tuple(name for name in names if machine.truth[name] != RUNNING),
+            promoted=tuple(name for name in names if is_copy(name) and get_configured_name(name) in clones),
+            outdated=tuple(name for name in names if name in self.outdated),
+        )
+        if machine.nodeid not in self.slow_survey:
+            machine.waiting.append(survey)
 
     def _begin(self, machine: Machine, task: StartService | ChangeService | StopService) -> None:
         name = task.service

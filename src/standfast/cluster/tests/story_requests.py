@@ -13,6 +13,7 @@ from standfast.cluster.state import (
     KillRequest,
     LeaveRequest,
     LockRequest,
+    MaintenanceRequest,
     OperatorRequest,
     OverrideRequest,
     VotesRequest,
@@ -22,6 +23,7 @@ from standfast.cluster.tests.story_world import StoryWorld, state_of
 from standfast.conf.model import Cluster, StorageFeature
 from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import ServiceRequest
+from standfast.wire.maintenance import MaintenanceAction
 from standfast.wire.operations import Operation
 
 OPERATIONS = {
@@ -69,6 +71,10 @@ def request_of(
             return OverrideRequest(id=number, asked_by=nodeid_of(options["by"]), victim=nodeid_of(nodeid))
         case (("lock" | "unlock"), []):
             return LockRequest(id=number, asked_by=nodeid_of(options["by"]), locked=verb == "lock")
+        case "maintenance", [action]:
+            return MaintenanceRequest(
+                id=number, asked_by=nodeid_of(options["by"]), action=MaintenanceAction(action)
+            )
         case (("drain" | "undrain"), [nodeid]):
             return DrainRequest(
                 id=number,

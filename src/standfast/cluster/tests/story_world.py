@@ -13,6 +13,7 @@ from standfast.cluster.participant_effects import (
     ExitAfterRejection,
     Leave,
     LogEvent,
+    MaintenanceTask,
     OfferConfig,
     PersistEpoch,
     Restart,
@@ -298,6 +299,8 @@ class StoryWorld:
                 machine.boot_store = ()
                 assert not machine.truth, f"node {nodeid} leaves with {machine.truth}"
                 self.end_daemon(machine, DepartureReason.LEAVE)
+            case _ if isinstance(effect, MaintenanceTask):
+                self.agents.manage(machine, effect)
             case _:
                 self.agents.begin(machine, effect)
 

@@ -35,7 +35,7 @@ def run_request(state, action, *, running=(1,), partial=(), **options):
     state = requests.advance_maintenance(state, request.id)
     for member in state.members:
         survey = Survey(
-            key=requests.get_survey_key(state),
+            key=requests.find_due_survey(state)[0],
             running=WEB * (member.nodeid in running),
             partial=WEB * (member.nodeid in partial),
         )

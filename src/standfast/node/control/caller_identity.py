@@ -32,6 +32,10 @@ current_caller: ContextVar[Callable[[], str]] = ContextVar("asking", default=str
 """Holds a function that describes the caller of the current call. It returns "" for the daemon's own requests."""
 
 
+watch_caller: ContextVar[Callable[[Callable[[], None]], None] | None] = ContextVar("watch", default=None)
+"""Holds a function that registers a callback for the case that the current caller disconnects before its answer."""
+
+
 def describe_caller(peer: PeerCredentials) -> str:
     """Return a line such as `anna from 10.1.4.9: clusvcadm -r web`, omitting the parts that are unknown."""
     process = Path("/proc") / str(peer.pid)

@@ -5,6 +5,7 @@ A client that is slow, broken, idle or uses too much memory is disconnected with
 
 import asyncio
 import logging
+import select
 import socket
 from collections.abc import Callable
 from functools import partial
@@ -14,7 +15,7 @@ from typing import Protocol
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
 from standfast.node.control import peer_credentials
-from standfast.node.control.caller_identity import current_caller, describe_caller
+from standfast.node.control.caller_identity import current_caller, describe_caller, watch_caller
 from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.node.files.log import FailureStreak
 from standfast.node.listener import BackoffListener
@@ -31,6 +32,7 @@ BUFFERED_BYTES_MAX = 2 * control.LINE_BYTES_MAX
 SMALL_BYTES = 64 * 1024  # a client with a smaller buffer does not trigger the check of the total
 SHORT_CLIENTS_MAX = 8  # connections per client class while file descriptors are scarce
 SILENCE_S_MAX = 30.0  # timeout for a client that sends no call or does not read its answer
+HANGUP_POLL_S = 0.1  # how often a connection is checked while a request depends on it
 BACKLOG = 512  # listen backlog; the kernel may limit it further
 _MODE = 0o666  # any user may connect; each call is authorized by the peer's credentials
 
@@ -160,6 +162,7 @@ class ClientConnection(asyncio.Protocol):
         self._is_busy = False  # a call waits for its answer
         self._is_write_paused = False  # the client is not reading its answers
         self._timer: asyncio.TimerHandle | None = None
+        self._hangup_timer: asyncio.TimerHandle | None = None
 
     @property
     def is_operator(self) -> bool:
@@ -261,6 +264,8 @@ class ClientConnection(asyncio.Protocol):
         self._transport.write(line)
         if not isinstance(answer, control.Progress):
             self._is_busy = False
+            if self._hangup_timer is not None:
+                self._hangup_timer.cancel()
             self._restart_idle_timer()
             self._loop.call_soon(self._process_buffer)
         self._server.enforce_buffer_limit(self)
@@ -322,11 +327,31 @@ class ClientConnection(asyncio.Protocol):
         if isinstance(call, ApplicationCall | AttributeCall):
             self._server.handle_application_call(call, self)
             return
-        asked = current_caller.set(self._operator)
+        asked, watched = current_caller.set(self._operator), watch_caller.set(self._watch_for_hangup)
         try:
             self._server.handle_call(call, self.access_level, self.reply)
         finally:
             current_caller.reset(asked)
+            watch_caller.reset(watched)
+
+    def _watch_for_hangup(self, on_hangup: Callable[[], None]) -> None:
+        """Call `on_hangup` if the client closes the connection before the current call is answered.
+
+        The transport does not read during a call, and could not tell a half-closed connection from a closed one.
+        """
+        self._hangup_timer = self._loop.call_later(HANGUP_POLL_S, self._check_for_hangup, on_hangup)
+
+    def _check_for_hangup(self, on_hangup: Callable[[], None]) -> None:
+        if self._transport is not None and not self._transport.is_closing():
+            poller = select.poll()
+            poller.register(
+                self._transport.get_extra_info("socket"), 0
+            )  # hangups and errors are always reported
+            if not poller.poll(0):
+                self._watch_for_hangup(on_hangup)
+                return
+        self.abort()
+        on_hangup()
 
     def _send_failure_and_close(self, failure: control.Failure) -> None:
         """Send `failure` and close the connection."""

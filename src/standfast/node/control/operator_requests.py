@@ -1,11 +1,13 @@
 """Submits operator requests to the cluster's log and tracks them until their outcomes arrive."""
 
 from collections.abc import Callable
+from functools import partial
 
-from standfast.cluster.participant_events import Event, RequestSubmitted
+from standfast.cluster.maintenance.withdrawal import ends_with_command
+from standfast.cluster.participant_events import Event, RequestAbandoned, RequestSubmitted
 from standfast.cluster.state import OperatorRequest, Outcome
 from standfast.ids import Incarnation, NodeId
-from standfast.node.control.caller_identity import current_caller
+from standfast.node.control.caller_identity import current_caller, watch_caller
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 
@@ -37,6 +39,8 @@ class PendingRequests:
         """Submit a request. `on_outcome` receives its outcome, or a failure if the daemon is exiting."""
         self._waiting[request.id] = on_outcome
         self._operators[request.id] = current_caller.get()()
+        if ends_with_command(request) and (watch := watch_caller.get()) is not None:
+            watch(partial(self._abandon, request.id))
         if self.is_closed:
             self._fail_request_at_shutdown(request.id)
         else:
@@ -58,6 +62,11 @@ class PendingRequests:
         self.is_closed = True
         for request in tuple(self._waiting):
             self._fail_request_at_shutdown(request)
+
+    def _abandon(self, request: str) -> None:
+        self._operators.pop(request, None)
+        if self._waiting.pop(request, None) is not None:
+            self._dispatch(RequestAbandoned(request))
 
     def _fail_request_at_shutdown(self, request: str) -> None:
         text = "the local daemon is shutting down, so the result of the request is unknown"

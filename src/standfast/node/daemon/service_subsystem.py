@@ -134,8 +134,8 @@ class ServiceSubsystem:
                 get_runner(service).cancel_operation()
             case SuspendServices():
                 self.service_manager.suspend()
-            case SurveyServices(key=key):
-                self.service_manager.tasks.create_task(self.service_manager.survey(key))
+            case SurveyServices(key=key, scope=scope):
+                self.service_manager.tasks.create_task(self.service_manager.survey(key, scope))
             case ResumeServices():
                 self.service_manager.resume(task)
             case TakeInventory():

@@ -190,8 +190,8 @@ class LocalServiceManager:
         if read_initial_stop_record(self._boot_marker, self._boot_id) is not None:
             self._save_initial_stop_record()
 
-    async def survey(self, key: str) -> None:
-        """Probe every service without changing anything, and report the result."""
+    async def survey(self, key: str, scope: tuple[ServiceName, ...] = ()) -> None:
+        """Probe the services in `scope`, or else all, without changing anything, and report the result."""
         turns = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
 
         async def probe(service: ServiceName) -> ProbeResult:
@@ -199,21 +199,43 @@ class LocalServiceManager:
                 await self.time_slice.acquire()
                 return await self.get_runner(service).survey()
 
-        names = sorted(self.definitions.services)
+        names = sorted(name for name in self.definitions.services if not scope or name in scope)
         found = dict(zip(names, await asyncio.gather(*map(probe, names)), strict=True))
+        if started := {
+            n for n in self._stopped.intersection(names) if found[n].is_running or found[n].is_partial
+        }:
+            self._stopped -= started  # otherwise the next daemon would report them as stopped
+            self._save_initial_stop_record()
         self.dispatch(
             Survey(
                 key=key,
                 running=tuple(name for name in names if found[name].is_running),
                 partial=tuple(name for name in names if found[name].is_partial),
                 promoted=tuple(name for name in names if found[name].is_promoted),
+                scope=scope,
+                tolerated=tuple(name for name in names if found[name].is_tolerated),
+                outdated=tuple(filter(self._has_pending_change, names)),
             )
         )
 
+    def _has_pending_change(self, service: ServiceName) -> bool:
+        """Return True if applying the current definition to the running service stops or starts a resource."""
+        old, (new, _) = (
+            self.get_runner(service).tree.root,
+            get_startable_root(self.definitions.get_tree(service)),
+        )
+        if old is None or new is None:
+            return False
+        delta = compare_trees(old, new)
+        return bool(delta.stop or delta.start)
+
     def resume(self, task: ResumeServices) -> None:
-        """Adopt what the survey found running, and check all local services."""
+        """Adopt what the survey found running, and check the local services that the task covers."""
         self._is_suspended = False
-        for runner in self._runners.values():
+        runners = {
+            name: one for name, one in self._runners.items() if task.scope is None or name in task.scope
+        }
+        for runner in runners.values():
             if isinstance(runner, CopyRunner):
                 runner.distrust_role()
         for primary in task.primaries:
@@ -224,7 +246,7 @@ class LocalServiceManager:
                 runner.tree.set_role(Role.SECONDARY, None)
             runner.adopt_surveyed()
             runner.resume_checks()
-        for service in sorted(self._runners.keys() - task.services):
+        for service in sorted(runners.keys() - task.services):
             self._runners[service].check_now(lambda _: True)
 
     def start_probes(

@@ -1,4 +1,4 @@
-"""Probes a service resource by resource during maintenance, without starting or stopping anything."""
+"""Probes a service resource by resource at the end of maintenance or of a freeze, without starting or stopping anything."""
 
 from msgspec import Struct
 
@@ -8,6 +8,7 @@ from standfast.node.services.trees import TreePhase
 from standfast.node.services.walker import ResourceTreeWalker, WalkContext
 from standfast.resources.agent_call import PROMOTED, UNPROMOTED, AgentOperation, is_wrong_role
 from standfast.resources.checks import build_probe_schedule
+from standfast.resources.failure_scope import find_independent_subtrees
 from standfast.resources.resource import iter_subtree
 from standfast.resources.roles import list_promotable
 from standfast.resources.walk import make_step
@@ -20,6 +21,7 @@ class ProbeResult(Struct, frozen=True, kw_only=True):
     is_running: bool = False
     is_partial: bool = False
     is_promoted: bool = False
+    is_tolerated: bool = False  # it is partial, but lacks only independent or non-critical resources
 
 
 async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree: RunningTree) -> ProbeResult:
@@ -29,6 +31,7 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
     promotable = {node.key for node in list_promotable(root)} if root.clone else set()
     codes: list[int | None] = []  # None: the agent gave no answer
     is_promoted = False
+    missing = set()
     for node in iter_subtree(root):
         is_container = node is root and not is_guest(context.service)
         if node.key not in depths or is_container or tree.is_used_by_others(node):
@@ -36,6 +39,8 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
         outcome = await walker.query(context, make_step(node, AgentOperation.STATUS, depths[node.key]).call)
         code = None if outcome is None or outcome.timed_out else outcome.exit_code
         codes.append(code)
+        if code not in PROMOTED and code not in UNPROMOTED:
+            missing.add(node.key)
         if node.key in promotable:
             is_promoted |= tree.primary is not None if code is None else is_wrong_role(Role.SECONDARY, code)
     if not codes:
@@ -44,4 +49,8 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
     if tree.phase is TreePhase.CHANGING:  # a status check can pass after an interrupted start
         passed.append(False)
     is_partial = not all(passed) and (any(passed) or None in codes or is_promoted)
-    return ProbeResult(is_running=all(passed), is_partial=is_partial, is_promoted=is_promoted)
+    critical = missing.difference(*(subtree.keys for subtree in find_independent_subtrees(root)))
+    is_tolerated = is_partial and not critical and tree.phase is not TreePhase.CHANGING
+    return ProbeResult(
+        is_running=all(passed), is_partial=is_partial, is_promoted=is_promoted, is_tolerated=is_tolerated
+    )

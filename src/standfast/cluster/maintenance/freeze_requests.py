@@ -1,0 +1,137 @@
+"""Finds the freezes and unfreezes that take the path of maintenance requests, and says when each is due.
+
+They are those of a whole clone, which change all instances in one log entry, and the unfreezes after which outdated
+records could do harm: of a clone with primaries, and under on_fail="fence". The scheduler handles all others.
+"""
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from standfast.cluster.replication.releases import SUSPENSION_SINCE
+from standfast.cluster.state import ClusterState, MemberStatus, OperatorRequest
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.conf.policy_model import OnFail
+from standfast.ids import ServiceName
+from standfast.services.instance_index import index_instances
+from standfast.services.proposal import Answer, ServiceRequest, answer_request
+from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.sorted_records import select_by_prefix
+from standfast.wire.operations import Code, Operation
+from standfast.wire.reasons import Reason, ReasonCode
+
+FREEZE_OPERATIONS = (Operation.FREEZE, Operation.UNFREEZE)
+
+_FREEZABLE = (ServiceState.STOPPED, ServiceState.STARTING, ServiceState.STARTED, ServiceState.DISABLED)
+
+
+class FreezeScope(Struct, frozen=True, kw_only=True):
+    """The instances that a request freezes or unfreezes together. The nodes first survey those in `probed`."""
+
+    request: ServiceRequest
+    records: tuple[ServiceRecord, ...]
+    is_whole_clone: bool = False
+    probed: tuple[ServiceRecord, ...] = ()
+
+
+def find_scope(state: ClusterState, request: OperatorRequest) -> FreezeScope | None:
+    """Return the scope of a request, or None if it is not one of those described above."""
+    if not isinstance(request, ServiceRequest) or request.operation not in FREEZE_OPERATIONS:
+        return None
+    if state.protocol < SUSPENSION_SINCE or request.results or request.for_whole_clone:
+        return None  # under an earlier protocol, the scheduler divides it into steps
+    name, is_freeze = get_configured_name(request.service), request.operation is Operation.FREEZE
+    own, instances = state.service(request.service), list_clone_instances(state, name)
+    instances = [r for r in instances if not r.removed or (r.frozen and not is_freeze)]
+    if instances and name == request.service and request.target is None:
+        if any(isinstance(r, ServiceRequest) and r.parent == request.id for r in state.requests):
+            return None
+        # The ordinary service that the clone has replaced keeps its record, and its resources, while it is frozen.
+        former = [own] if own is not None and own.frozen else []
+        is_probed = not is_freeze and not (former and former[0].removed)
+        probed = tuple(r for r in instances + former if is_probed and needs_survey(state, r))
+        return FreezeScope(request=request, records=(*instances, *former), is_whole_clone=True, probed=probed)
+    if is_freeze or own is None or is_primary(own.name) or not needs_survey(state, own):
+        return None
+    if any(
+        is_primary(r.name) and r.frozen and r.owner is not None and r.owner == own.owner for r in instances
+    ):
+        return None  # the scheduler refuses to separate a copy from its role
+    return FreezeScope(request=request, records=(own,), probed=(own,))
+
+
+def needs_survey(state: ClusterState, record: ServiceRecord) -> bool:
+    """Return True for a frozen instance whose outdated record could lead to a second primary or to a fencing."""
+    service = index_instances(state.config).get(record.name)
+    if service is None or not record.frozen or state.protocol < SUSPENSION_SINCE:
+        return False
+    return service.on_fail is OnFail.FENCE or bool(service.clone and service.clone.primaries)
+
+
+def list_clone_instances(state: ClusterState, clone: ServiceName) -> list[ServiceRecord]:
+    """Return the records of the primaries and copies of a present or former clone."""
+    copies = select_by_prefix(state.services, f"copy:{clone.partition(':')[2]}@")
+    found = (*select_by_prefix(state.services, "primary"), *copies)
+    return [record for record in found if get_configured_name(record.name) == clone]
+
+
+def iter_current_scopes(state: ClusterState) -> Iterator[FreezeScope]:
+    """Yield the scopes of the requests whose turn it is.
+
+    A freeze follows all earlier requests for its service. An unfreeze follows only freezes and unfreezes, because the
+    others may be waiting for it.
+    """
+    asked: set[ServiceName] = set()
+    suspending: set[ServiceName] = set()
+    for request in state.requests:
+        if not isinstance(request, ServiceRequest):
+            continue
+        name = get_configured_name(request.service)
+        is_next = request.parent or name not in (
+            asked if request.operation is Operation.FREEZE else suspending
+        )
+        if is_next and (scope := find_scope(state, request)) is not None:
+            yield scope
+        asked.add(name)
+        if request.operation in FREEZE_OPERATIONS:
+            suspending.add(name)
+
+
+def list_scheduler_requests(state: ClusterState) -> tuple[ServiceRequest, ...]:
+    """Return the service requests without those that have a scope, and without those that follow a survey."""
+    requests = [r for r in state.requests if isinstance(r, ServiceRequest)]
+    if not any(request.operation in FREEZE_OPERATIONS for request in requests):
+        return tuple(requests)
+    hidden = {one for r in requests if find_scope(state, r) for one in (r.id, r.parent)}
+    for scope in iter_current_scopes(state):
+        name, later = get_configured_name(scope.request.service), requests[requests.index(scope.request) :]
+        if scope.probed:
+            hidden.update(r.id for r in later if not r.parent and get_configured_name(r.service) == name)
+    return tuple(request for request in requests if request.id not in hidden)
+
+
+def find_refusal(state: ClusterState, scope: FreezeScope) -> Answer | None:
+    """Return the answer for a request that cannot be carried out for one of its instances, and so is for none."""
+    is_freeze = scope.request.operation is Operation.FREEZE
+
+    def refuse(record: ServiceRecord, code: Code, why: Reason) -> Answer:
+        text = ReasonCode.TEXT(text=f"{record.name}: {why}") if scope.is_whole_clone else why
+        return answer_request(scope.request, code, text)
+
+    for record in (r for r in scope.records if r.frozen != is_freeze):
+        if record.owner is not None and state.fence.victim(record.owner) is not None:
+            return refuse(record, Code.FENCING, ReasonCode.OWNER_NOT_FENCED())
+        if is_freeze and record.state not in _FREEZABLE:
+            return refuse(record, Code.AGAIN, ReasonCode.WRONG_STATE(state=record.state.value))
+        if is_freeze and record.intent is not None and record.owner is None and record.may_run_on:
+            return refuse(record, Code.AGAIN, ReasonCode.HOST_AWAITED())
+    return None
+
+
+def awaits_operation(state: ClusterState, scope: FreezeScope) -> bool:
+    """Return True for a freeze while one of its instances is starting, or its owner's daemon is restarting."""
+    absent = {member.nodeid for member in state.members if member.status is not MemberStatus.ONLINE}
+    return scope.request.operation is Operation.FREEZE and any(
+        not record.frozen and (record.intent is not None or record.owner in absent)
+        for record in scope.records
+    )

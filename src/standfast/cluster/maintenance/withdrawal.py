@@ -1,0 +1,66 @@
+"""Ends a request to suspend or resume management when no command waits for its answer any more."""
+
+from collections.abc import Collection, Iterator
+
+from msgspec import Struct
+
+from standfast.cluster.maintenance.freeze_requests import FREEZE_OPERATIONS
+from standfast.cluster.replication.releases import SUSPENSION_SINCE
+from standfast.cluster.state import (
+    ClusterState,
+    MaintenanceRequest,
+    MemberStatus,
+    OperatorRequest,
+    finish_request,
+)
+from standfast.ids import NodeId
+from standfast.services.proposal import ServiceRequest
+from standfast.wire.operations import Code
+from standfast.wire.reasons import ReasonCode
+
+RESTORE_REQUEST_PREFIX = (
+    "stored-"  # begins the ID of a request by which the cluster carries out a stored decision
+)
+
+
+class RequestWithdrawn(Struct, frozen=True, tag=True, kw_only=True):
+    """Report: no client of the node that submitted this request is waiting for it."""
+
+    request: str
+
+
+def ends_with_command(request: OperatorRequest) -> bool:
+    """Return True for an operator's request that suspends or resumes management, and has changed no service yet."""
+    if request.id.startswith(RESTORE_REQUEST_PREFIX):
+        return False
+    if isinstance(request, ServiceRequest):
+        return request.operation in FREEZE_OPERATIONS and not request.parent and not request.results
+    return isinstance(request, MaintenanceRequest)
+
+
+def iter_withdrawals(
+    state: ClusterState, me: NodeId, awaited: Collection[OperatorRequest]
+) -> Iterator[RequestWithdrawn]:
+    """Yield a report for each request of this node that is not `awaited`, including those of an earlier daemon."""
+    for request in state.requests:
+        if request.asked_by == me and ends_with_command(request) and all(r.id != request.id for r in awaited):
+            yield RequestWithdrawn(request=request.id)
+
+
+def find_orphaned_request(state: ClusterState) -> OperatorRequest | None:
+    """Return a request whose daemon is gone, and so cannot withdraw it."""
+    if state.protocol < SUSPENSION_SINCE:
+        return None
+    present = {member.nodeid for member in state.members if member.status is not MemberStatus.AWAY}
+    return next((r for r in state.requests if r.asked_by not in present and ends_with_command(r)), None)
+
+
+def withdraw_request(state: ClusterState, request_id: str) -> ClusterState:
+    """Fail a request and its steps, unless it has ended meanwhile. Part of `apply`."""
+    if state.protocol < SUSPENSION_SINCE:
+        return state
+    steps = [r.id for r in state.requests if isinstance(r, ServiceRequest) and r.parent == request_id]
+    text = ReasonCode.TEXT(text="its command ended or lost its daemon before the request was carried out")
+    for one in (request_id, *steps):
+        state = finish_request(state, one, Code.FAIL, text=text)
+    return state
