@@ -30,6 +30,7 @@ REPLICATION = "replication"  # by clone: JSON of its ReplicationRecord
 UNVERIFIED = "unverified"  # by "CLONE NODEID": YES if that node may once have had a newer replication record
 ROLLOUT = "rollout"  # JSON of the last rollout
 TOKENS = "tokens"  # the number of the last block of fencing tokens
+FENCED = "fenced"  # by node id: JSON of its last Fencing, until it is online again
 FIELDS = "fields"  # by service name: JSON of the stored fields of its ServiceRecord
 MEMBER = "member"  # by node id: the boot ID with which it is online, or LOST until it has been fenced
 STOP_ORDER = "stop-order"  # JSON of ClusterState.removed_edges

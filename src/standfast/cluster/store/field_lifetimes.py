@@ -143,7 +143,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         **_declare(_LOG, "generations checks_asked"),
         "reports": _REPORT,
         "cuts": Lost("a node whose fencing was not confirmed is absent, and is fenced again"),
-        "history": Lost("a fenced node is unfenced at its next boot, and the event log has the past"),
+        "history": STORED,  # for the nodes that have not returned; the rest is only displayed
         "device_failures": Lost("a device that still fails does so again at its next use or check"),
     },
     "Victim": {
@@ -161,9 +161,10 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         Lost("its agents end with the daemon, and fencing begins again"), "number by begun_ms"
     ),
     "Fencing": {
-        **_declare(_DISPLAY, "nodeid at_ms how by text generation reason view_id since_ms since_s ended_s"),
-        **_declare(_DISPLAY, "heard_s attempts last_failure runs waited told incarnation boot_id"),
-        "giving_back": Lost("the node stays off, and runs nothing"),
+        **_declare(STORED, "nodeid at_ms how by text generation reason view_id since_ms since_s ended_s"),
+        **_declare(STORED, "heard_s attempts last_failure told incarnation boot_id"),
+        **_declare(_DISPLAY, "runs waited"),
+        "giving_back": Rebuilt("the fence log, from which a node resumes the power-on"),
     },
     "AgentRun": _declare(_DISPLAY, "method step device agent action result said ms"),
     "Cut": _declare(_REQUEST, "nodeid incarnation by because drill until_ms heard text runs"),

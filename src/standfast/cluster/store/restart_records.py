@@ -1,4 +1,4 @@
-"""Keeps the records by which a restart of all daemons differs from a cold start: members, stop order, service fields.
+"""Keeps the records that carry service fields, members, fencings and the stop order over a restart of all daemons.
 
 Part of `apply`. Source: docs/decisions/0038-the-durable-store.md.
 """
@@ -13,6 +13,7 @@ from standfast.cluster.replication.releases import STORED_RECORDS_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store import stored_fields
 from standfast.cluster.store.durable_store import (
+    FENCED,
     FIELDS,
     LOST,
     MEMBER,
@@ -26,11 +27,12 @@ from standfast.cluster.store.durable_store import (
     select_kind,
 )
 from standfast.cluster.store.store_replication import write_record_if_changed
+from standfast.cluster.store.stored_fencings import record_fencings, restore_fencing
 from standfast.ids import NodeId
 from standfast.services.dependencies import Edge
 from standfast.services.instance_index import index_instances
 
-RESTART_KINDS = (FIELDS, MEMBER, STOP_ORDER)
+RESTART_KINDS = (FENCED, FIELDS, MEMBER, STOP_ORDER)
 
 
 def record_restart_state(before: ClusterState, state: ClusterState) -> ClusterState:
@@ -48,7 +50,7 @@ def record_restart_state(before: ClusterState, state: ClusterState) -> ClusterSt
     if before.removed_edges is not state.removed_edges:
         state = _record_stop_order(state)
     if before.members is not state.members or before.fence.victims is not state.fence.victims:
-        state = _record_members(state)
+        state = record_fencings(before, _record_members(state))
     return state
 
 
@@ -58,6 +60,8 @@ def restore_restart_record(state: ClusterState, record: StoredRecord) -> Cluster
         return state
     if record.kind == FIELDS:
         return stored_fields.restore_fields(state, record)
+    if record.kind == FENCED:
+        return restore_fencing(state, record)
     if record.kind == MEMBER:
         # `admit_node` reads these records. The first state has no members yet, and must leave them as they are.
         return _record_members(state) if state.members else state

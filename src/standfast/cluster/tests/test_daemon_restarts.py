@@ -246,6 +246,18 @@ def test_clean_start_does_not_excuse_a_node_whose_daemon_returns_late():
     assert (cluster.restart("123"), cluster.placed) == ([], {"web": 3})
 
 
+def test_fencing_is_remembered_until_the_node_is_online_again():
+    cluster = Cluster(make_service())
+    cluster.tell("dies 3")
+    cluster.restart("12")
+    assert [(done.nodeid, done.how, done.boot_id) for done in cluster.state.fence.history] == [
+        (3, "agent", "boot-3-1")
+    ]
+    cluster.tell("boots 3")
+    cluster.restart()
+    assert "agent" not in [done.how for done in cluster.state.fence.history]
+
+
 def test_removed_service_keeps_its_demand():
     nodes = ('<capacity cpu="1"/>',) * 3
     cluster = Cluster()
