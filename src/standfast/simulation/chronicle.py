@@ -351,6 +351,13 @@ class OperatorRequestAnswered(Struct, frozen=True):
     owner: NodeId | None = None
 
 
+class OperatorRequestAbandoned(Struct, frozen=True):
+    """The command that waited for a request was killed, so no reply is due."""
+
+    at_ms: int
+    request: str
+
+
 class DecisionAcknowledged(Struct, frozen=True):
     """A decision is about to be answered with success and without a warning; `members` have stored it."""
 
@@ -663,6 +670,7 @@ Step = (
     | FencingOverridden
     | OperatorRequestSent
     | OperatorRequestAnswered
+    | OperatorRequestAbandoned
     | DecisionAcknowledged
     | FreezesAndDrainsObserved
     | DisablePolicyTriggered

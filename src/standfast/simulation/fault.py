@@ -302,6 +302,12 @@ class Maintain(Struct, frozen=True, tag=True):
     is_on: bool
 
 
+class AbandonRequests(Struct, frozen=True, tag=True):
+    """The commands on a node that wait for a freeze, an unfreeze or a change of maintenance mode are killed."""
+
+    nodeid: NodeId
+
+
 class MoveByHand(Struct, frozen=True, tag=True):
     """During maintenance, an operator stops a service and starts it on `target`."""
 
@@ -484,6 +490,7 @@ Fault = (
     | KillDaemon
     | NotesLost
     | Maintain
+    | AbandonRequests
     | MoveByHand
     | Freeze
     | Cut
@@ -549,6 +556,7 @@ class ManualWork(StrEnum):
     SWITCH = "switch"  # a switchover of its primary, or in maintenance mode a move of the service
     STOP_PART = "stop part"  # stop one of its resources
     RESTART_DAEMONS = "restart daemons"
+    ABANDON = "abandon"  # ask to resume while a daemon is away, and kill that command
 
 
 class Suspend(Struct, frozen=True, tag=True):
@@ -566,6 +574,9 @@ class ReplaceNode(Struct, frozen=True, tag=True):
 
     nodeid: NodeId
     by_restore: bool
+    confirms_off: bool = (
+        False  # after the restore, the operator powers the node off and overrides its fencing
+    )
 
 
 IdleOperation = Fault | RestartDaemons | Suspend | ReplaceNode

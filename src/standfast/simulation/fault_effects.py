@@ -18,7 +18,7 @@ from standfast.simulation import fault as faults
 from standfast.simulation.configs import apply_config_update, change_fence_disks, service_name
 from standfast.simulation.fault import Aimed, Blow, Fault
 from standfast.simulation.machine import Machine
-from standfast.simulation.maintenance import move_by_hand, switch_maintenance
+from standfast.simulation.maintenance import abandon_requests, move_by_hand, switch_maintenance
 from standfast.simulation.policy_configs import HEALTH, edit_policy
 from standfast.simulation.service_edits import edit_service
 from standfast.simulation.structured_services import apply_random_config_edits
@@ -145,6 +145,8 @@ def inject_fault(world: World, fault: Fault) -> None:
             _send_operator_request(world, fault)
         case faults.Maintain():
             switch_maintenance(world, machines[fault.nodeid], is_on=fault.is_on)
+        case faults.AbandonRequests():
+            abandon_requests(world, machines[fault.nodeid])
         case faults.MoveByHand():
             move_by_hand(world, select_target_service(world, fault.service), machines[fault.target])
         case faults.SwapFile():

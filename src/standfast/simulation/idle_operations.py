@@ -7,8 +7,10 @@ from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.state import ClusterState
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
+from standfast.services.record import ServiceState
 from standfast.simulation import chronicle as steps
 from standfast.simulation import fault as faults
 from standfast.simulation import maintenance
@@ -17,6 +19,7 @@ from standfast.simulation.fault_effects import inject_fault, select_target_servi
 from standfast.simulation.machine import Machine
 from standfast.simulation.world import World
 from standfast.wire.attributes import AttributeKind
+from standfast.wire.bans import list_bans
 from standfast.wire.maintenance import MaintenanceAction
 from standfast.wire.operations import Operation
 
@@ -92,6 +95,8 @@ class IdleOperations:
         world = self._world
         if not isinstance(operation, faults.RestartDaemons | faults.Suspend | faults.ReplaceNode):
             inject_fault(world, operation)
+            if isinstance(operation, faults.EditService) and operation.edit is faults.Edit.RENAME:
+                self._check_rename(state)
             return
         world.counts[f"faults: {type(operation).__name__}"] += 1
         world.time.log_line(f"OPERATION {operation}")
@@ -107,25 +112,18 @@ class IdleOperations:
             case faults.Suspend():
                 self._work_during_maintenance(operation)
             case faults.ReplaceNode(by_restore=True):
-                self._restore_without(world.machines[operation.nodeid], state.config)
+                self._restore_without(operation, state.config)
             case faults.ReplaceNode():
                 self._remove_and_add(world.machines[operation.nodeid], state.config)
 
     def _work_during_freeze(self, operation: faults.Suspend) -> None:
         world = self._world
         machine, name = world.machines[operation.nodeid], select_target_service(world, operation.service)
-
-        def ask(what: Operation) -> None:
-            request = world.operators.service_request(
-                machine, faults.Ask(machine.nodeid, what, 0, None), name
-            )
-            world.send_operator_request(machine, request)
-
-        ask(Operation.FREEZE)
+        self._ask(machine, Operation.FREEZE, name)
         self._await_idle(may_repair=True)
         if world.operators.has_last_request_succeeded():
             self._work_by_hand(operation, name)
-        ask(Operation.UNFREEZE)
+        self._ask(machine, Operation.UNFREEZE, name)
 
     def _work_during_maintenance(self, operation: faults.Suspend) -> None:
         world = self._world
@@ -153,20 +151,59 @@ class IdleOperations:
                 maintenance.move_by_hand(world, name, world.machines[operation.target])
             case ManualWork.STOP_PART:
                 maintenance.stop_part_by_hand(world, name)
+            case ManualWork.ABANDON if operation.target != operation.nodeid:
+                self._abandon_resumption(operation, name)
             case ManualWork.RESTART_DAEMONS:
                 inject_fault(world, faults.KillAllDaemons(tuple(500 for _ in world.machines)))
             case _:
                 return
         self._await_idle()
 
-    def _restore_without(self, omitted: Machine, config: Cluster) -> None:
+    def _abandon_resumption(self, operation: faults.Suspend, name: ServiceName) -> None:
+        """Ask to resume while the answer has to wait for a daemon, and kill the command. Nothing may resume later."""
+        world = self._world
+        machine = world.machines[operation.nodeid]
+        inject_fault(world, faults.KillDaemon(operation.target, 2 * LOOK_MS))
+        if operation.is_freeze:
+            self._ask(machine, Operation.UNFREEZE, name)
+        else:
+            maintenance.switch_maintenance(world, machine, is_on=False)
+        self._wait(LOOK_MS)
+        if maintenance.abandon_requests(world, machine):
+            state = self._await_idle()
+            is_frozen = any(r.frozen for r in state.services if get_configured_name(r.name) == name)
+            if not (is_frozen if operation.is_freeze else state.maintenance):
+                raise UnsettledError(
+                    f"O3 at {world.time.now_ms} ms: management resumes after its command was killed"
+                )
+
+    def _check_rename(self, before: ClusterState) -> None:
+        """Wait for a rename. The service must stay disabled, frozen and banned as it was."""
+        after = self._await_idle(may_repair=True)
+        old, new = ({service.name for service in state.config.rm.services} for state in (before, after))
+        for name, new_name in zip(old - new, new - old, strict=False):
+            if lost := _list_decisions(before, name) - _list_decisions(after, new_name):
+                raise UnsettledError(
+                    f"O3 at {self._world.time.now_ms} ms: {name} was renamed, and is no longer {min(lost)}"
+                )
+
+    def _ask(self, machine: Machine, operation: Operation, name: ServiceName) -> None:
+        ask = faults.Ask(machine.nodeid, operation, 0, None)
+        self._world.send_operator_request(machine, self._world.operators.service_request(machine, ask, name))
+
+    def _restore_without(self, operation: faults.ReplaceNode, config: Cluster) -> None:
         """Restore a file without a node whose services keep running, resume management, and restore the node."""
         world = self._world
+        omitted = world.machines[operation.nodeid]
         others = [machine for machine in world.machines.values() if machine is not omitted]
         if not self._enter_maintenance(others[0]):
             return
         self._restart_with(others, _omit_node(config, omitted))
         self._wait(RESTART_MS)
+        if operation.confirms_off:
+            world.power_off(omitted)
+            self._wait(RESTART_MS)
+            inject_fault(world, faults.AskOverride(others[0].nodeid))
         maintenance.switch_maintenance(world, others[0], is_on=False)
         self._wait(2 * RESTART_MS)
         maintenance.switch_maintenance(world, others[0], is_on=True)
@@ -216,6 +253,17 @@ class IdleOperations:
             raise UnsettledError(
                 f"O3 at {world.time.now_ms} ms: {removed.name} was removed, and has kept {kept[0]}"
             )
+
+
+def _list_decisions(state: ClusterState, name: ServiceName) -> set[str]:
+    decisions = {
+        f"banned from {ban.node}" for ban in list_bans(list_attributes(state)) if ban.service == name
+    }
+    if (record := state.service(name)) is not None and record.frozen:
+        decisions.add("frozen")
+    if record is not None and record.state is ServiceState.DISABLED:
+        decisions.add("disabled")
+    return decisions
 
 
 def _omit_node(config: Cluster, machine: Machine) -> Cluster:

@@ -12,6 +12,7 @@ from standfast.simulation import chronicle as steps
 from standfast.simulation.machine import Machine
 from standfast.simulation.timeline import Timeline
 from standfast.simulation.trees import CHECK_S
+from standfast.wire.attributes import AttributeKind
 
 IDLE_MS = (CHECK_S + 1) * 1_000  # of the slowest clock: every resource has been checked since the last event
 
@@ -105,4 +106,6 @@ class IdleObserver:
             if record.frozen:
                 yield f"{record.name} is frozen"
         yield from (f"node {drain.nodeid} is drained" for drain in state.drained)
-        yield from (f"{one.name} is {one.value} on {one.node}" for one in list_attributes(state))
+        for one in list_attributes(state):
+            if one.kind is AttributeKind.DURABLE:
+                yield f"{one.name} is {one.value} on {one.node}"

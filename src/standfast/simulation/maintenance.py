@@ -1,8 +1,10 @@
 """An operator who uses maintenance mode, and moves services and primaries without telling the cluster."""
 
+from standfast.cluster.maintenance.withdrawal import ends_with_command
+from standfast.cluster.participant_events import RequestAbandoned
 from standfast.conf.instances import make_copy_name, make_primary_name
 from standfast.ids import ServiceName
-from standfast.simulation.chronicle import ActualState, StartedByHand, StoppedByHand
+from standfast.simulation.chronicle import ActualState, OperatorRequestAbandoned, StartedByHand, StoppedByHand
 from standfast.simulation.machine import Machine
 from standfast.simulation.trees import is_shared, list_exclusive_resources
 from standfast.simulation.world import World
@@ -14,6 +16,19 @@ def switch_maintenance(world: World, machine: Machine, *, is_on: bool) -> None:
     if machine.is_daemon_responsive():
         action = MaintenanceAction.ON if is_on else MaintenanceAction.OFF
         world.send_operator_request(machine, world.operators.maintenance_request(machine, action))
+
+
+def abandon_requests(world: World, machine: Machine) -> bool:
+    """Kill a machine's commands that wait to suspend or resume management, and return whether there were any."""
+    if (daemon := machine.daemon) is None or not machine.is_daemon_responsive():
+        return False
+    requests = list(filter(ends_with_command, daemon.participant.own_work.asked))
+    for request in requests:
+        world.counts["requests: abandoned"] += 1
+        world.time.log_line(f"operator abandons {request.id}")
+        world.chronicle.append(OperatorRequestAbandoned(world.time.now_ms, request.id))
+        world.deliver_event(machine, daemon.incarnation, RequestAbandoned(request.id))
+    return bool(requests)
 
 
 def end_remaining_maintenance(world: World) -> bool:

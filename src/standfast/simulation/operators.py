@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterable
+from itertools import product
 
 from standfast.cluster.configuration.startup_offer import is_transient_rejection
 from standfast.cluster.participant_effects import OfferConfig
@@ -45,12 +46,13 @@ class Operators:
         self._succeeded: set[str] = set()
         self._last_maintenance_request = ""
         self.may_work_by_hand = False  # all nodes have confirmed maintenance mode
-        self.asked: set[tuple[str, Operation]] = set()
+        self._asked: set[tuple[str, Operation]] = set()
+        self._renames: list[tuple[str, str]] = []  # each removed service with each that the same update added
 
     def service_request(self, machine: Machine, ask: Ask, name: ServiceName) -> OperatorRequest:
         """Ask for one operation on a service."""
         request_id = self._next_id(machine, ask.operation.value, name)
-        self.asked.add((name, ask.operation))
+        self._asked.add((name, ask.operation))
         return self._register_request(
             ServiceRequest(
                 id=request_id,
@@ -68,6 +70,8 @@ class Operators:
         if state is None:
             return None
         cluster = edit(state.config)
+        old, new = ({service.name for service in one.rm.services} for one in (state.config, cluster))
+        self._renames += product(sorted(old - new), sorted(new - old))
         self._time.log_line(f"version {cluster.config_version}: {describe_services(cluster)}")
         document = make_placeholder_document(cluster)
         request_id = self._next_id(machine, "update")
@@ -198,6 +202,13 @@ class Operators:
         if isinstance(request, ConfigRequest) and request.brought:
             return ConfigOffered(again=is_transient_rejection(outcome.reason))
         return None
+
+    def list_requested_operations(self) -> frozenset[tuple[str, Operation]]:
+        """Return what was ever requested for each service, including under a name that it may have had before."""
+        asked = set(self._asked)
+        for old, new in self._renames:
+            asked |= {(new, operation) for name, operation in asked if name == old}
+        return frozenset(asked)
 
     def has_last_request_succeeded(self) -> bool:
         """Return True if the latest request has been answered with success."""

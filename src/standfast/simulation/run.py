@@ -389,7 +389,7 @@ def list_violated_rules(violations: tuple[str, ...]) -> set[str]:
 
 def _collect_exemptions(world: World) -> ServiceExemptions:
     return ServiceExemptions(
-        asked=frozenset(world.operators.asked),
+        asked=world.operators.list_requested_operations(),
         stuck=frozenset(world.agents.stuck),
         has_constraints=world.scenario.policy is not None or _needs_operator(world),
     )

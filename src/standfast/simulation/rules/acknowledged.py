@@ -113,6 +113,8 @@ def check_requests_answered_once(history: Sequence[Step]) -> verdict.Verdict:
                     return verdict.make_broken_verdict("S4", at_ms, f"{step.request} was answered twice")
                 answered.add(step.request)
                 waiting.pop(step.request, None)
+            case steps.OperatorRequestAbandoned():
+                waiting.pop(step.request, None)
             case steps.DaemonDown() | steps.PowerOff():
                 waiting = {request: nodeid for request, nodeid in waiting.items() if nodeid != step.nodeid}
             case steps.RecoveryPeriodEnded() if waiting:

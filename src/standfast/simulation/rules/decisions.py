@@ -50,10 +50,10 @@ def check_decisions_persist(history: Sequence[chronicle.Step]) -> Verdict:
                     subject: kept for subject, kept in promises.items() if not _overlap(subject, step.service)
                 }
             case chronicle.PolicyActivated():  # removing a node or an instance discards the decisions about it
-                names = {
-                    one.name
-                    for one in (*step.config.rm.services, *list_instances(step.config), *step.config.nodes)
+                names: set[str] = {
+                    one.name for one in (*step.config.rm.services, *list_instances(step.config))
                 }
+                names.update(node.name for node in step.config.nodes)
                 # One that is added again does not inherit a decision made after its removal.
                 retained, configured = names if configured is None else names & configured, names
                 promises = {subject: kept for subject, kept in promises.items() if subject in retained}
@@ -105,14 +105,10 @@ def _is_lost(asked: chronicle.OperatorRequestSent, seen: chronicle.FreezesAndDra
 def check_recovery_policy(history: Sequence[chronicle.Step]) -> Verdict:
     """O2: a failed service with recovery="disable" starts again only on request, however daemons restart.
 
-    The failure may be forgotten if a node or the network fails as well, if most daemons are down, or if no daemon is left
-    between the end of the service's stop and the decision to disable it.
+    The failure may be forgotten if a node loses power, is fenced or leaves.
     """
     unanswered: dict[str, str] = {}
     failed: dict[str, int] = {}
-    undecided: set[str] = set()
-    daemons: set[NodeId] = set()
-    nodes: set[NodeId] = set()
     calm_from_ms = 0
     for step in history:
         match step:
@@ -124,30 +120,10 @@ def check_recovery_policy(history: Sequence[chronicle.Step]) -> Verdict:
             case chronicle.DisablePolicyTriggered() if (
                 step.at_ms >= calm_from_ms and step.service not in unanswered.values()
             ):
-                if 2 * len(daemons) >= len(nodes):  # a minority cannot report the failure
-                    failed[step.service] = step.at_ms
-            case (
-                chronicle.PowerOff()
-                | chronicle.DaemonLeft()
-                | chronicle.FenceBegan()
-                | chronicle.LinksChanged()
-                | chronicle.MachineSuspended()
-                | chronicle.MachineResumed()
-            ):
-                if isinstance(step, chronicle.PowerOff):
-                    daemons.discard(step.nodeid)
+                failed[step.service] = step.at_ms
+            case chronicle.PowerOff() | chronicle.DaemonLeft() | chronicle.FenceBegan():
                 failed.clear()
                 calm_from_ms = step.at_ms + EVICTION_MS
-            case chronicle.ServiceActionEnded(start=False, ok=True) if step.service in failed:
-                undecided.add(step.service)
-            case chronicle.ServiceDisabled():
-                undecided.discard(step.service)
-            case chronicle.DaemonUp():
-                daemons.add(step.nodeid)
-                nodes.add(step.nodeid)
-            case chronicle.DaemonDown():
-                daemons.discard(step.nodeid)
-                failed = {name: at_ms for name, at_ms in failed.items() if daemons or name not in undecided}
             case chronicle.ServiceActionBegan(start=True) if step.service in failed:
                 text = f'{step.service} failed at {failed[step.service]} ms, and starts again despite recovery="disable"'
                 return make_broken_verdict("O2", step.at_ms, text)

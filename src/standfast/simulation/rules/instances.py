@@ -124,6 +124,7 @@ class Instances:
         self.cut_off: set[NodeId] = set()  # fenced from the storage; what is left on them does not count
         self.fenced_for: set[ServiceName] = set()  # services that have had a node fenced
         self.frozen: set[ServiceName] = set()  # services that an operator has asked to freeze
+        self._names: set[ServiceName] = set()  # of the configured services
         self.trouble_began_ms: dict[NodeId, int] = {}
         self._troubles: defaultdict[NodeId, dict[str, float]] = defaultdict(dict)  # when each kind ended
 
@@ -182,6 +183,10 @@ class Instances:
                 if one := self.present.get(key) or self.assigned.get(key):
                     one.stop_goal = step.goal
             case steps.PolicyActivated():
+                names = {service.name for service in step.config.rm.services}
+                if self.frozen & (self._names - names):  # a freeze follows a rename
+                    self.frozen |= names - self._names
+                self._names = names
                 for one in (*self.present.values(), *self.assigned.values()):
                     if step.config not in one.configs:
                         one.configs.append(step.config)

@@ -61,6 +61,16 @@ def add_operations(scenario: Scenario) -> Scenario:
     if scenario.operations or rng.randrange(EVERY):
         return scenario
     schedule = list(scenario.schedule)
+    for one in scenario.schedule:
+        match one.fault:
+            case faults.Maintain() | faults.Ask(operation=Operation.FREEZE | Operation.UNFREEZE) if (
+                rng.random() < 0.3
+            ):
+                schedule.append(
+                    Scheduled(one.at_ms + rng.randint(1, 200), faults.AbandonRequests(one.fault.nodeid))
+                )
+            case _:
+                pass
     is_timed = (
         scenario.wires is not None
     )  # client outages are measured, so nothing else may keep a service down
@@ -119,7 +129,7 @@ def _draw_operation(
         case faults.SetAttribute:
             return faults.SetAttribute(node, DURABLE, rng.choice("01"))
         case faults.ReplaceNode if len(ids) > 3 and not scenario.silent_votes and not scenario.votes:
-            return faults.ReplaceNode(node, by_restore=rng.random() < 0.5)
+            return faults.ReplaceNode(node, by_restore=rng.random() < 0.5, confirms_off=number % 2 == 0)
         case _:
             restarted = tuple(ids) if rng.random() < 0.75 else (node,)
             # If all restart, one that misses post_join_delay is fenced.

@@ -398,7 +398,7 @@ def test_another_node_tries(history: tuple[Step, ...], judgement: RuleOutcome) -
 def test_every_rule_is_asked() -> None:
     assert [v.rule for v in evaluate_rules((THREE, RecoveryPeriodEnded(LATER)))] == [
         rule((THREE,)).rule for rule in RULES
-    ] + [rule.name for rule in INSTANCE_RULES]
+    ] + list(dict.fromkeys(rule.name for rule in INSTANCE_RULES))
 
 
 def test_unknown_is_told_like_broken() -> None:
