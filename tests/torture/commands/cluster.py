@@ -3,12 +3,15 @@
 import time
 from random import Random
 
+from tests.torture.clones.policy import PRIMARY
 from tests.torture.commands import services
-from tests.torture.commands.model import DRAINED, Decision
+from tests.torture.commands.model import DRAINED, EXTRA, Decision
 from tests.torture.commands.trial import Backup, CommandTrial
+from tests.torture.operations import inject_fault
 
 GRACE_S = 10  # a node that is without its daemon for this long has failed
-ABANDON_WAIT_S = 5
+MISTAKE_WAIT_S = 5  # for something that must not happen
+WIPE_NODE = """echo '{"type": "remove"}' | standfast node step"""
 
 
 def toggle_drain(trial: CommandTrial, rng: Random) -> None:
@@ -79,7 +82,7 @@ def stop_and_start_node(trial: CommandTrial, rng: Random) -> None:
         if trial.in_maintenance or rng.random() < 0.5:
             trial.require_command("standfast up", node)
         else:
-            trial.require_command("""echo '{"type": "remove"}' | standfast node step""", node)
+            trial.require_command(WIPE_NODE, node)
             trial.require_command(f"standfast node replace {node} --json --yes")
         trial.away.clear()
 
@@ -133,7 +136,7 @@ def abandon_leaving(trial: CommandTrial, rng: Random) -> None:
     shared = trial.workload.directory
     with trial.run_step("an abandoned standfast maintenance off"):
         trial.require_command(f"{shared}/abandon-maintenance-off")
-        trial.watch(ABANDON_WAIT_S)
+        trial.watch(MISTAKE_WAIT_S)
 
 
 def stop_cluster(trial: CommandTrial, rng: Random) -> None:
@@ -148,10 +151,23 @@ def start_cluster(trial: CommandTrial, rng: Random) -> None:
             step.disturbed |= trial.configuration.policy.services.keys()
         trial.require_command(f"{step.text} --json --yes")
         trial.away.clear()
+        while trial.omitted:
+            _retire_omitted_node(trial, trial.omitted.pop())
         if trial.restored is not None:
             trial.adopt_decisions(lambda one: one not in trial.restored)
             trial.decisions |= trial.restored
             trial.restored = None
+
+
+def _retire_omitted_node(trial: CommandTrial, node: str) -> None:
+    """Give the cluster a chance to start the node's services twice, then stop them and confirm that."""
+    if trial.in_maintenance and trial.run_planned("standfast maintenance off"):
+        trial.in_maintenance = False
+    trial.watch(MISTAKE_WAIT_S)
+    for service in sorted(name for name, place in trial.judge.active if place == node and name != PRIMARY):
+        trial.call_agent("stop", service, node)
+    trial.require_command(f"rm -f /run/recorder-{EXTRA}; {WIPE_NODE}", node)
+    trial.run_command(f"fence_ack_manual -O {node}")
 
 
 def back_up_cluster(trial: CommandTrial, rng: Random) -> None:
@@ -162,10 +178,19 @@ def back_up_cluster(trial: CommandTrial, rng: Random) -> None:
 
 
 def restore_cluster(trial: CommandTrial, rng: Random) -> None:
-    """Restore a backup. Its decisions must hold unless they were revoked; others may."""
+    """Restore a backup. Its decisions must hold unless they were revoked; others may.
+
+    A node that the backup omits is often unreachable, so that the command cannot see what it runs.
+    """
     backup = rng.choice(trial.backups[-2:])
+    unreachable = set(trial.members) - set(backup.configuration.members) if rng.random() < 0.7 else set()
+    for node in unreachable:
+        inject_fault(trial, node, "unreachable")
     with trial.run_step(f"standfast cluster restore {backup.file}") as step:
         if trial.run_command(f"{step.text} --json --yes"):
             trial.configuration, trial.restored = backup.configuration, set(backup.decisions)
             trial.judge.policies.append(backup.configuration.policy)
             trial.away = set(trial.members)
+            trial.omitted = unreachable
+    for node in trial.names:
+        trial.workload.clear_fault(node, "unreachable")

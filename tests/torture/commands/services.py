@@ -160,6 +160,9 @@ def change_primaries(trial: CommandTrial, rng: Random) -> None:
                 trial.change_configuration(text, new)
 
     if not number:
+        for ban in trial.list_decided(BANNED):
+            if ban.service == PRIMARY:
+                decide(trial, f"standfast service clear {old.get_name(PRIMARY)} {ban.node}", ban)
         bind_address("standfast constraint remove", "")
     new = trial.configuration.replace_rules(PRIMARY, limit=number, after="db", local=True)
     text = f"standfast service set {database} primaries={number or ''}"
@@ -210,7 +213,7 @@ def toggle_service(trial: CommandTrial, rng: Random) -> None:
             f"standfast service delete {old.get_name('batch')}", old.remove_service("batch")
         )
         if "batch" not in trial.services:
-            trial.decisions -= {Decision(DISABLED, "batch"), Decision(FROZEN, "batch")}
+            trial.decisions = {one for one in trial.decisions if one.service != "batch"}
         return
     resource = f"ocf.torture.Recorder __id=batch name=batch shared={trial.workload.directory} edition=0"
     text = f"standfast service create batch priority=-1 --resource {resource}"
@@ -220,7 +223,6 @@ def toggle_service(trial: CommandTrial, rng: Random) -> None:
         if trial.run_planned(text):
             trial.configuration = new
             trial.revoke_decisions(lambda one: one.service == "batch")
-            trial.adopt_decisions(lambda one: one[:2] == (BANNED, "batch"))
 
 
 def toggle_resource(trial: CommandTrial, rng: Random) -> None:

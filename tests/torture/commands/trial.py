@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.torture.clones.judge import Instance, list_differences
-from tests.torture.clones.policy import LICENSED, PRIMARY
+from tests.torture.clones.policy import LICENSED, PRIMARY, Rules
 from tests.torture.commands.judge import PlanJudge, Step, list_stranded_followers
 from tests.torture.commands.model import (
     BANNED,
@@ -50,6 +50,7 @@ class CommandTrial(Trial):
         self.away: set[str] = set()  # members whose cluster stack is stopped
         self.unequipped: set[str] = set()  # new nodes, which have no capacity and no promotion score
         self.restored: set[Decision] | None = None  # those of a backup that was restored since the last start
+        self.omitted: set[str] = set()  # nodes that a restore has dropped without reaching them
         self.in_maintenance = False
         self.status: Status | None = None  # of the settled cluster
         self.answer = ""  # the output of the last command
@@ -172,9 +173,8 @@ class CommandTrial(Trial):
 
     def call_agent(self, action: str, service: str, node: str) -> None:
         """Start, stop, promote or demote an instance by hand."""
-        edition = self.judge.editions.get(
-            (service, node), self.configuration.policy.services[service].edition
-        )
+        rules = self.configuration.policy.services.get(service, Rules())
+        edition = self.judge.editions[service, node] if (service, node) in self.judge.up else rules.edition
         shared = self.workload.directory
         settings = f"OCF_RESKEY_shared={shared} OCF_RESOURCE_INSTANCE={service} OCF_RESKEY_edition={edition}"
         self.judge.is_manual = True
