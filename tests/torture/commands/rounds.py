@@ -1,6 +1,7 @@
 """Chooses the operations of a round. Which ones are possible depends on what the earlier ones have left behind."""
 
 from collections.abc import Callable
+from itertools import count, takewhile
 from random import Random
 
 from tests.torture.commands import cluster, faults, services
@@ -11,9 +12,10 @@ Weights = dict[Callable[[CommandTrial, Random], None], int]
 
 
 def run_round(trial: CommandTrial, seed: int, number: int) -> None:
-    """Run random operations, then bring the cluster back to normal operation."""
+    """Run random operations until the cluster is running and outside maintenance mode, then end all faults."""
     rng = Random(f"{seed}/{number}")
-    for step in range(rng.randint(6, 12)):
+    steps = rng.randint(6, 12)
+    for step in takewhile(lambda step: step < steps or not trial.is_managed, count()):
         choice = Random(f"{seed}/{number}/{step}")
         weights = _list_possible(trial)
         (operation,) = choice.choices(list(weights), list(weights.values()))
@@ -21,10 +23,6 @@ def run_round(trial: CommandTrial, seed: int, number: int) -> None:
         operation(trial, choice)
         trial.counts["operation"] += 1
     trial.log("end of the round")
-    if trial.away:
-        cluster.start_cluster(trial, rng)
-    if trial.in_maintenance:
-        cluster.leave_maintenance(trial, rng)
     services.unfreeze_services(trial, rng)
     faults.repair_services(trial, rng)
     trial.check_recovered()
@@ -38,8 +36,8 @@ def _list_possible(trial: CommandTrial) -> Weights:
         }
     if trial.in_maintenance:
         return {
-            cluster.leave_maintenance: 4,
-            cluster.stop_cluster: 5,
+            cluster.leave_maintenance: 6,
+            cluster.stop_cluster: 4,
             cluster.abandon_leaving: 2,
             cluster.restart_daemons: 1,
             cluster.rotate_key: 1,
