@@ -35,8 +35,7 @@ EXCUSES = {
         "/cman_tool join, /cman_tool leave, /cman_tool version"
     ),
     "it overrides a safety rule, so that the guarantees do not apply": (
-        "service debug-*, fence confirm, /fence_ack_manual, /fence_tool, /rg_test, /cman_tool expected, "
-        "/cman_tool votes"
+        "service debug-*, fence confirm, /fence_tool, /rg_test, /cman_tool expected, /cman_tool votes"
     ),
     "it creates the cluster, which the test does itself; tests/corosync and tests/machines run it": (
         "cluster setup, replica adopt, replica mirror, lab *"
