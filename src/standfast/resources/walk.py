@@ -90,6 +90,7 @@ class AgentExited(Struct, frozen=True, tag=True, kw_only=True):
     exit_code: int | None
     timed_out: bool = False
     at_ms: int = 0
+    never_started: bool = False  # after a failed stop: the rule of resources/never_started.py applies
 
 
 Effect = RunAgent | Finished
@@ -234,6 +235,11 @@ def _make_stop_verification(node: ResourceNode) -> RunAgent | None:
     """
     if node.type.lower() in NON_OVERRIDABLE_AGENTS and node.type.lower() != "script":
         return None
+    return make_shallowest_check(node)
+
+
+def make_shallowest_check(node: ResourceNode) -> RunAgent | None:
+    """Return the resource's status check of the lowest depth, or None if it has none."""
     depths = [action.depth for action in node.actions if action.name == AgentOperation.STATUS]
     return _make_call(node, AgentOperation.STATUS, min(depths)) if depths else None
 
@@ -258,6 +264,8 @@ def advance_walk(walk: Walk, event: AgentExited) -> WalkTransition:
         walk = structs.replace(walk, failures=(*walk.failures, failure))
     if walk.purpose is WalkKind.STATUS:
         return _handle_failed_check(walk, call, event.at_ms, timed_out=event.timed_out)
+    if not ok and event.never_started:
+        return _handle_stop_verification(walk, call, NOT_RUNNING)
     if not ok and exit_code != STILL_HERE and (proof := walk.stop_verification) is not None:
         return structs.replace(walk, running=proof, stop_verification=None), (proof,)
     started = _update_started_keys(walk.started, call, exit_code, ok=ok)

@@ -164,7 +164,7 @@ def test_empty_script_fails(tmp_path: Path) -> None:
     file = script(tmp_path, "")
     ended = run(tmp_path, "start", file=file)
     assert (ended.returncode, ended.stdout) == (
-        1,
+        2,
         f"script:http: {file} is empty; it must implement start, stop and status\n",
     )
 
@@ -177,7 +177,7 @@ def test_script_without_interpreter_line_is_run_by_a_shell(tmp_path: Path) -> No
 
 def test_script_whose_interpreter_is_missing_says_so(tmp_path: Path) -> None:
     ended = run(tmp_path, "start", file=script(tmp_path, "#!/usr/bin/no-such-shell\n"))
-    assert ended.returncode == 1
+    assert ended.returncode == 5
     assert "does not exist; fix its #! line" in ended.stdout
 
 

@@ -60,7 +60,7 @@ def require_executable_file(text: str) -> None:
     if not os.access(text, os.X_OK):
         raise OperationError(Exit.PRIVILEGE, f"{text} is not executable; fix it with: chmod +x {text}")
     if found.st_size == 0:
-        raise OperationError(Exit.GENERIC, f"{text} is empty; it must implement start, stop and status")
+        raise OperationError(Exit.ARGUMENT, f"{text} is empty; it must implement start, stop and status")
 
 
 def _run_action(env: Mapping[str, str], out: TextIO, operation: str) -> None:
@@ -76,7 +76,7 @@ def _run_action(env: Mapping[str, str], out: TextIO, operation: str) -> None:
         try:
             status = _run_script((file, operation), environment, output, group)
         except OSError as error:
-            raise OperationError(Exit.GENERIC, _explain_exec_failure(file, error)) from None
+            raise _build_exec_error(file, error) from None
         if status == 0:
             return
         reason = program_output.report_failure_output(env, output, begins_at, out)
@@ -153,10 +153,12 @@ def _output_path(env: Mapping[str, str]) -> Path:
     return Path(get_run_directory(env), "scripts", f"{quote_file_name(name)}.out")
 
 
-def _explain_exec_failure(file: str, error: OSError) -> str:
+def _build_exec_error(file: str, error: OSError) -> OperationError:
     if isinstance(error, FileNotFoundError):
-        return f"the interpreter of {file} does not exist; fix its #! line"
-    return f"{file} cannot be run: {error.strerror}"
+        return OperationError(
+            Exit.NOT_INSTALLED, f"the interpreter of {file} does not exist; fix its #! line"
+        )
+    return OperationError(Exit.GENERIC, f"{file} cannot be run: {error.strerror}")
 
 
 def _start(env: Mapping[str, str], out: TextIO) -> None:

@@ -18,9 +18,9 @@ from standfast.node.services.runner_context import RunnerContext
 from standfast.node.services.status_monitor import ROUND_GRACE_S
 from standfast.node.services.trees import LoadTree, StoredTree, TreePhase
 from standfast.node.services.walker import WalkResult
-from standfast.resources.agent_call import FAILED_PROMOTED, PROMOTED, STILL_HERE, UNPROMOTED, AgentOperation
+from standfast.resources.agent_call import FAILED_PROMOTED, PROMOTED, AgentOperation
 from standfast.resources.delta import Delta
-from standfast.resources.resource import ResourceKey, ResourceNode
+from standfast.resources.resource import ResourceNode
 from standfast.resources.roles import begin_clone_walk, list_promotable
 from standfast.resources.walk import Walk, WalkKind, WalkTransition, make_step
 from standfast.services.clone_plan import CloneAction, ClonePlan
@@ -28,8 +28,6 @@ from standfast.services.tasks import NotifyCopy
 from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport
 
 CHECK_GRACE_S = 20.0  # how long a promotion or notification waits for a round of status checks
-
-_StopFailures = dict[ResourceKey, tuple[int, int]]  # the exit codes of a stop and of the probe after it
 
 
 class CopyRunner(ServiceRunner):
@@ -45,7 +43,6 @@ class CopyRunner(ServiceRunner):
         self._is_role_known = False  # otherwise a probe precedes the next stop
         self._was_seen_promoted = False  # by a probe, and neither demoted nor stopped since
         self._has_demote_failed = False  # the next stop does not try again
-        self._initial_failures: _StopFailures = {}  # of the initial stop, until a start or stop succeeds
         self._is_initializing = False
         self._initial_hang = ""  # a call for a promotable resource that was killed during the initial stop
 
@@ -164,8 +161,6 @@ class CopyRunner(ServiceRunner):
                 runs, text = False, self._initial_hang
             if runs is None:
                 self._clear_role()
-            else:
-                self._initial_failures = {}
             return runs, text
 
     async def walk(
@@ -183,9 +178,6 @@ class CopyRunner(ServiceRunner):
         self._record_initial_hang(root, walked)
         if walk.purpose is WalkKind.START:
             self._is_role_known = walked.ok
-            rejected = {failure.key for failure in walked.failures if failure.exit_code is not None}
-            if self._initial_failures.keys() & (set(self.tree.started) - rejected):
-                self._initial_failures = {}  # a start that succeeded or was killed may have left a server running
         elif any(failure.exit_code in {*PROMOTED, FAILED_PROMOTED} for failure in walked.failures):
             self._is_role_known = False
         return walked
@@ -249,7 +241,8 @@ class CopyRunner(ServiceRunner):
         lost = self.tree.primary if self.tree.role is Role.PRIMARY else None
         if not self._has_demote_failed and (self.tree.primary or await self._probe_promoted(root, cancel)):
             await self._demote_resources(root, self._plan, cancel)
-        walked = await self._tolerate_initial_failures(root, await super().walk(root, stop, cancel), cancel)
+        walked = await super().walk(root, stop, cancel)
+        self._record_initial_hang(root, walked)
         self._has_demote_failed = False
         if walked.ok and _count_promotable_stops(root, stop[0]) == len(list_promotable(root)):
             self._clear_role()
@@ -257,46 +250,10 @@ class CopyRunner(ServiceRunner):
             self._context.dispatch(CheckFailed(lost, "it was demoted because its resource had to stop"))
         return walked
 
-    async def _tolerate_initial_failures(
-        self, root: ResourceNode, stopped: WalkResult, cancel: asyncio.Future[None]
-    ) -> WalkResult:
-        """Accept a stop that fails exactly as the initial stop did, if the copy has not started since.
-
-        Some agents cannot stop a server that has crashed. Fencing would reboot its node into the same state forever.
-        """
-        if stopped.ok:
-            self._initial_failures = {}
-        elif self._is_initializing:
-            self._record_initial_hang(root, stopped)
-            self._initial_failures = await self._probe_stop_failures(root, stopped, cancel)
-        elif self._initial_failures and self._initial_failures == await self._probe_stop_failures(
-            root, stopped, cancel
-        ):
-            warning = f"{stopped.text}; the copy has not started since boot, so it counts as stopped"
-            return WalkResult(walk=stopped.walk, ok=True, warnings=(warning,))
-        return stopped
-
     def _record_initial_hang(self, root: ResourceNode, walked: WalkResult) -> None:
         for failure in walked.failures if self._is_initializing and not walked.ok else ():
             if failure.exit_code is None and any(node.key == failure.key for node in list_promotable(root)):
                 self._initial_hang = failure.text
-
-    async def _probe_stop_failures(
-        self, root: ResourceNode, stopped: WalkResult, cancel: asyncio.Future[None]
-    ) -> _StopFailures:
-        """Return the exit codes of the failed resources, or nothing if one runs, hangs or is not promotable."""
-        context = structs.replace(self._make_walk_context(root, cancel), is_search=True)
-        probes = {node.key: make_step(node, AgentOperation.STATUS) for node in list_promotable(root)}
-        found = {}
-        for failure in stopped.failures:
-            if failure.key not in probes or failure.exit_code is None or failure.exit_code == STILL_HERE:
-                return {}
-            outcome = await self._context.walker.query(context, probes[failure.key].call)
-            code = None if outcome is None or outcome.timed_out else outcome.exit_code
-            if code is None or code in PROMOTED | UNPROMOTED:
-                return {}
-            found[failure.key] = (failure.exit_code, code)
-        return found
 
     async def _demote_resources(
         self, root: ResourceNode, plan: ClonePlan | None, cancel: asyncio.Future[None]

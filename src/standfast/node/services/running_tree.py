@@ -9,6 +9,7 @@ from standfast.node.services.runner_context import RunnerContext
 from standfast.node.services.trees import CopyRole, StoredTree, TreePhase
 from standfast.resources.agent_call import AgentOperation
 from standfast.resources.identity import identify_resolved_resource
+from standfast.resources.never_started import REFUSALS, StartHistory
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.resources.roles import expect_role
 from standfast.resources.walk import RunAgent, Walk, WalkKind
@@ -38,6 +39,7 @@ class RunningTree:
         self._shared = shared
         self._call: RunAgent | None = None
         self._identifiers: frozenset[Identifier] = frozenset()
+        self._refused: set[ResourceKey] = set()  # stopped resources whose agent has refused every start since
         if stored is not None:
             self.assume_started(stored.root, stored.phase)
             if stored.role is not None:
@@ -61,6 +63,7 @@ class RunningTree:
     def assume_started(self, root: ResourceNode, phase: TreePhase = TreePhase.UNKNOWN) -> None:
         """Treat all resources of a tree as started, although this daemon has not started them."""
         self.root, self.phase = root, phase
+        self._refused.clear()
         self.set_started(tuple(node.key for node in iter_subtree(root)))
 
     def store(self, root: ResourceNode, phase: TreePhase) -> str:
@@ -81,6 +84,7 @@ class RunningTree:
     def clear(self) -> None:
         """Store that the cluster runs nothing of the service here."""
         self.root, self.phase = None, TreePhase.UNKNOWN
+        self._refused.clear()
         self.set_started(())
         try:
             self._shared.remove_tree(self._service)
@@ -115,6 +119,24 @@ class RunningTree:
             self.set_phase(TreePhase.UNKNOWN)
         elif call is not None and call.operation not in _KEEP_PHASE and self.phase is not TreePhase.FAILED:
             self.set_phase(TreePhase.CHANGING)
+
+    def get_start_history(self, key: ResourceKey) -> StartHistory:
+        """Return whether a resource may have run here. Without a tree, this daemon knows nothing about it."""
+        if key in self._refused:
+            return StartHistory.REFUSED
+        is_unknown = self.root is None or key in self.started
+        return StartHistory.MAY_HAVE_RUN if is_unknown else StartHistory.NOT_CALLED
+
+    def record_outcome(self, call: RunAgent, before: StartHistory, exit_code: int | None) -> None:
+        """Record how an agent call has ended. `before` is the resource's history before the call."""
+        if (
+            call.operation is AgentOperation.START
+            and exit_code in REFUSALS
+            and before is not StartHistory.MAY_HAVE_RUN
+        ):
+            self._refused.add(call.key)
+        elif call.operation in (AgentOperation.START, AgentOperation.RECOVER, AgentOperation.STOP):
+            self._refused.discard(call.key)
 
     def has_started(self, node: ResourceNode) -> bool:
         """Return True if this service has started the resource here, or has tried to."""

@@ -25,6 +25,7 @@ from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.resources import agent_call, ocf_agents
 from standfast.resources.agent import Action
 from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.never_started import StartHistory, confirms_never_started, may_count_as_stopped
 from standfast.resources.resource import ResourceKey, ResourceNode, find_resource, iter_subtree
 from standfast.resources.roles import list_promotable
 from standfast.resources.walk import (
@@ -37,6 +38,7 @@ from standfast.resources.walk import (
     WalkKind,
     WalkTransition,
     advance_walk,
+    make_shallowest_check,
     make_step,
 )
 from standfast.services.clone_plan import ClonePlan
@@ -74,6 +76,12 @@ class StartedResourceTracker(Protocol):
 
     def record_progress(self, walk: Walk) -> None:
         """Record the progress of a walk. Called before each agent call and at the end of the walk."""
+
+    def get_start_history(self, key: ResourceKey) -> StartHistory:
+        """Return whether a resource may have run here."""
+
+    def record_outcome(self, call: RunAgent, before: StartHistory, exit_code: int | None) -> None:
+        """Record how an agent call has ended. `before` is the resource's history before the call."""
 
     def has_started(self, node: ResourceNode) -> bool:
         """Return True if this service has started the resource here, or has tried to."""
@@ -214,7 +222,10 @@ class ResourceTreeWalker:
         subtree_failures: dict[ResourceKey, str] = {}
         while True:
             (effect,) = effects
+            history = StartHistory.MAY_HAVE_RUN
             if context.tracker is not None:
+                if isinstance(effect, RunAgent):
+                    history = context.tracker.get_start_history(effect.key)
                 context.tracker.record_progress(walk)
             if isinstance(effect, Finished):
                 return WalkResult(
@@ -226,6 +237,8 @@ class ResourceTreeWalker:
                     subtree_failures=subtree_failures,
                 )
             outcome = await self._call_with_retries(context, effect)
+            if context.tracker is not None:
+                context.tracker.record_outcome(effect, history, _get_exit_code(outcome))
             if outcome is None or outcome.cancelled:
                 return WalkResult(walk=walk, ok=False, cancelled=True, text="cancelled")
             self.resource_warnings.record_outcome(
@@ -243,6 +256,7 @@ class ResourceTreeWalker:
                 exit_code=outcome.exit_code,
                 timed_out=outcome.timed_out,
                 at_ms=int(self._loop.time() * 1000),
+                never_started=await self._has_never_started(context, effect, history, outcome),
             )
             walk, effects = advance_walk(walk, exited)
             failures = tuple(failure for failure in walk.failures if failure not in known)
@@ -260,6 +274,28 @@ class ResourceTreeWalker:
                         save_failure_output(
                             self._output_directory, get_configured_name(context.service), text
                         )
+
+    async def _has_never_started(
+        self, context: WalkContext, call: RunAgent, history: StartHistory, outcome: AgentOutcome
+    ) -> bool:
+        """Return True if the call is a stop that has failed, and the resource has not run since its last stop."""
+        exit_code = _get_exit_code(outcome)
+        if call.operation is not agent_call.AgentOperation.STOP or not exit_code:
+            return False
+        if not may_count_as_stopped(history, exit_code):
+            return False
+        node = find_resource(context.root, call.key)
+        assert node is not None
+        if (
+            exit_code == agent_call.NOT_INSTALLED
+            and context.tracker
+            and not context.tracker.has_started(node)
+        ):
+            return True
+        if (check := make_shallowest_check(node)) is None:
+            return history is StartHistory.NOT_CALLED
+        status = await self.query(structs.replace(context, is_search=True), check)
+        return confirms_never_started(history, _get_exit_code(status))
 
     async def _call_with_retries(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
         """Run one agent, retrying if the result says nothing about the resource. Return None if cancelled beforehand."""
@@ -401,6 +437,11 @@ class ResourceTreeWalker:
             if is_served
             else self._output_directory / quote_file_name(f"{node.type}:{node.name}"),
         )
+
+
+def _get_exit_code(outcome: AgentOutcome | None) -> int | None:
+    """Return the agent's exit code, or None if it did not end by itself."""
+    return None if outcome is None or outcome.cancelled or outcome.timed_out else outcome.exit_code
 
 
 def _list_service_addresses(root: ResourceNode) -> list[str]:

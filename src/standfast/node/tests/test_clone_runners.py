@@ -282,27 +282,59 @@ def test_primary_that_cannot_be_stopped_blocks_every_primary_role(run_daemon, tm
     run_daemon(scenario)
 
 
+@pytest.mark.parametrize("service", [COPY, "service:web"])
 @pytest.mark.parametrize(
-    ("at_boot", "start", "later", "is_stopped"),
+    ("start", "stop", "monitor", "is_stopped"),
     [
-        (9, 1, 9, True),
-        (1, 1, 1, True),
-        (9, 1, 8, False),
-        (1, 1, 9, False),
-        (9, 0, 9, False),
-        (0, 1, 0, False),
+        (6, 6, 6, True),
+        (4, 4, 4, True),
+        (2, 6, 5, True),
+        (6, 6, 0, False),
+        (6, 6, 1, False),
+        (6, 1, 6, False),
+        (1, 1, 1, False),
+        (1, 6, 6, False),
+        (0, 6, 6, False),
     ],
 )
-def test_stop_may_fail_as_it_did_at_boot_until_the_copy_starts(
-    run_daemon, tmp_path, *, at_boot, start, later, is_stopped
+def test_failed_stop_counts_as_stopped_only_if_the_agent_has_refused_everything(
+    run_daemon, tmp_path, *, service, start, stop, monitor, is_stopped
 ):
     async def scenario(node):
-        await node.run(COPY, "start")
-        node.write("monitor.exit", later)
+        node.configure(others='<service name="web"><ocf.test.stateful name="w"/></service>')
+        for action, code in {"start": start, "stop": stop, "monitor": monitor}.items():
+            for resource in ("r", "w.stateful"):
+                (tmp_path / f"{resource}.{action}.exit").write_text(str(code))
+        await node.run(service, "start")
+        assert (await node.run(service, "stop")).ok == is_stopped
+
+    run_daemon(scenario)
+
+
+@pytest.mark.parametrize(("monitor", "is_stopped"), [(1, True), (0, False), (9, False)])
+def test_resource_that_a_failed_start_has_not_reached_counts_as_stopped(
+    run_daemon, tmp_path, monitor, is_stopped
+):
+    async def scenario(node):
+        node.configure(actions='<ocf.test.stateful name="child"/>')
+        assert not (await node.run(COPY, "start")).ok
         assert (await node.run(COPY, "stop")).ok == is_stopped
 
-    for action, code in {"monitor": at_boot, "start": start, "demote": 1, "stop": 1}.items():
-        (tmp_path / f"r.{action}.exit").write_text(str(code))
+    for name, code in {"r.start": 1, "child.stop": 1, "child.monitor": monitor}.items():
+        (tmp_path / f"{name}.exit").write_text(str(code))
+    run_daemon(scenario)
+
+
+def test_refused_resource_that_a_change_adds_does_not_fail_the_stop(run_daemon, tmp_path):
+    async def scenario(node):
+        await node.start(COPY)
+        node.configure(actions='<ocf.test.stateful name="child"/>')
+        assert not (await node.run(COPY, "apply_definition")).ok
+        assert (await node.run(COPY, "stop")).ok
+        assert node.take_actions() == ["stop"]
+
+    for action in ("start", "stop", "monitor"):
+        (tmp_path / f"child.{action}.exit").write_text("6")
     run_daemon(scenario)
 
 
