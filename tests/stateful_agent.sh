@@ -3,7 +3,8 @@
 # A test delays an action with the file R.ACTION.hold, and forces its exit code with R.ACTION.exit.
 # With R.ACTION.kill, the action is killed, as it is after a timeout.
 [ "$1" = meta-data ] && exec echo '<resource-agent name="stateful"><parameters><parameter name="tuning"/>
-<parameter name="score"/></parameters><actions><action name="start"/><action name="stop"/><action name="promote"/>
+<parameter name="score"/><parameter name="self_fence"/></parameters>
+<actions><action name="start"/><action name="stop"/><action name="promote"/>
 <action name="demote"/><action name="notify"/><action name="monitor" interval="600"/>
 <action name="monitor" interval="500" role="Promoted"/></actions></resource-agent>'
 R="$STANDFAST_PREFIX/$OCF_RESOURCE_INSTANCE"

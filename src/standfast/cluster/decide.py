@@ -44,6 +44,7 @@ from standfast.cluster.replication.releases import NEGOTIATION_SINCE
 from standfast.cluster.rollout_drain import propose_undrain_for_outage
 from standfast.cluster.scheduler_input import SchedulerContextCache, update_context_cache
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.cluster.store.fencing_limit import find_caused_fencing, find_next_recovery_ms
 from standfast.cluster.vote_requests import decide_vote_request
 from standfast.conf.instances import list_instances
 from standfast.conf.model import Cluster
@@ -124,6 +125,8 @@ def decide(
         proposals = [proposal for proposal in proposals if not isinstance(proposal, Start)]
     if not proposals and fencing.has_unstarted_retry_delay(state.fence):
         proposals.append(Tick(because=ReasonCode.FENCE_RETRY_DELAY()))
+    if not proposals and (due_ms := find_next_recovery_ms(state)) is not None and due_ms <= now_ms:
+        proposals.append(Tick(because=ReasonCode.TEXT(text="a service that caused a fencing has recovered")))
     return tuple(proposals)
 
 
@@ -197,6 +200,7 @@ def find_next_deadline_ms(state: ClusterState) -> int | None:
         deadlines += [
             fencing.next_deadline_ms(state.fence) if state.fence.victims else None,
             coordinator_decisions.next_deadline_ms(state.services),
+            find_next_recovery_ms(state),
         ]
     if any(map(_get_away_until_ms, state.members)):
         deadlines += (m.away_until_ms for m in state.members if m.status is MemberStatus.AWAY)
@@ -362,7 +366,10 @@ def _cancel_blocked_leaves(state: ClusterState) -> tuple[CancelLeave, ...]:
 
 
 def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill | Stop, ...]:
-    """Return the decision to expel and fence one owner under `hardrecovery` or `on_fail`, if the others can."""
+    """Return the decision to expel and fence one owner under `hardrecovery` or `on_fail`, if the others can.
+
+    A service that has already caused a fencing is treated as if its node could not be fenced.
+    """
     names = _list_hard_recovery_services(state.config)
     if not names or any(map(attrgetter("killed"), state.members)):
         return ()
@@ -376,16 +383,18 @@ def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill | Stop, ...]
             continue
         owner = None if record.failed_stop is None else record.failed_stop.owner
         member = None if owner is None else state.member(owner)
-        if member is None or owner not in record.may_run_on:
+        if member is None or owner not in record.may_run_on or owner in record.confirmed_stopped:
             continue
-        if _can_be_fenced(state, member.nodeid):
+        caused = find_caused_fencing(state, record.name)
+        if caused is None and _can_be_fenced(state, member.nodeid):
             is_on_fail = is_fenced_on_failed_stop(index_instances(state.config)[record.name])
             because = (ReasonCode.FENCED_ON_FAIL if is_on_fail else ReasonCode.HARD_RECOVERY)(
                 service=record.name
             )
             return (Kill(request="", nodeid=member.nodeid, incarnation=member.incarnation, because=because),)
         if is_left_untouched(record, member.nodeid) and member.status is MemberStatus.ONLINE:
-            return (recover_without_fencing(record, member.nodeid),)
+            why = f"it has already had {caused.node} fenced" if caused else "its node cannot be fenced"
+            return (recover_without_fencing(record, member.nodeid, why),)
     return ()
 
 

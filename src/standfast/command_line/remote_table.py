@@ -70,6 +70,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast service disable", _SERVICE_OPERATION),
     ("standfast service restart", _SERVICE_OPERATION),
     ("standfast service cleanup", _SERVICE_OPERATION),
+    ("standfast service confirm-stopped", RemoteForm(_NODE, "<service> --node -n --yes --json", dry_run="-n")),
     ("standfast service freeze", _SERVICE_OPERATION),
     ("standfast service unfreeze", _SERVICE_OPERATION),
     ("standfast service ban", RemoteForm(_SERVICE, f"<service> <node> --for {_CHANGE}", dry_run="-n")),

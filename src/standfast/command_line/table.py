@@ -39,6 +39,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("service disable", "Stop a service, and keep it stopped until it is enabled"),
         ("service restart", "Stop a service and start it again on the same node"),
         ("service cleanup", "Reset the failures of a service, and retry a failed start or stop"),
+        ("service confirm-stopped", "Declare a failed stop complete", "standfast.cli.services.confirm_stopped"),
         ("service ban", "Keep a service off a node, optionally for a limited time", "standfast.cli.services.ban"),
         ("service clear", "Remove the bans of a service", "standfast.cli.services.ban"),
         ("service debug-start", "Start a disabled service here, and show its agents' output", "standfast.node.debug_start"),

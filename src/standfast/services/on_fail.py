@@ -47,14 +47,12 @@ def is_left_untouched(record: ServiceRecord, nodeid: NodeId) -> bool:
     )
 
 
-def recover_without_fencing(record: ServiceRecord, nodeid: NodeId) -> Stop:
-    """Return the decision to recover a service normally, because its node cannot be fenced."""
+def recover_without_fencing(record: ServiceRecord, nodeid: NodeId, why: str) -> Stop:
+    """Return the decision to recover a service normally. `why` says why its node is not fenced."""
     return Stop(
         service=record.name,
         generation=record.generation,
         intent=Intent(goal=Goal.RECOVER, origin=nodeid),
-        because=ReasonCode.CHECK_FAILED(
-            text=f"{record.because.arguments['text']} (its node cannot be fenced)"
-        ),
+        because=ReasonCode.CHECK_FAILED(text=f"{record.because.arguments['text']} ({why})"),
         owner=nodeid,
     )

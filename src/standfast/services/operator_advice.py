@@ -18,10 +18,18 @@ _AFTER_FAILED_STOP = {
 
 def format_clusvcadm_command(option: str, service: ServiceName) -> str:
     """Return a clusvcadm command line for the service, quoted for the shell."""
-    name = service.removeprefix("service:")
-    if not _SHELL_SAFE.issuperset(name):
-        name = "'" + name.replace("'", "'\\''") + "'"
-    return f"clusvcadm {option} {name}"
+    return f"clusvcadm {option} {_quote_name(service)}"
+
+
+def format_service_command(subcommand: str, service: ServiceName) -> str:
+    """Return a `standfast service` command line for the service, quoted for the shell."""
+    return f"standfast service {subcommand} {_quote_name(service)}"
+
+
+def suggest_stop_confirmation(instance: ServiceName) -> str:
+    """Return the advice for a stop that cannot succeed. It names the whole clone, since a role fails with its copy."""
+    command = format_service_command("confirm-stopped", get_configured_name(instance))
+    return f"if nothing is left of it, confirm that with: {command}"
 
 
 def format_unfreeze_command(instance: ServiceName) -> str:
@@ -84,6 +92,11 @@ def suggest_relocation(record: ServiceRecord, target: NodeId | None, names: Mapp
         return NO_REASON
     move = f"{format_clusvcadm_command('-r', record.name)} -m {names.get(target, target)}"
     return ReasonCode.RUNS_ELSEWHERE(node=names.get(record.owner, record.owner), command=move)
+
+
+def _quote_name(service: ServiceName) -> str:
+    name = service.removeprefix("service:")
+    return name if _SHELL_SAFE.issuperset(name) else "'" + name.replace("'", "'\\''") + "'"
 
 
 def _format_possible_hosts(record: ServiceRecord, names: Mapping[NodeId, str]) -> str:

@@ -107,6 +107,15 @@ class ResetFailures(Struct, frozen=True, tag=True, kw_only=True):
     because: Reason
 
 
+class ConfirmStop(Struct, frozen=True, tag=True, kw_only=True):
+    """Let these nodes count the service as stopped although its stop has failed there."""
+
+    service: ServiceName
+    generation: int
+    nodes: tuple[NodeId, ...]
+    because: Reason
+
+
 class Freeze(Struct, frozen=True, tag=True, kw_only=True):
     """Freeze or unfreeze the service."""
 
@@ -178,6 +187,7 @@ ServiceProposal = (
     | FinishOperation
     | Freeze
     | ResetFailures
+    | ConfirmStop
     | Repair
     | Answer
     | AddSteps

@@ -133,6 +133,7 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     interrupted: bool = False  # that change is due or in progress, so the dependents must stop
     failed_stop: FailedStop | None = None
     has_left_last_owner: bool = False  # it has failed there, and that node has since stopped it or rebooted
+    confirmed_stopped: tuple[NodeId, ...] = ()  # nodes in may_run_on where an operator has confirmed the stop
     delays: tuple[
         tuple[NodeId, str], ...
     ] = ()  # nodes in may_run_on that are slow to answer, each with the agent call

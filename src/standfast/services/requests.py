@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
+from standfast.services.confirmed_stop import decide_stop_confirmation
 from standfast.services.failed_stop import get_goal_after_failure
 from standfast.services.migration import supports_live_migration
 from standfast.services.operator_advice import (
@@ -82,8 +83,8 @@ def handle_service_request(
     request: ServiceRequest,
     context: PlacementContext,
     restrictions: RequestRestrictions,
-) -> ServiceProposal:
-    """Return the first step or the answer for a request, given a service with no operation in progress."""
+) -> ServiceProposal | None:
+    """Return the first step or the answer for a request, given a service with no operation in progress; None to wait."""
     unknown = answer_request(request, Code.NO_SERVICE, ReasonCode.REMOVED())
     if request.operation in (Operation.FREEZE, Operation.UNFREEZE):
         return (
@@ -93,6 +94,10 @@ def handle_service_request(
         )
     if record.frozen:
         return answer_request(request, Code.FROZEN, NO_REASON)
+    if request.operation is Operation.CONFIRM_STOPPED:
+        return decide_stop_confirmation(
+            record, request, restrictions.drained.union(context.online), context.names
+        )
     if request.operation is Operation.DISABLE:
         return _decide_disable(record, request, restrictions.drained.union(context.online))
     if service is None:

@@ -53,6 +53,7 @@ def apply_service_proposal(
                 home=None,
                 running_definition=record.definition,
                 may_change=False,
+                confirmed_stopped=(),
             )
         case service_proposal.Stop():
             recovering = proposal.intent.goal is Goal.RECOVER
@@ -99,6 +100,10 @@ def apply_service_proposal(
             return replace(record, flags=int(flags), because=proposal.because)
         case service_proposal.ResetFailures():
             return replace(record, restarts=0, failures_ms=(), retry_at_ms=None)
+        case service_proposal.ConfirmStop():
+            return replace(
+                record, confirmed_stopped=tuple(n for n in record.may_run_on if n in proposal.nodes)
+            )
         case service_proposal.Repair():
             return replace(
                 record,
@@ -216,6 +221,10 @@ def update_state_dependent_fields(before: ServiceRecord, after: ServiceRecord) -
     after = clear_finished_interruption(clear_finished_handover(remember_stop_goal(before, after)))
     if after.may_change or after.failed_change or is_restarting_for_change(before):
         after = _track_rolling_change(before, after)
+    if after.confirmed_stopped:
+        after = replace(
+            after, confirmed_stopped=tuple(n for n in after.confirmed_stopped if n in after.may_run_on)
+        )
     if not after.delays:
         return after
     delays = tuple((n, text) for n, text in after.delays if n in after.may_run_on and n != after.owner)

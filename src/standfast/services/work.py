@@ -395,6 +395,11 @@ def _reconcile_not_owned(
     if work.phase is Phase.RUNNING and is_sought and me in record.may_run_on and not record.removed:
         return FoundRunning(service=record.name, generation=record.generation)
     if work.phase is Phase.BROKEN:
+        if me in record.confirmed_stopped:
+            because = "an operator confirmed that it is stopped"
+            return StopService(
+                service=record.name, generation=record.generation, because=because, is_confirmed=True
+            )
         if record.state in (ServiceState.FAILED, ServiceState.DISABLED) and not record.is_new:
             return _retry_stop_if_redefined(
                 record, work

@@ -178,7 +178,9 @@ _BLOWS = {
     faults.Blow.RELOCATE: 1,
 }
 
-_OPERATIONS = tuple(one for one in Operation if one is not Operation.CLEANUP)  # those of every release
+_OPERATIONS = tuple(
+    one for one in Operation if one not in (Operation.CLEANUP, Operation.CONFIRM_STOPPED)
+)  # those of every release
 _MOMENTS = tuple(faults.Moment)
 
 

@@ -3,6 +3,7 @@
 from enum import IntEnum, StrEnum
 
 PERMANENT_SINCE = 3  # the cluster protocol version from which decisions can be permanent
+CONFIRMATION_SINCE = 4  # and the one from which an operator can confirm a stop
 
 
 class Code(IntEnum):
@@ -41,3 +42,4 @@ class Operation(StrEnum):
     CONVALESCE = "convalesce"
     MIGRATE = "migrate"
     CLEANUP = "cleanup"
+    CONFIRM_STOPPED = "confirm-stopped"

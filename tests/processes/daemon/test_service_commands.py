@@ -127,6 +127,28 @@ def test_deleted_service_that_failed_to_stop_is_cleaned_up_and_created_again(clu
     assert "service:web is running" in run(node, f"service create web {resource} --wait")
 
 
+def test_operator_confirms_a_stop_that_cannot_succeed(cluster):
+    node = cluster.owner("web")
+    other = cluster.other(node)
+    assert "no failed stop" in run(other, "service confirm-stopped web")
+    assert 'did you mean "web"' in run(other, "service confirm-stopped wbe", 1)
+    for action in ("stop", "status"):
+        (node.root / f"service-web.fail-{action}").touch()
+    eventually(lambda: (row := other.service("web")).state == "failed" and not row.under_way)
+    assert "standfast service confirm-stopped web" in run(other, "status")
+    assert "nothing was changed" in run(other, "service confirm-stopped web", 1)
+    assert f"would count as stopped on {node.name}" in run(other, "service confirm-stopped web -n")
+    assert not run(other, f"service confirm-stopped web --node {other.name} --json")["changed"]
+
+    os.kill(node.pid_of("web"), signal.SIGKILL)
+    run(node, f"service ban web {node.name} --yes")
+    stops = node.calls("web").count("stop")
+    assert run(other, "service confirm-stopped web --yes --json")["changed"]
+    eventually(lambda: other.runs("web"))
+    assert node.calls("web").count("stop") == stops
+    assert f"count service:web as stopped on {node.name}" in run(other, "history")
+
+
 def test_standby_with_wait_fails_if_a_service_stays_stopped(cluster):
     node = cluster.owner("web")
     run(node, f"node standby {node.name} --yes --wait")

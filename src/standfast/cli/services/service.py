@@ -111,7 +111,7 @@ def _run_operation(args: Invocation) -> int:
         change["changed"] = change["changed"] and answer.code in {Code.SUCCESS, Code.RUNNING, Code.WARNING}
         args.print_line(json.encode(to_builtins(answer) | change).decode())
     if isinstance(answer, Failure) or answer.code not in {Code.SUCCESS, Code.RUNNING}:
-        args.print_error(replace_unprintable(_describe_failure(answer)))
+        args.print_error(replace_unprintable(describe_failure(answer)))
         return 1
     if not is_json:
         where = (
@@ -177,7 +177,8 @@ def _build_operation_request(
     return OperatePermanently(operation=operation, service=service, target=target, by_domain=by_domain)
 
 
-def _describe_failure(answer: ServiceOperationResult | Failure) -> str:
+def describe_failure(answer: ServiceOperationResult | Failure) -> str:
+    """Return the message for an operation that has failed."""
     if isinstance(answer, Failure):
         return answer.text
     return f"{RESULTS[answer.code]}: {answer.text}" if answer.text else RESULTS[answer.code]

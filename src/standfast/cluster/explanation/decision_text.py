@@ -22,6 +22,7 @@ _ServiceAction = (
     | service_proposal.FinishOperation
     | service_proposal.Freeze
     | service_proposal.ResetFailures
+    | service_proposal.ConfirmStop
     | service_proposal.Repair
     | service_proposal.ChangeCopy
     | service_proposal.ForgetService
@@ -76,6 +77,8 @@ def _describe_service_proposal(proposal: _ServiceAction, state: ClusterState) ->
             return "freeze it" if frozen else "unfreeze it"
         case service_proposal.ResetFailures():
             return "reset its failures"
+        case service_proposal.ConfirmStop(nodes=nodes):
+            return f"it counts as stopped on {_join_node_names(nodes, state)}"
         case service_proposal.Repair():
             return "start its stopped resources"
         case service_proposal.ChangeCopy():

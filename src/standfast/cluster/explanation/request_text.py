@@ -22,6 +22,7 @@ from standfast.cluster.state import (
 )
 from standfast.services.proposal import ServiceRequest
 from standfast.wire.maintenance import MaintenanceAction
+from standfast.wire.operations import Operation
 from standfast.wire.replicas import ReplicaAction
 
 
@@ -57,6 +58,8 @@ def describe_request(request: OperatorRequest, state: ClusterState) -> str:
     """Describe a request as a verb phrase that can follow "asked to"."""
     name = get_request_subject(request, state)
     match request:
+        case ServiceRequest(operation=Operation.CONFIRM_STOPPED, target=target):
+            return f"count {name} as stopped{'' if target is None else f' on {state.name_of(target)}'}"
         case ServiceRequest(operation=operation, target=target):
             where = "" if target is None else f" to {state.name_of(target)}"
             return f"{operation.value} {name}{where}"

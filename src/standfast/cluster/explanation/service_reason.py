@@ -3,17 +3,21 @@
 from itertools import islice
 
 from standfast.cluster.explanation.order_waits import describe_order_wait
+from standfast.cluster.replication.releases import CONFIRMED_STOP_SINCE
 from standfast.cluster.roles.role_state import find_barrier
 from standfast.cluster.state import ClusterState
+from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.conf.instances import is_primary
 from standfast.services.handover import Handovers
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.notify_barrier import describe_barrier_wait
+from standfast.services.on_fail import is_left_untouched
 from standfast.services.operator_advice import (
     explain_blocked_start,
     explain_failed_service,
     format_clusvcadm_command,
     format_unfreeze_command,
+    suggest_stop_confirmation,
 )
 from standfast.services.primaries import find_promotion_obstacle
 from standfast.services.record import ServiceRecord, ServiceState
@@ -38,8 +42,23 @@ def describe_handover_wait(record: ServiceRecord, state: ClusterState) -> str:
                 f"{holder.name} is frozen, unfreeze it with: {format_unfreeze_command(holder.name)}"
             )
         elif holder.state in (ServiceState.FAILED, ServiceState.DISABLED) and not holder.is_new:
-            clauses.append(f"retry the stop with: {format_clusvcadm_command('-d', holder.name)}")
+            clauses.append(
+                f"retry the stop with: {format_clusvcadm_command('-d', holder.name)}{_advise_on_failed_stop(holder, state)}"
+            )
     return "; ".join(clauses)
+
+
+def _advise_on_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
+    """Return the clauses to append for a stop that has failed on a member, or ""."""
+    node = record.last_owner
+    member = None if node is None else state.member(node)
+    if member is None or member.killed or state.protocol < CONFIRMED_STOP_SINCE:
+        return ""
+    if not is_stuck(record) or is_left_untouched(record, member.nodeid):
+        return ""
+    caused = find_caused_fencing(state, record.name)
+    limit = f"; it causes no fencing, because it has already had {caused.node} fenced" if caused else ""
+    return f"{limit}; {suggest_stop_confirmation(record.name)}"
 
 
 def _describe_role_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> str:
@@ -75,12 +94,14 @@ def explain_service_state(record: ServiceRecord, state: ClusterState, context: S
     if record.removed and is_stuck(record):
         return (
             f"it is no longer configured, but may still run on {', '.join(names.values())} ({record.because}); "
-            f"repeat the stop with: {format_clusvcadm_command('-d', record.name)}"
+            f"repeat the stop with: {format_clusvcadm_command('-d', record.name)}{_advise_on_failed_stop(record, state)}"
         )
     if record.state is ServiceState.FAILED:
-        return str(explain_failed_service(record, names, context.victims))
+        return (
+            f"{explain_failed_service(record, names, context.victims)}{_advise_on_failed_stop(record, state)}"
+        )
     if record.state is ServiceState.DISABLED and names and not record.is_new:
-        return str(explain_blocked_start(record, names, context.reachable))
+        return f"{explain_blocked_start(record, names, context.reachable)}{_advise_on_failed_stop(record, state)}"
     awaits = describe_order_wait(record, state, context) or explain_stopped_service(record, context)
     return f"{record.because}; {awaits}" if awaits and awaits != str(record.because) else str(record.because)
 

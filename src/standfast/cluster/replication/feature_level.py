@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from standfast.cluster.replication.releases import (
     CLONES_SINCE,
+    CONFIRMED_STOP_SINCE,
     EXCLUSION_SINCE,
     LOCKS_SINCE,
     MAINTENANCE_SINCE,
@@ -44,6 +45,7 @@ from standfast.services.instance_index import (
     index_instances,
 )
 from standfast.services.proposal import ServiceRequest
+from standfast.wire.operations import Operation
 
 
 class Requirement(Struct, frozen=True, order=True):
@@ -107,6 +109,8 @@ def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
     for request in state.requests:
         if isinstance(request, ServiceRequest) and request.permanent and state.protocol >= STORE_SINCE:
             yield Requirement(STORE_SINCE, f"a permanent decision about {request.service} is in progress")
+        elif isinstance(request, ServiceRequest) and request.operation is Operation.CONFIRM_STOPPED:
+            yield Requirement(CONFIRMED_STOP_SINCE, f"the stop of {request.service} is being confirmed")
         elif isinstance(request, MaintenanceRequest):
             yield Requirement(MAINTENANCE_SINCE, "a maintenance request is in progress")
         elif isinstance(request, (ConfigRequest, HaltRequest)) and state.protocol >= STORAGE_SINCE:

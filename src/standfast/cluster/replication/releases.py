@@ -129,6 +129,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Survey.scope": 4,
     "Survey.tolerated": 4,
     "ServiceRecord.joins_primary": 4,
+    "ServiceRecord.confirmed_stopped": 4,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
@@ -228,6 +229,8 @@ KINDS_SINCE: dict[str, int] = {
     "StoreKept": 3,
     "StoredRecord": 3,
     "RequestWithdrawn": 4,
+    "ConfirmStop": 4,
+    "Operation.confirm-stopped": 4,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 
@@ -241,8 +244,8 @@ _Record = TypeVar("_Record", bound=Struct)
 
 def get_min_protocol_for_type(record: Struct) -> int:
     """Return the first protocol version that can read this type of entry, fact, request or proposal."""
-    if getattr(record, "operation", None) is Operation.CLEANUP:
-        return CLEANUP_SINCE
+    if isinstance(operation := getattr(record, "operation", None), Operation):
+        return KINDS_SINCE.get(f"Operation.{operation}", 1)
     return KINDS_SINCE.get(get_record_name(type(record)), 1)
 
 

@@ -21,6 +21,7 @@ FREEZE = "freeze"  # by service name: YES
 DRAIN = "drain"  # by node id: JSON of state.Drained
 ABSENT = "absent"  # by node name: YES while the node is known to run nothing (it left cleanly, or was fenced)
 ATTRIBUTE = "attribute"  # by "NODE NAME": "=" and the value of a durable node attribute
+FENCING = "fencing"  # by service name: JSON of the CausedFencing after which it may cause no other
 CONFIG = "config"  # the last config_version that was activated
 LOCK = "lock"  # YES
 MAINTENANCE = "maintenance"  # JSON of wire.maintenance.Maintenance

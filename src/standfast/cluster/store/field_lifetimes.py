@@ -76,6 +76,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     "last_owner": Stored(select=lasting.select_last_owner),
     "has_left_last_owner": STORED,
     "failed_stop": STORED,
+    "confirmed_stopped": _REQUEST,
     "parked": STORED,
     "restarts": STORED,
     "failures_ms": Stored(unit=Unit.CLUSTER_TIME),
@@ -91,7 +92,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     "may_change": Rebuilt("the next decision; an unfinished turn is stored as `failed_change`"),
     "joins_primary": Lost("a daemon restart interrupts the start that it describes"),
     "retry_at_ms": Lost("the service runs nowhere, and its start is only retried earlier"),
-    "transition_s": Lost("it is displayed, and breaks the tie between equally good surplus copies"),
+    "transition_s": Lost("it breaks ties between surplus copies, and its loss only prolongs a fencing limit"),
     **_declare(Lost("it only refines forecasts, and is measured again"), "start_ms stop_ms"),
 }
 
@@ -123,7 +124,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         **_declare(_INVENTORY, "watchdog_ms offered_version manager_stopped"),
         **_declare(_REPORT, "remarks storage links_and_mounts store_error uses_dlm uses_locks"),
         **_declare(_REQUEST, "leaving removing survey"),
-        "killed": Lost("an absent node is fenced, and a stored failure leads to the same decision again"),
+        "killed": Lost("an absent node is fenced, and a service that could not be stopped stays failed"),
         **_declare(_DISPLAY, "joined_s heard_s last_report"),
     },
     "Boot": _declare(_HELLO, "nodeid boot_id"),

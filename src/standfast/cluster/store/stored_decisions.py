@@ -45,6 +45,7 @@ from standfast.cluster.store.durable_store import (
     get_record,
     merge_stores,
 )
+from standfast.cluster.store.fencing_limit import update_fencing_limits
 from standfast.cluster.store.restart_records import (
     RESTART_KINDS,
     record_restart_state,
@@ -65,6 +66,7 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
     """Update the store for what one log entry has changed."""
     if not state.store and min(before.protocol, state.protocol) < STORE_SINCE:
         return _rebuild_store(state)
+    state = update_fencing_limits(before, state)
     is_reconfigured = before.config is not state.config
     if is_reconfigured:
         state = write_record_if_changed(

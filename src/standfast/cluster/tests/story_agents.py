@@ -103,7 +103,9 @@ class StoryAgents:
         machine.truth[name] = HALF
         if not self.by_hand:
             fails = self.start_fails if start else self.stop_fails
-            ok = machine.nodeid not in fails.get(name, ())
+            ok = machine.nodeid not in fails.get(name, ()) or (
+                isinstance(task, StopService) and task.is_confirmed
+            )
             self.end(machine, name, ok=ok, text="" if ok else "exit 1")
 
     def _initialize(self, machine: Machine, name: ServiceName) -> None:

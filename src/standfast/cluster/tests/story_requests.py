@@ -35,6 +35,8 @@ OPERATIONS = {
     "-Z": Operation.FREEZE,
     "-U": Operation.UNFREEZE,
     "-M": Operation.MIGRATE,
+    "cleanup": Operation.CLEANUP,
+    "confirm-stopped": Operation.CONFIRM_STOPPED,
 }
 
 

@@ -19,7 +19,7 @@ from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_events import Event
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
-from standfast.cluster.replication.releases import CLEANUP_SINCE, MAINTENANCE_SINCE, STORE_SINCE
+from standfast.cluster.replication.releases import MAINTENANCE_SINCE, STORE_SINCE, get_min_protocol_for_type
 from standfast.cluster.state import (
     ClusterState,
     DrainRequest,
@@ -68,7 +68,7 @@ from standfast.wire.locks import LockSummary
 from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
 from standfast.wire.monitoring import GetMonitoring
 from standfast.wire.objections import GetObjections
-from standfast.wire.operations import Code, Operation
+from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.replicas import ChangeReplica
 from standfast.wire.rollout import BeginRollout, ChangeRollout, GetRollout
@@ -429,14 +429,6 @@ class CallHandler:
         ):
             reply(failure)
             return
-        state = self._get_participant().session.state
-        if (
-            call.operation is Operation.CLEANUP
-            and state
-            and (unmet := describe_unmet_requirement(Requirement(CLEANUP_SINCE, "cleanup"), state))
-        ):
-            reply(control.Failure(code="upgrade-needed", text=unmet))
-            return
         request = ServiceRequest(
             id=self.requests.allocate_id(),
             operation=call.operation,
@@ -446,7 +438,11 @@ class CallHandler:
             by_domain=isinstance(call, control.OperateService) and call.by_domain,
             permanent=isinstance(call, control.OperatePermanently),
         )
-        if isinstance(call, control.PlanOperation):
+        state = self._get_participant().session.state
+        needed = Requirement(get_min_protocol_for_type(request), call.operation.value)
+        if state and (unmet := describe_unmet_requirement(needed, state)):
+            reply(control.Failure(code="upgrade-needed", text=unmet))
+        elif isinstance(call, control.PlanOperation):
             self._forecaster.predict_service_moves(request, reply, reply)
         else:
             began_at = self._history.count

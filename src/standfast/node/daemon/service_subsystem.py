@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import assert_never
 
-from standfast.cluster.participant import Participant
+from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.participant_effects import (
     MaintenanceTask,
     ResumeServices,
@@ -20,6 +20,8 @@ from standfast.cluster.participant_effects import (
 from standfast.cluster.participant_events import Event
 from standfast.cluster.roles.role_state import is_check_suspended
 from standfast.cluster.start_permission import may_start_resources
+from standfast.cluster.store.fencing_limit import find_caused_fencing
+from standfast.ids import ServiceName
 from standfast.node.agents.discovery import AgentDiscovery
 from standfast.node.agents.executor import AgentExecutorProtocol
 from standfast.node.agents.installed_agents import InstalledAgents
@@ -91,6 +93,7 @@ class ServiceSubsystem:
         )
         self.replicas = ReplicaDriver(self.service_manager, get_participant)
         self.service_manager.walker.get_replica_order = self.replicas.get_order
+        self.service_manager.walker.may_self_fence = self._may_self_fence
         self.links = LinkWatch(
             lambda gone: self.service_manager.check_now(lambda node: is_affected_by_link_change(gone, node))
         )
@@ -115,6 +118,8 @@ class ServiceSubsystem:
                 get_runner(service).start(task.plan)
             case service_tasks.ChangeService(service=service):
                 get_runner(service).apply_definition(task.stop_only)
+            case service_tasks.StopService(service=service, is_confirmed=True):
+                get_runner(service).accept_confirmed_stop()
             case service_tasks.StopService(service=service):
                 get_runner(service).stop(task.plan)
             case service_tasks.NotifyCopy(service=service):
@@ -155,6 +160,16 @@ class ServiceSubsystem:
                 partial(unfence_node, node, self._unfence, self.service_manager.record_event),
                 is_fenced=was_fenced_this_boot(session),
             )
+
+    def _may_self_fence(self, service: ServiceName) -> bool:
+        """Return False if the service has already reset a node. Without quorum, the others may take over at any time."""
+        participant = self._get_participant()
+        state = participant.session.state
+        return (
+            state is None
+            or not compute_permission(participant).may_act
+            or not find_caused_fencing(state, service)
+        )
 
     def _handle_unit_failure(self, unit: str) -> None:
         self.service_manager.check_now(lambda node: get_systemd_unit(node) == unit)

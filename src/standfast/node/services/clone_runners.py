@@ -85,6 +85,12 @@ class CopyRunner(ServiceRunner):
             self._context.dispatch(CheckFailed(self.service, walked.text))
             return ok, f"{walked.text}; {'the copy was stopped instead' if ok else text}"
 
+    async def forget_role(self, primary: ServiceName) -> None:
+        """Count the copy as demoted from this role, because an operator has confirmed that."""
+        async with self._lock:
+            if self._may_hold(primary):
+                self._clear_role()
+
     def notify(self, task: NotifyCopy) -> None:
         """Begin to notify the agents. NotifyEnded follows, whatever they return."""
         cancel = self._loop.create_future()
@@ -201,6 +207,11 @@ class CopyRunner(ServiceRunner):
             if not demoted.ok:
                 return demoted
         return await super()._leave_old_tree(old, new, delta)
+
+    async def _accept_confirmed_stop(self) -> tuple[bool, str]:
+        self._clear_role()
+        self._has_demote_failed = False
+        return await super()._accept_confirmed_stop()
 
     async def _start_resources(self, root: ResourceNode, stepped: WalkTransition) -> tuple[bool, str]:
         ok, text = await super()._start_resources(root, stepped)
@@ -320,6 +331,10 @@ class PrimaryRunner(ServiceRunner):
 
     async def _stop(self) -> tuple[bool, str]:
         return await self._get_copy().demote(self.service, self._plan, self._cancel)
+
+    async def _accept_confirmed_stop(self) -> tuple[bool, str]:
+        await self._get_copy().forget_role(self.service)
+        return True, ""
 
     async def _stop_if_started(self) -> bool:
         ok, _ = await self._get_copy().demote(self.service, None, self._loop.create_future())

@@ -104,6 +104,10 @@ class ServiceRunner:
         self._plan = plan
         self._begin_operation(lambda: self._report_if_slow(self._stop()))
 
+    def accept_confirmed_stop(self) -> None:
+        """Begin to count the service as stopped without calling an agent, because an operator has confirmed that."""
+        self._begin_operation(self._accept_confirmed_stop)
+
     def initialize(self) -> None:
         """Begin the initial stop of a newly configured service, which may be running outside cluster control."""
         self.track_probe(self._report_if_slow(self.run_initial_stop()))
@@ -426,6 +430,12 @@ class ServiceRunner:
         self.tree.clear()
         self._is_trimmed = False
         return True, "; ".join(walked.warnings)
+
+    async def _accept_confirmed_stop(self) -> tuple[bool, str]:
+        self._cancel_definition_retry()
+        self.tree.clear()
+        self._is_trimmed = False
+        return True, ""
 
     async def _migrate(self, target: str) -> tuple[bool, str]:
         """Migrate the guest to `target`. If the agent fails, probe the guest, because it may have moved anyway."""

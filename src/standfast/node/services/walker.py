@@ -9,6 +9,7 @@ from typing import Protocol
 
 from msgspec import Struct, json, structs
 
+from standfast.cluster.store.fencing_limit import SELF_FENCE
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Arguments
 from standfast.conf.policy_model import Role
@@ -154,6 +155,7 @@ class ResourceTreeWalker:
         self._nodename = nodename
         self.nodes: Mapping[str, int] = {}  # the id of each configured node, in file order
         self.get_replica_order: Callable[[ServiceName], ReplicaOrder] | None = None  # None outside a cluster
+        self.may_self_fence: Callable[[ServiceName], bool] = lambda _: True
         self.resource_warnings = ResourceWarnings()
         self._slow_s = slow_s
         self._path = append_own_bin_directory(agent_call.AGENT_PATH)
@@ -401,6 +403,8 @@ class ResourceTreeWalker:
         # An agent that was removed after the tree was built gets a nonexistent path, so the call reports its absence.
         program = self._programs.get(node.type.lower(), AgentProgram(f"/nonexistent/{node.type}", "/"))
         is_served = program.path in BUILTIN_AGENTS
+        if node.get(SELF_FENCE) and not self.may_self_fence(context.service):
+            node = structs.replace(node, parameters=tuple({**dict(node.parameters), SELF_FENCE: "0"}.items()))
         surroundings = agent_call.build_agent_environment(
             node,
             call.operation,

@@ -282,7 +282,6 @@ def test_primary_that_cannot_be_stopped_blocks_every_primary_role(run_daemon, tm
     run_daemon(scenario)
 
 
-@pytest.mark.parametrize("service", [COPY, "service:web"])
 @pytest.mark.parametrize(
     ("start", "stop", "monitor", "is_stopped"),
     [
@@ -298,16 +297,32 @@ def test_primary_that_cannot_be_stopped_blocks_every_primary_role(run_daemon, tm
     ],
 )
 def test_failed_stop_counts_as_stopped_only_if_the_agent_has_refused_everything(
-    run_daemon, tmp_path, *, service, start, stop, monitor, is_stopped
+    run_daemon, *, start, stop, monitor, is_stopped
 ):
     async def scenario(node):
-        node.configure(others='<service name="web"><ocf.test.stateful name="w"/></service>')
         for action, code in {"start": start, "stop": stop, "monitor": monitor}.items():
-            for resource in ("r", "w.stateful"):
-                (tmp_path / f"{resource}.{action}.exit").write_text(str(code))
-        await node.run(service, "start")
-        assert (await node.run(service, "stop")).ok == is_stopped
+            node.write(f"{action}.exit", code)
+        await node.run(COPY, "start")
+        assert (await node.run(COPY, "stop")).ok == is_stopped
 
+    run_daemon(scenario)
+
+
+@pytest.mark.parametrize(
+    ("text", "mode", "is_stopped"),
+    [("exit 1", 0o644, True), ("", 0o755, True), ("#!/no/shell", 0o755, True), ("exit 1", 0o755, False)],
+)
+def test_ordinary_service_whose_script_cannot_run_counts_as_stopped(
+    run_daemon, tmp_path, text, mode, is_stopped
+):
+    async def scenario(node):
+        node.configure(others=f'<service name="web"><script name="w" file="{script}"/></service>')
+        assert not (await node.run("service:web", "start")).ok
+        assert (await node.run("service:web", "stop")).ok == is_stopped
+
+    script = tmp_path / "web"
+    script.write_text(text)
+    script.chmod(mode)
     run_daemon(scenario)
 
 
@@ -335,6 +350,35 @@ def test_refused_resource_that_a_change_adds_does_not_fail_the_stop(run_daemon, 
 
     for action in ("start", "stop", "monitor"):
         (tmp_path / f"child.{action}.exit").write_text("6")
+    run_daemon(scenario)
+
+
+def test_confirmed_stop_calls_no_agent_and_holds_for_the_next_daemon(run_daemon):
+    async def confirm(node):
+        await node.start(COPY, PRIMARY)
+        node.write("demote.exit", 1)
+        node.write("stop.exit", 1)
+        assert not (await node.run(PRIMARY, "stop")).ok
+        node.take_actions()
+        for service in (PRIMARY, COPY):
+            assert (await node.run(service, "accept_confirmed_stop")).ok
+
+    async def adopt(node):
+        assert (node.inventory.running, node.inventory.broken, node.take_actions()) == ((), (), [])
+
+    run_daemon(confirm)
+    run_daemon(adopt)
+
+
+@pytest.mark.parametrize(("is_allowed", "value"), [(True, "1"), (False, "0")])
+def test_agent_gets_self_fence_only_while_its_service_may_reset_a_node(run_daemon, is_allowed, value):
+    async def scenario(node):
+        node.configure('self_fence="1"')
+        await node.start(COPY)
+        node.services.walker.may_self_fence = lambda _: is_allowed
+        await node.run(COPY, "stop")
+        assert (await node.read_meta("stop"))["OCF_RESKEY_self_fence"] == value
+
     run_daemon(scenario)
 
 

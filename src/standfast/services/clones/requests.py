@@ -41,7 +41,7 @@ _STOP_OPERATIONS = (Operation.STOP, Operation.DISABLE)
 
 def is_clone_request(request: ServiceRequest, context: SchedulerContext) -> bool:
     """Return True if the request must be divided into steps."""
-    if request.parent:
+    if request.parent or request.operation is Operation.CONFIRM_STOPPED:
         return False
     if is_copy(request.service):
         return request.operation is Operation.RELOCATE and request.service in context.placement.services

@@ -105,7 +105,10 @@ def test_each_action_is_said_of_this_machine_or_of_the_member(option: str, text:
 
 
 def test_every_operation_has_words() -> None:
-    assert {*ACTIONS, Operation.RELOCATE, Operation.MIGRATE} == set(Operation) - {Operation.CLEANUP}
+    assert {*ACTIONS, Operation.RELOCATE, Operation.MIGRATE} == set(Operation) - {
+        Operation.CLEANUP,
+        Operation.CONFIRM_STOPPED,
+    }
 
 
 def test_every_code_has_words() -> None:
