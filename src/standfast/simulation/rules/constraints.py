@@ -145,6 +145,7 @@ class FailurePolicy(InstanceRule):
             one.is_primary
             or one.truth is not ActualState.DEAD
             or changed
+            or one.was_found_stopped
             or service.on_fail is OnFail.RECOVER
             or (service.on_fail is OnFail.FENCE and one.service in self.instances.fenced_for)
         ):

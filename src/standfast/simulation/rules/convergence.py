@@ -86,11 +86,19 @@ def find_convergence_violations(
 
 
 def _find_resource_mismatches(state: ClusterState, last_looks: tuple[FinalNodeState, ...]) -> list[str]:
-    """Each machine runs exactly the resources of its services, unless one of them is frozen or could not be stopped."""
+    """Each machine runs exactly the resources of its services, unless one is frozen, stuck or in a paused change."""
     lines: list[str] = []
+    paused = {
+        get_configured_name(r.name)
+        for r in state.services
+        if r.failed_change and r.state is ServiceState.DISABLED
+    }
     for look in last_looks:
         here = [r for r in state.services if look.nodeid == r.owner or look.nodeid in r.may_run_on]
-        if all(record.state is ServiceState.STARTED and not record.frozen for record in here):
+        if all(
+            r.state is ServiceState.STARTED and not r.frozen and get_configured_name(r.name) not in paused
+            for r in here
+        ):
             wanted = {name for record in here for name in list_exclusive_resources(state.config, record.name)}
             running = {name for name in look.resources if not (here and is_shared(name))}
             lines += (f"L1 {name} does not run on node {look.nodeid}" for name in sorted(wanted - running))

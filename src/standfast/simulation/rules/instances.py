@@ -40,6 +40,7 @@ class Instance(Struct, kw_only=True, eq=False):
     stop_began_ms: float = inf
     believed_until_ms: float = inf  # until then, other nodes may take it for running
     stop_goal: str = ""  # of the coordinator's decision to stop it
+    was_found_stopped: bool = False  # it crashed while it was not managed, which counts as a stop
     is_stuck: bool = False  # a stop has failed
     is_leftover: bool = False  # a new daemon cannot adopt it
 
@@ -171,6 +172,9 @@ class Instances:
                 one.is_stuck |= not step.start
             case steps.StartDecided():
                 self._assign(step)
+            case steps.ManagementSwitched(is_suspended=False):
+                for one in self.present.values():
+                    one.was_found_stopped |= one.nodeid == step.nodeid and one.truth is ActualState.DEAD
             case steps.NodeExpelled():
                 self.fenced_for.add(get_configured_name(step.service))
             case steps.StartedByHand():

@@ -72,7 +72,7 @@ class NeedlessInterruption(InstanceRule):
         )  # that failed, were changed or were named in a request since then
         self._failed: set[Key] = set()  # and have not started since; a retry may still succeed
         self._waiting: set[ServiceName] = set()  # whose recovery or change was unfinished in the idle cluster
-        self._plan: set[Key] | None = None  # while nothing else has happened
+        self._spared: set[Key] = set()  # what runs on according to a plan, while nothing else has happened
         self._known: set[tuple[Key, bool]] = set()  # failed starts and stops since the last event
         self._interrupted: defaultdict[Key, list[int]] = defaultdict(list)  # since the last event
 
@@ -84,11 +84,7 @@ class NeedlessInterruption(InstanceRule):
         key, now_ms = (one.name, one.nodeid), self.instances.now_ms
         if one.nodeid not in self._nodes and one.service not in find_related(self._services, self._configs):
             yield f"{one} is interrupted without a cause"
-        if (
-            self._plan is not None
-            and key not in self._plan
-            and one.service not in find_related(self._waiting, self._configs)
-        ):
+        if key in self._spared and one.service not in find_related(self._waiting, self._configs):
             yield f"{one} is interrupted, which the plan did not say"
         times = self._interrupted[key]
         times.append(now_ms)
@@ -108,11 +104,11 @@ class NeedlessInterruption(InstanceRule):
     def _process_other_step(self, step: Step) -> None:
         match step:
             case steps.BecameIdle():
-                self._configs, self._nodes, self._plan = self._configs[-1:], set(), None
+                self._configs, self._nodes, self._spared = self._configs[-1:], set(), set()
                 self._waiting = {get_configured_name(name) for name, _ in self._failed} | step.deferred
                 self._services = set(self._waiting)
             case steps.PlanShown():
-                self._plan = {make_key(*key) for key in step.interrupted}
+                self._spared = self.instances.present.keys() - {make_key(*key) for key in step.interrupted}
             case steps.PolicyActivated() if self._configs[-1:] != [step.config]:
                 self._services.update(_list_changed(self._configs[-1], step.config) if self._configs else ())
                 self._configs.append(step.config)
@@ -147,7 +143,7 @@ class NeedlessInterruption(InstanceRule):
     def _add_failure(self, key: Key, step: Step) -> None:
         self._failed.add(key)
         self._services.add(get_configured_name(key[0]))
-        self._plan = None  # a plan assumes that all agents succeed
+        self._spared.clear()  # a plan assumes that all agents succeed
         if not isinstance(step, steps.ServiceActionEnded):
             self._forget_interruptions()
         elif (key, step.start) not in self._known:
@@ -172,7 +168,7 @@ class NeedlessInterruption(InstanceRule):
 
     def _add_event(self, *services: ServiceName) -> None:
         self._services.update(services)
-        self._plan = None
+        self._spared.clear()
         self._forget_interruptions()
 
     def _forget_interruptions(self) -> None:
