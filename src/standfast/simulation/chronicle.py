@@ -475,11 +475,12 @@ class MaintenanceChanged(Struct, frozen=True):
 
 
 class ManagementSwitched(Struct, frozen=True):
-    """A daemon has suspended or resumed the management of its services."""
+    """A daemon has suspended or resumed the management of its services, or resumed that of `scope`."""
 
     at_ms: int
     nodeid: NodeId
     is_suspended: bool
+    scope: tuple[ServiceName, ...] | None = None
 
 
 class StoppedByHand(Struct, frozen=True):

@@ -190,9 +190,16 @@ class DaemonServices:
                 )
             case ChangeService():
                 world.chronicle.append(ServiceReconfigBegan(world.time.now_ms, machine.nodeid, task.service))
-            case SuspendServices() | ResumeServices():
-                is_suspended = isinstance(task, SuspendServices)
-                world.chronicle.append(ManagementSwitched(world.time.now_ms, machine.nodeid, is_suspended))
+            case SuspendServices():
+                world.chronicle.append(
+                    ManagementSwitched(world.time.now_ms, machine.nodeid, is_suspended=True)
+                )
+            case ResumeServices():
+                world.chronicle.append(
+                    ManagementSwitched(
+                        world.time.now_ms, machine.nodeid, is_suspended=False, scope=task.scope
+                    )
+                )
             case InitializeService() if not is_leaving(self._daemon.participant):
                 world.agents.start_by_hand(machine, self._daemon.participant.session.config, task.service)
             case _:

@@ -174,7 +174,8 @@ class Instances:
                 self._assign(step)
             case steps.ManagementSwitched(is_suspended=False):
                 for one in self.present.values():
-                    one.was_found_stopped |= one.nodeid == step.nodeid and one.truth is ActualState.DEAD
+                    if one.nodeid == step.nodeid and (step.scope is None or one.name in step.scope):
+                        one.was_found_stopped |= one.truth is ActualState.DEAD
             case steps.NodeExpelled():
                 self.fenced_for.add(get_configured_name(step.service))
             case steps.StartedByHand():

@@ -126,7 +126,7 @@ class NeedlessInterruption(InstanceRule):
                 self._add_event(*(s.name for s in self._list_services() if _reads_attributes(s)))
             case steps.OperatorRequestSent() | steps.ConditionsChanged():
                 self._add_event()
-            case steps.ManagementSwitched(is_suspended=False):
+            case steps.ManagementSwitched(is_suspended=False, scope=None):
                 self._services.update(service.name for service in self._list_services())
                 self._forget_interruptions()
             case (

@@ -96,7 +96,7 @@ class _InquorateNodes:
             case steps.DaemonUp():
                 self._up.add(step.nodeid)
                 self._in_maintenance.discard(step.nodeid)
-            case steps.ManagementSwitched():
+            case steps.ManagementSwitched(scope=None):
                 (self._in_maintenance.add if step.is_suspended else self._in_maintenance.discard)(step.nodeid)
             case steps.DaemonDown():
                 self._up.discard(step.nodeid)
