@@ -569,6 +569,12 @@ class Suspend(Struct, frozen=True, tag=True):
     work: ManualWork
 
 
+class ConfirmStop(Struct, frozen=True, tag=True):
+    """An operator stops by hand what the cluster has failed to stop, and confirms that."""
+
+    nodeid: NodeId
+
+
 class ReplaceNode(Struct, frozen=True, tag=True):
     """An operator removes a node, or restores a file that omits it while it runs, and later adds it again."""
 
@@ -579,5 +585,5 @@ class ReplaceNode(Struct, frozen=True, tag=True):
     )
 
 
-IdleOperation = Fault | RestartDaemons | Suspend | ReplaceNode
+IdleOperation = Fault | RestartDaemons | Suspend | ConfirmStop | ReplaceNode
 """What may happen to an idle cluster."""

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.state import ClusterState
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
 from standfast.services.record import ServiceState
@@ -93,7 +93,7 @@ class IdleOperations:
 
     def _perform(self, operation: IdleOperation, state: ClusterState) -> None:
         world = self._world
-        if not isinstance(operation, faults.RestartDaemons | faults.Suspend | faults.ReplaceNode):
+        if isinstance(operation, faults.Fault):
             inject_fault(world, operation)
             if isinstance(operation, faults.EditService) and operation.edit is faults.Edit.RENAME:
                 self._check_rename(state)
@@ -111,6 +111,11 @@ class IdleOperations:
                 self._work_during_freeze(operation)
             case faults.Suspend():
                 self._work_during_maintenance(operation)
+            case faults.ConfirmStop():
+                for record in state.services:
+                    if record.failed_stop and not record.frozen and not is_primary(record.name):
+                        maintenance.stop_by_hand(world, record.name)
+                        self._ask(world.machines[operation.nodeid], Operation.CONFIRM_STOPPED, record.name)
             case faults.ReplaceNode(by_restore=True):
                 self._restore_without(operation, state.config)
             case faults.ReplaceNode():

@@ -2,7 +2,7 @@
 
 from standfast.cluster.maintenance.withdrawal import ends_with_command
 from standfast.cluster.participant_events import RequestAbandoned
-from standfast.conf.instances import make_copy_name, make_primary_name
+from standfast.conf.instances import get_configured_name, is_copy, make_copy_name, make_primary_name
 from standfast.ids import ServiceName
 from standfast.simulation.chronicle import ActualState, OperatorRequestAbandoned, StartedByHand, StoppedByHand
 from standfast.simulation.machine import Machine
@@ -77,6 +77,19 @@ def switch_over_by_hand(world: World, clone: ServiceName, target: Machine) -> No
     world.agents.resources.set_role(source, clone, None)
     world.chronicle.append(StartedByHand(world.time.now_ms, target.nodeid, role, target.disk))
     world.agents.resources.set_role(target, clone, ActualState.WHOLE)
+
+
+def stop_by_hand(world: World, service: ServiceName) -> None:
+    """Stop all that is left of a service or copy, including its primary role."""
+    for machine in world.machines.values():
+        if is_copy(service) and service in machine.services:
+            role = make_primary_name(get_configured_name(service))
+            world.chronicle.append(StoppedByHand(world.time.now_ms, machine.nodeid, "", role))
+        for name in [
+            name for name, one in machine.resources.items() if one.service == service and not is_shared(name)
+        ]:
+            world.chronicle.append(StoppedByHand(world.time.now_ms, machine.nodeid, name, service))
+            world.agents.resources.remove(machine, name)
 
 
 def stop_part_by_hand(world: World, service: ServiceName) -> None:

@@ -24,7 +24,11 @@ _WEIGHTS: dict[type[Fault], int] = WEIGHTS | {
     faults.Stranger: 1,
     faults.WrongName: 1,
 }
-_OPERATIONS = (*Operation, *3 * (Operation.RELOCATE, Operation.RESTART, Operation.ENABLE), Operation.UNFREEZE)
+_OPERATIONS = (
+    *(one for one in Operation if one is not Operation.CONFIRM_STOPPED),  # see ConfirmStop
+    *3 * (Operation.RELOCATE, Operation.RESTART, Operation.ENABLE),
+    Operation.UNFREEZE,
+)
 
 
 def draw_clone_scenario(seed: int) -> Scenario:

@@ -29,6 +29,7 @@ _WEIGHTS = _AMID_FAULTS | {
     faults.Restructure: 3,
     faults.SetAttribute: 1,
     faults.ReplaceNode: 3,
+    faults.ConfirmStop: 2,
 }
 _REQUESTS = (
     *3 * (Operation.RELOCATE,),
@@ -128,6 +129,8 @@ def _draw_operation(
             return faults.Restructure(node, number)
         case faults.SetAttribute:
             return faults.SetAttribute(node, DURABLE, rng.choice("01"))
+        case faults.ConfirmStop if scenario.policy is not None or not scenario.structural:  # no shared mounts
+            return faults.ConfirmStop(node)
         case faults.ReplaceNode if len(ids) > 3 and not scenario.silent_votes and not scenario.votes:
             return faults.ReplaceNode(node, by_restore=rng.random() < 0.5, confirms_off=number % 2 == 0)
         case _:
