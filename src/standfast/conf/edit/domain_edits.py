@@ -86,20 +86,32 @@ def read_location(document: Document, service: Element) -> Location:
     }
     members = {nodes.get(node.lower(), node): text for node, text in _read_members(found.element).items()}
     priorities = {node: (read_integer(text) or 1) if ordered else 1 for node, text in members.items()}
+    nofailback = found.element.get("nofailback") or ""
+    lists_others = restricted or (
+        ordered and read_flag(nofailback) and min(priorities.values(), default=0) < PRIORITY_MAX
+    )
     return Location(
         {
             node: rank
             for node, rank in priorities.items()
-            if not restricted or (ordered and rank < PRIORITY_MAX)
+            if not lists_others or (ordered and rank < PRIORITY_MAX)
         },
         tuple(members) if restricted else (),
-        found.element.get("nofailback") or "",
+        nofailback,
     )
 
 
 def write_location(document: Document, service: LocatedElement, location: Location) -> Document:
     """Store node constraints in the service's private domain. A domain that it shared with others is not changed."""
-    if location == read_location(document, service.element):
+    nodes = location.required or tuple(location.preferred)
+    if not location.required and location.preferred and read_flag(location.nofailback):
+        # nofailback keeps a service only on a member, so the other nodes become members of the lowest priority.
+        nodes = tuple(
+            dict.fromkeys((*nodes, *(get_display_name(one.element) for one in named.list_nodes(document))))
+        )
+    current = named.find_named(list_domains(document), service.element.get("domain") or "")
+    is_complete = current is None or len(_read_members(current.element)) >= len(nodes)
+    if is_complete and location == read_location(document, service.element):
         return document
     if not location.preferred and not location.required:
         document = named.update_element(document, service.place, {"domain": ""})
@@ -112,8 +124,7 @@ def write_location(document: Document, service: LocatedElement, location: Locati
             f"other services use failover domain {name}; change it with: standfast domain set"
         )
     members = {
-        node: str(location.preferred.get(node, PRIORITY_MAX)) if location.preferred else ""
-        for node in location.required or location.preferred
+        node: str(location.preferred.get(node, PRIORITY_MAX)) if location.preferred else "" for node in nodes
     }
     flags = {
         "ordered": "1" if location.preferred else "",

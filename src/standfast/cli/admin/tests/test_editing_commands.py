@@ -159,6 +159,15 @@ def test_preference_keeps_the_restriction_and_the_shared_domain(file: Path) -> N
     assert 'depend="service:db"' in file.read_text()  # the old domain had the service's name
 
 
+def test_preference_without_failback_makes_every_node_a_member(file: Path) -> None:
+    run(file, f"constraint add web prefer {B} nofailback=1")
+    (domain,) = (one for one in json.loads(run(file, "domain list --json")) if one["name"] == "web-nodes")
+    assert domain["nodes"] == {B: "1", A: "100", C: "100"}
+    assert f"web  prefer  {B} nofailback=1\n" in run(file, "constraint list web")
+    run(file, "constraint remove web prefer")
+    assert "web-nodes" not in file.read_text()
+
+
 def test_references_follow_a_rename_and_a_cascading_delete(file: Path) -> None:
     run(file, "constraint add web separate db")
     run(file, "constraint set web separate db required=0")
