@@ -30,6 +30,7 @@ from standfast.cluster.replication.releases import (
     ROLLOUT_SINCE,
     STORE_SINCE,
     SUSPENSION_SINCE,
+    UNIT_PLACEMENT_SINCE,
     get_min_protocol_for_type,
     reset_newer_protocol_fields,
 )
@@ -40,7 +41,7 @@ from standfast.cluster.roles.role_state import (
     updates_roles,
 )
 from standfast.cluster.rollout_state import RolloutReported, apply_rollout_report
-from standfast.cluster.scheduler_input import build_scheduler_context, has_placement_rules
+from standfast.cluster.scheduler_input import build_scheduler_context, has_start_requirements
 from standfast.cluster.state import (
     ClusterState,
     FencedRequest,
@@ -72,6 +73,7 @@ from standfast.ids import NodeId
 from standfast.services import proposal as service_proposal
 from standfast.services import transitions
 from standfast.services.enforcement import drop_unsafe_starts
+from standfast.services.failed_nodes import update_node_lists
 from standfast.services.on_fail import apply_on_fail
 from standfast.services.proposal import ServiceFact, ServiceProposal
 from standfast.services.record import ServiceRecord
@@ -290,7 +292,7 @@ def _apply_proposal(
 def _apply_service_steps(state: ClusterState, steps: list[ServiceProposal]) -> ClusterState:
     """Apply consecutive proposals for services, except starts that would now break a constraint."""
     starts = any(isinstance(step, service_proposal.Start | service_proposal.Migrate) for step in steps)
-    if starts and state.protocol >= CLONES_SINCE and has_placement_rules(state.config):
+    if starts and state.protocol >= CLONES_SINCE and has_start_requirements(state):
         steps = list(drop_unsafe_starts(steps, build_scheduler_context(state, state.now_ms).placement))
     placements = [s for s in steps if isinstance(s, service_proposal.Start | service_proposal.KeepPlacement)]
     if len(placements) == len(steps) > 1:
@@ -331,6 +333,8 @@ def _apply_service_proposal(state: ClusterState, proposal: ServiceProposal) -> C
     ):
         return state  # its request was withdrawn
     changed = transitions.apply_service_proposal(record, proposal, state.wall_s)
+    if changed is not None and state.protocol >= UNIT_PLACEMENT_SINCE:
+        changed = update_node_lists(record, changed, proposal, state.member, state.now_ms)
     state = _replace_service(_update_fail_count(state, record, proposal), record, changed)
     if (
         isinstance(proposal, service_proposal.FinishOperation | service_proposal.Stop)

@@ -3,20 +3,23 @@
 Part of `apply`.
 """
 
+from collections.abc import Container
+
 from msgspec.structs import replace
 
 from standfast.cluster.membership import reevaluate_placement, replace_member
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.replication.releases import MANAGER_SINCE
+from standfast.cluster.scheduler_input import build_scheduler_context
 from standfast.cluster.service_order import get_dependency_graph
 from standfast.cluster.state import ClusterState, Drained
 from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
 from standfast.membership.quorum import MemberRemoved, apply_quorum_event
 from standfast.services import transitions
-from standfast.services.operator_advice import format_clusvcadm_command, format_unfreeze_command
+from standfast.services.operator_advice import describe_hold, format_clusvcadm_command
+from standfast.services.placement import make_constraints
 from standfast.services.record import ServiceState
-from standfast.services.targets import is_stuck
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -99,20 +102,26 @@ def describe_leave_obstacle(state: ClusterState, nodeid: NodeId) -> Reason:
     return NO_REASON
 
 
-def describe_drain_obstacle(state: ClusterState, nodeid: NodeId) -> Reason:
-    """Return which service a drain would stop although a frozen or failed follower keeps it off all other nodes."""
-    for name, followers in get_dependency_graph(state).followers.items():
-        leader = state.service(name)
-        if leader is None or leader.owner != nodeid or leader.frozen:
-            continue
-        for follower in filter(None, (state.service(other) for other, _ in followers)):
-            if follower.frozen and follower.owner == nodeid:
-                advice = f"is frozen; unfreeze it first with: {format_unfreeze_command(follower.name)}"
-            elif is_stuck(follower) and follower.last_owner == nodeid:
-                advice = f"has failed; stop it first with: {format_clusvcadm_command('-d', follower.name)}"
-            else:
-                continue
-            return ReasonCode.TEXT(text=f"{name} must stay with {follower.name}, which {advice}")
+def describe_drain_obstacle(
+    state: ClusterState, nodeid: NodeId, names: Container[str] | None = None
+) -> Reason:
+    """Return which service would have to leave a node although a frozen or failed follower keeps it there.
+
+    `names` are the services or roles that must leave, as for a ban; by default, all.
+    """
+    leaders = get_dependency_graph(state).followers
+    if not leaders:
+        return NO_REASON
+    constraints = make_constraints(build_scheduler_context(state, state.now_ms).placement)
+    for leader in filter(None, map(state.service, leaders)):
+        is_named = names is None or leader.name in names or get_configured_name(leader.name) in names
+        if (
+            is_named
+            and leader.owner == nodeid
+            and not leader.frozen
+            and (follower := constraints.find_holding_follower(leader.name, nodeid))
+        ):
+            return ReasonCode.TEXT(text=f"{leader.name} {describe_hold(follower)}")
     return NO_REASON
 
 

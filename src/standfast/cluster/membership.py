@@ -35,6 +35,7 @@ from standfast.fencing.results import move_victim_to_history
 from standfast.ids import Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import MembersChanged, apply_quorum_event
 from standfast.services import transitions
+from standfast.services.failed_nodes import forget_departed_node
 from standfast.services.handover import mark_joining_node_handovers
 from standfast.services.instance_index import (
     resolve_instance_definitions,
@@ -351,6 +352,7 @@ def remove_departed_node(
         now_s=state.wall_s,
     )
     domain = fencing.drop_attempts_run_by(domain, nodeid)
+    state = replace(state, services=tuple(forget_departed_node(s, nodeid) for s in state.services))
     services = tuple(transitions.mark_gone_from_node(s, nodeid, reason, state.wall_s) for s in state.services)
     if state.protocol >= releases.EXCLUSION_SINCE:
         services = tuple(map(transitions.update_state_dependent_fields, state.services, services))

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from standfast.cluster.attributes.values import build_placement_attributes
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.replicas.replica_set import ReplicaSet
+from standfast.cluster.replication.releases import UNIT_PLACEMENT_SINCE
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import LOST, MEMBER, Store, get_record
 from standfast.conf.model import Cluster
@@ -29,6 +30,7 @@ from standfast.services.rule_index import index_rules
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.sorted_records import find_incremental_changes
 from standfast.wire.attributes import NodeAttribute
+from standfast.wire.bans import BAN_PREFIX
 
 _nodeid = attrgetter("nodeid")
 
@@ -92,10 +94,13 @@ def build_scheduler_context(state: ClusterState, now_ms: int) -> SchedulerContex
     )
 
 
-def has_placement_rules(config: Cluster) -> bool:
-    """Return True if the configuration has clones, constraints or demands."""
-    context = _index_configuration(config)
-    return bool(index_rules(context.services, context.names, context.domains, context.capacities).units)
+def has_start_requirements(state: ClusterState) -> bool:
+    """Return True if `apply` must check starts against clones, constraints, demands, restricted domains or bans."""
+    context = _index_configuration(state.config)
+    rules = index_rules(context.services, context.names, context.domains, context.capacities)
+    if rules.units or state.protocol < UNIT_PLACEMENT_SINCE:
+        return bool(rules.units)
+    return bool(rules.confined) or any(BAN_PREFIX in record.name for record in state.store)
 
 
 def _build_placement_context(state: ClusterState) -> PlacementContext:
@@ -144,6 +149,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             drained=(),
             without_manager=without_manager,
             places=None,
+            places_units=state.protocol >= UNIT_PLACEMENT_SINCE,
         ),
         requests=list_scheduler_requests(state) if state.requests else (),
         victims=victims,

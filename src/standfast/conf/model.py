@@ -84,6 +84,10 @@ class FailoverDomain(Struct, frozen=True, kw_only=True, gc=False):
     nofailback: bool = False
     members: tuple[DomainMember, ...] = ()
 
+    def allows(self, node: str) -> bool:
+        """Return True if the domain's services may run on the node with this name."""
+        return not self.restricted or any(member.name == node for member in self.members)
+
 
 class ResourceElement(Struct, frozen=True, kw_only=True, gc=False):
     """One resource element as written: under <resources>, or in a service's tree (inline, or by `ref`)."""

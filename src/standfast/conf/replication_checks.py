@@ -17,10 +17,8 @@ _STORAGE_AGENTS = frozenset(
 
 def list_replica_nodes(service: Service, config: Cluster) -> tuple[str, ...]:
     """Return the nodes that may hold a copy: all, or those of the clone's restricted failover domain."""
-    domain = next((d for d in config.rm.domains if d.name == service.domain and d.restricted), None)
-    return tuple(
-        n.name for n in config.nodes if domain is None or any(m.name == n.name for m in domain.members)
-    )
+    domain = next((d for d in config.rm.domains if d.name == service.domain), None)
+    return tuple(n.name for n in config.nodes if domain is None or domain.allows(n.name))
 
 
 def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:

@@ -103,9 +103,7 @@ def _collect_conditions(
 ) -> dict[Subject, list[_Condition]]:
     """Return what must hold on each subject's node."""
     names = frozenset(node.name for node in cluster.nodes)
-    domains = {
-        d.name: names & {member.name for member in d.members} for d in cluster.rm.domains if d.restricted
-    }
+    domains = {d.name: frozenset(filter(d.allows, names)) for d in cluster.rm.domains if d.restricted}
     found: dict[Subject, list[_Condition]] = defaultdict(list)
     for name, (service, element, rules) in services.items():
         own = Subject(name)

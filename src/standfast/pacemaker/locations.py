@@ -194,9 +194,6 @@ def _restrict(draft: Draft, service: ServiceDraft, wishes: _Wishes) -> list[str]
     for rule in required:
         wishes.rules.remove(rule)
         _add_attribute_rule(draft, service, "require", rule)
-        if service.leaders:
-            text = "the service stops where this fails, and its leader is not moved; if it should be, require it there too"
-            log.add_placement_difference(rule.source, text, [*service.ids, *_list_leader_ids(service)])
     if service.stickiness > 0 and any(
         -service.stickiness <= one < 0 and one > -INFINITY for one in scores.values()
     ):
@@ -219,10 +216,6 @@ def _add_attribute_rule(draft: Draft, service: ServiceDraft, element: str, rule:
         draft.log.add_placement_difference(
             rule.source, "a node without the attribute fails the test too", service.ids
         )
-
-
-def _list_leader_ids(service: ServiceDraft) -> list[str]:
-    return [one for leader, _ in service.leaders for one in leader.ids]
 
 
 def _list_followers_first(services: list[ServiceDraft]) -> list[ServiceDraft]:

@@ -151,7 +151,7 @@ def _translate_colocation(draft: Draft, colocation: Colocation) -> list[_Link]:
     elif not colocation.has_influence:
         log.add_placement_difference(
             source,
-            "influence=false is left out: a leader starts where its followers can run",
+            "influence=false is left out: a leader runs where its followers can run",
             link.ids,
             Scope.NODES,
         )
@@ -159,7 +159,17 @@ def _translate_colocation(draft: Draft, colocation: Colocation) -> list[_Link]:
         log.add_placement_difference(
             source, "the role is left out, because the other resource is not promotable", link.ids
         )
+    if link.element == "colocate" and link.is_required and _has_unmovable_instances(draft, link):
+        text = f"the instances of {other.name} are not moved to a node where {service.name} can run"
+        log.add_placement_difference(source, text, link.ids, Scope.NODES)
     return [link]
+
+
+def _has_unmovable_instances(draft: Draft, link: _Link) -> bool:
+    """Return True if the leader is several primaries or some copies, which leave a node that Pacemaker could use."""
+    if link.role == "primary":
+        return 1 < link.other.primaries < (link.other.copies or 0)
+    return link.other.copies is not None and link.other.copies < len(draft.nodes)
 
 
 def _translate_order(draft: Draft, order: Order, starts: set[_Pair], stops: set[_Pair]) -> list[_Link]:

@@ -1,6 +1,8 @@
-"""Evaluates colocation, separation, attribute rules and capacity for `placement.evaluate_nodes`.
+"""Evaluates restricted domains, bans, colocation, separation, attribute rules and capacity.
 
-See docs/constraints.md for the rules, and `claims` for the terms "claim" and "hold".
+`Constraints.find_refusals` decides whether an instance may run on a node. The choice of a node, the check of a start
+in `apply`, the eviction of a running instance and the explanations all call it. See docs/constraints.md for the rules,
+and `claims` for the terms "claim" and "hold".
 """
 
 from collections import Counter
@@ -13,18 +15,23 @@ from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.conf.policy_model import AttributeRule, Constraint, Relation, Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.attribute_rules import Rank, describe_condition, rank_value
-from standfast.services.bans import find_ban, has_ban
+from standfast.services.bans import find_ban
 from standfast.services.claims import NO_USAGE, get_active_node
 from standfast.services.occupancy import PlacementCounts
 from standfast.services.operator_advice import format_unfreeze_command
-from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.record import Goal, ServiceRecord, ServiceState
+from standfast.services.rule_index import UnitRules
 from standfast.services.standby_condition import StandbyCondition, make_condition_name
 from standfast.services.targets import is_stuck
 from standfast.wire.capacity import format_amount
 from standfast.wire.reasons import Reason, ReasonCode
 
 _NO_ATTRIBUTES: Mapping[str, str] = {}
+_NO_RULES = UnitRules(priority=0, demand=())
 _IDLE_STATES = frozenset({ServiceState.DISABLED, ServiceState.FAILED})
+_RESTARTING_STATES = frozenset(
+    {ServiceState.STOPPING, ServiceState.RECOVERABLE, ServiceState.STOPPED, ServiceState.RECOVERING}
+)
 
 
 class Fit(Struct, frozen=True):
@@ -36,6 +43,11 @@ class Fit(Struct, frozen=True):
     is_early: bool = False  # a leader is still starting there
     preferences: tuple[Rank, ...] = ()
     promotion_score: int = 0
+    has_failed_follower: bool = False  # one of the stranded followers has failed there
+
+    def loses_follower(self, present: "Fit") -> bool:
+        """Return True if a move here from the present node would stop a follower or repeat its failure."""
+        return self.has_failed_follower or not set(self.stranded) <= set(present.stranded)
 
 
 class Constraints:
@@ -53,11 +65,13 @@ class Constraints:
     def fit_nodes(self, name: ServiceName, nodes: Sequence[NodeId]) -> dict[NodeId, Fit]:
         """Evaluate the nodes for placing the instance together with its followers."""
         unit = self._units[name]
-        refusals = self.find_unmet_requirements(name, nodes)
-        for follower in filter(None, map(self._counts.get_record, unit.followers)):
-            if not self._is_movable(follower.name) and (pinned := self._counts.get_claims(follower)):
-                reason = ReasonCode.HELD_BY_FOLLOWER(service=follower.name)
-                refusals = {nodeid: reason for nodeid in nodes if nodeid not in pinned} | refusals
+        refusals = self.find_refusals(name, nodes)
+        for follower in self._list_fixed_followers(name):
+            reason, pinned = (
+                ReasonCode.HELD_BY_FOLLOWER(service=follower.name),
+                self._counts.get_claims(follower),
+            )
+            refusals = {nodeid: reason for nodeid in nodes if nodeid not in pinned} | refusals
         fits = {nodeid: Fit(reason) for nodeid, reason in refusals.items()}
         nodes = [nodeid for nodeid in nodes if nodeid not in refusals]
         if not nodes:
@@ -77,16 +91,31 @@ class Constraints:
             self._fit_followers(name, followers, fits)
         return fits
 
-    def find_unmet_requirements(self, name: ServiceName, nodes: Sequence[NodeId]) -> dict[NodeId, Reason]:
-        """Return the nodes that lack a leader, an attribute or an unfrozen copy to promote, with the reason."""
-        unit = self._units[name]
+    def find_refusals(
+        self, name: ServiceName, nodes: Sequence[NodeId], *, is_running: bool = False
+    ) -> dict[NodeId, Reason]:
+        """Return the nodes on which the instance may not run, each with the first requirement that it fails.
+
+        An instance that `is_running` there may stay while its leader restarts or a health check has no result yet, and
+        leaves for a rival that is placed before it. `_find_room` and `find_overflow` add what depends on displacement.
+        """
+        unit = self._units.get(name, _NO_RULES)
         refusals: dict[NodeId, Reason] = {}
         for rule in unit.leaders:
-            hosts = self._find_leader_nodes(rule, name)
+            if not is_running:
+                hosts = self._find_leader_nodes(rule, name)
+            elif rule.relation is Relation.COLOCATE:
+                hosts = {nodeid for nodeid in nodes if self._may_lead_on(rule, nodeid)}
+            else:
+                continue  # the stop order handles a local dependency
             if others := [n for n in nodes if n not in hosts and n not in refusals]:
                 refusals |= dict.fromkeys(others, ReasonCode.NEEDS_COLOCATION(service=describe_target(rule)))
-        for nodeid in nodes if unit.attributes or has_ban(name, self._attributes) else ():
-            if nodeid not in refusals and (reason := self._check_attributes(name, nodeid)) is not None:
+        for rival in self._list_separated(name) if is_running and unit.apart else ():
+            if self._index.get_order(rival.name) < (unit.position, name):
+                for nodeid in set(nodes).intersection(self._counts.get_claims(rival)):
+                    refusals.setdefault(nodeid, ReasonCode.NEEDS_SEPARATION(service=rival.name))
+        for nodeid in nodes:
+            if nodeid not in refusals and (reason := self._check_node(name, nodeid, is_running=is_running)):
                 refusals[nodeid] = reason
         for copy in self._list_records(get_configured_name(name), Role.ANY) if is_primary(name) else ():
             node = copy.owner
@@ -94,6 +123,18 @@ class Constraints:
                 text = f"{copy.name} is frozen; unfreeze it first with: {format_unfreeze_command(name)}"
                 refusals.setdefault(node, ReasonCode.TEXT(text=text))
         return refusals
+
+    def find_unready_nodes(self, name: ServiceName, nodes: Sequence[NodeId]) -> set[NodeId]:
+        """Return the nodes that fail a requirement, or on which a leader has not finished starting."""
+        leaders = self._units.get(name, _NO_RULES).leaders
+        ready = set(nodes).intersection(*map(self._find_started_nodes, leaders))
+        return set(nodes) - (ready - self.find_refusals(name, nodes).keys())
+
+    def find_holding_follower(self, name: ServiceName, nodeid: NodeId) -> ServiceRecord | None:
+        """Return a frozen or failed follower on the node, which keeps the instance off all other nodes."""
+        return next(
+            (r for r in self._list_fixed_followers(name) if nodeid in self._counts.get_claims(r)), None
+        )
 
     def rank_preferences(
         self, name: ServiceName, rules: Sequence[Constraint | AttributeRule], nodes: Sequence[NodeId]
@@ -129,20 +170,6 @@ class Constraints:
             return describe_condition(rule)
         return f"a node {'with' if rule.relation is Relation.COLOCATE else 'without'} {describe_target(rule)}"
 
-    def find_violation(self, name: ServiceName, nodeid: NodeId) -> Reason | None:
-        """Return the requirement, other than capacity, for which a running instance must leave its node."""
-        unit = self._units[name]
-        for rule in unit.leaders:
-            if rule.relation is Relation.COLOCATE and not self._may_lead_on(rule, nodeid):
-                return ReasonCode.NEEDS_COLOCATION(service=describe_target(rule))
-        for rival in self._list_separated(name):
-            if self._index.get_order(rival.name) < (
-                unit.position,
-                name,
-            ) and nodeid in self._counts.get_claims(rival):
-                return ReasonCode.NEEDS_SEPARATION(service=rival.name)
-        return self._check_attributes(name, nodeid, runs=True)
-
     def is_unmeasured(self, rule: Constraint | AttributeRule, nodeid: NodeId) -> bool:
         """Return True if the rule tests a health check or a standby that has no result on the node yet."""
         if isinstance(rule, AttributeRule):
@@ -160,7 +187,9 @@ class Constraints:
         for name in sorted(usage.names, key=lambda n: (self._is_movable(n), self._index.get_order(n))):
             reason = None
             if self._is_movable(name):
-                reason = self.find_violation(name, nodeid) if self._is_on(name, nodeid) else None
+                reason = self.find_refusals(
+                    name, (nodeid,) if self._is_on(name, nodeid) else (), is_running=True
+                ).get(nodeid)
                 reason = reason or self._check_capacity(name, nodeid, used)
             if reason is None:
                 used.update(dict(self._counts.get_demand(self._counts.records[name])))
@@ -208,11 +237,7 @@ class Constraints:
             apart = {rival.name for rival in self._list_separated(follower)}
             for nodeid, members in placed.items():
                 fit = fits[nodeid]
-                if (
-                    nodeid in hosts
-                    and apart.isdisjoint(members)
-                    and self._check_attributes(follower, nodeid) is None
-                ):
+                if nodeid in hosts and apart.isdisjoint(members) and self._can_host(follower, nodeid):
                     refusal, displaces = self._find_room(
                         follower, nodeid, rivals.get(nodeid, ()), group, members
                     )
@@ -222,7 +247,10 @@ class Constraints:
                             fits[nodeid] = replace(fit, displaces=True)
                         continue
                 if nodeid in allowed or not is_copy(follower):
-                    fits[nodeid] = replace(fit, stranded=(*fit.stranded, follower))
+                    has_failed = fit.has_failed_follower or self._has_failed_on(follower, nodeid)
+                    fits[nodeid] = replace(
+                        fit, stranded=(*fit.stranded, follower), has_failed_follower=has_failed
+                    )
 
     def _narrow_to_leaders(
         self,
@@ -231,13 +259,44 @@ class Constraints:
         group: set[ServiceName],
         placed: Mapping[NodeId, list[ServiceName]],
     ) -> set[NodeId]:
-        """Return the nodes that would have all leaders of a follower. A leader without a node may yet go anywhere."""
+        """Return the nodes that would have all leaders of a follower.
+
+        A leader without a node may yet go anywhere, and one whose node cannot host the follower will move for it.
+        """
         for rule in self._units[follower].leaders:
             if inside := group.intersection(self._index.targets.list_instances(rule.service, rule.role)):
                 nodes &= {nodeid for nodeid, members in placed.items() if not inside.isdisjoint(members)}
-            else:
-                nodes &= self._find_claimed_nodes(rule, follower) or nodes
+            elif claimed := self._find_claimed_nodes(rule, follower):
+                is_usable = any(self._can_host(follower, nodeid) for nodeid in claimed)
+                nodes &= claimed if is_usable else self._find_move_targets(rule, nodes)
         return nodes
+
+    def _find_move_targets(self, rule: Constraint, nodes: set[NodeId]) -> set[NodeId]:
+        """Return the nodes to which the rule's target could move for a follower."""
+        leader, *others = self._index.targets.list_instances(rule.service, rule.role)
+        if others or not self._units[leader].is_root or not self._is_movable(leader):
+            return set()
+        return nodes - self.find_refusals(leader, tuple(nodes)).keys()
+
+    def _can_host(self, follower: ServiceName, nodeid: NodeId) -> bool:
+        """Return True if the node itself suits a follower, and the follower has not failed there."""
+        return not self._has_failed_on(follower, nodeid) and self._check_node(follower, nodeid) is None
+
+    def _has_failed_on(self, name: ServiceName, nodeid: NodeId) -> bool:
+        record = self._counts.get_record(name)
+        return record is not None and nodeid in record.failed_on
+
+    def _list_fixed_followers(self, name: ServiceName) -> list[ServiceRecord]:
+        """Return the direct and indirect followers that claim a node and cannot be taken off it."""
+        seen, fixed = {name}, []
+        stack = list(self._units.get(name, _NO_RULES).followers)
+        while stack:
+            record = self._counts.get_record(stack.pop())
+            if record is not None and record.name not in seen and self._counts.get_claims(record):
+                seen.add(record.name)
+                stack += self._units[record.name].followers
+                fixed += [] if _can_be_stopped(record) else [record]
+        return fixed
 
     def _find_room(
         self,
@@ -292,14 +351,17 @@ class Constraints:
                 )
         return None
 
-    def _check_attributes(self, name: ServiceName, nodeid: NodeId, *, runs: bool = False) -> Reason | None:
-        if not runs and (ban := find_ban(name, nodeid, self._attributes)):
+    def _check_node(self, name: ServiceName, nodeid: NodeId, *, is_running: bool = False) -> Reason | None:
+        """Return the ban, attribute rule or restricted domain that excludes the node, whatever runs there."""
+        if ban := find_ban(name, nodeid, self._attributes):
             return ban
-        for rule in self._units[name].attributes:
+        for rule in self._units.get(name, _NO_RULES).attributes:
             value = self._get_value(rule, nodeid)
-            if rank_value(rule, value)[0] and not (runs and self.is_unmeasured(rule, nodeid)):
+            if rank_value(rule, value)[0] and not (is_running and self.is_unmeasured(rule, nodeid)):
                 current = "no value" if value is None else f'"{value}"'
                 return ReasonCode.NEEDS_ATTRIBUTE(text=describe_condition(rule), current=current)
+        if nodeid not in self._index.confined.get(name, (nodeid,)):
+            return ReasonCode.TARGET_RESTRICTED(domain=self._index.domains[name])
         return None
 
     def _get_value(self, rule: AttributeRule, nodeid: NodeId) -> str | None:
@@ -353,11 +415,28 @@ class Constraints:
         return {nodeid for r in records if r.name != name for nodeid in self._counts.get_claims(r)}
 
     def _may_lead_on(self, rule: Constraint, nodeid: NodeId) -> bool:
-        """Return True if the target is on the node, or is new and the node has yet to report on it."""
+        """Return True if the target is on the node or restarts there, or is new and the node has yet to report on it."""
         if self._get_condition(rule, nodeid) == StandbyCondition.OUT_OF_SYNC:
             return False
         records = self._list_records(rule.service, rule.role)
-        return any(nodeid in r.may_run_on and (r.is_new or get_active_node(r) == nodeid) for r in records)
+        return any(
+            (nodeid in r.may_run_on and (r.is_new or get_active_node(r) == nodeid))
+            or self._is_restarting_on(r, nodeid)
+            for r in records
+        )
+
+    def _is_restarting_on(self, record: ServiceRecord, nodeid: NodeId) -> bool:
+        """Return True if the instance is being stopped on the node in order to start there again."""
+        intent = record.intent
+        if (
+            intent is None
+            or intent.tried
+            or intent.origin != nodeid
+            or record.state not in _RESTARTING_STATES
+        ):
+            return False
+        is_recovery = intent.goal is Goal.RECOVER and self._units[record.name].restarts_in_place
+        return is_recovery or intent.goal is Goal.RESTART
 
     def _is_on(self, name: ServiceName, nodeid: NodeId) -> bool:
         record = self._counts.get_record(name)
@@ -365,7 +444,11 @@ class Constraints:
 
     def _is_movable(self, name: ServiceName) -> bool:
         record = self._counts.get_record(name)
-        return record is not None and not (record.frozen or record.removed or is_stuck(record))
+        return record is not None and _can_be_stopped(record) and not self._list_fixed_followers(name)
+
+
+def _can_be_stopped(record: ServiceRecord) -> bool:
+    return not (record.frozen or record.removed or is_stuck(record))
 
 
 def describe_target(rule: Constraint) -> str:

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
-from standfast.services.bans import find_ban
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.planner import decide_copy
 from standfast.services.clones.requests import (
@@ -24,8 +23,20 @@ from standfast.services.clones.requests import (
 )
 from standfast.services.clones.rolling_change import is_change_pending, propose_change
 from standfast.services.dependencies import Dependency, iter_dependencies, iter_providers
-from standfast.services.enforcement import Enforcer, explain_eviction, propose_preferred_move
+from standfast.services.enforcement import (
+    Enforcer,
+    explain_eviction,
+    find_holding_follower,
+    propose_preferred_move,
+)
+from standfast.services.failback import (
+    evaluate_failback,
+    is_evaluation_due,
+    list_missed_nodes,
+    propose_evaluation,
+)
 from standfast.services.failed_stop import is_failed_stop_resolved, recover_failed_stop
+from standfast.services.leader_moves import propose_leader_move
 from standfast.services.migration import (
     get_request_result,
     has_migration_capacity,
@@ -36,9 +47,9 @@ from standfast.services.operator_advice import explain_blocked_start, explain_fa
 from standfast.services.pending_services import prepare_scheduler_context
 from standfast.services.placement import (
     add_planned_placement,
-    find_failback_node,
     find_unmet_dependency,
     get_counts,
+    is_constrained,
     is_dependency_met,
     rank_candidate_nodes,
 )
@@ -46,7 +57,6 @@ from standfast.services.primaries import decide_primary
 from standfast.services.proposal import (
     FinishOperation,
     ForgetService,
-    KeepPlacement,
     Migrate,
     ProbeNodes,
     ServiceProposal,
@@ -74,6 +84,8 @@ _first_retry_ms = make_earliest_time_finder(attrgetter("retry_at_ms"))  # cached
 MIN_BATCH_SIZE = 50
 # Decisions needed to cover all services; each one copies all records, so large clusters use larger batches.
 DECISIONS_MAX = 20
+
+_EXCLUSIONS = (ReasonCode.BANNED, ReasonCode.TARGET_RESTRICTED)  # an operator has taken the node away
 
 
 def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
@@ -111,11 +123,12 @@ def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
                 nodes=tuple(sorted(context.reachable - context.leaving)),
                 because=ReasonCode.MAY_RUN_UNMANAGED(),
             )
-        if isinstance(proposal, Migrate | KeepPlacement) or (
+        if isinstance(proposal, Migrate) or (
             isinstance(proposal, Start) and not _is_restart_in_place(proposal)
         ):
             # A placement chosen while a node is about to rejoin is evaluated again once that node is back.
-            proposal = replace(proposal, seen=record.evaluate - int(context.returning))
+            missed = list_missed_nodes(record, services[name], proposal, context.placement)
+            proposal = replace(proposal, seen=record.evaluate - int(context.returning), awaited_nodes=missed)
         if enforcer is not None:
             steps, context = enforcer.review(record, proposal, context)
             proposals += steps
@@ -251,7 +264,7 @@ def _decide_started(
         # earlier.
         return None
     if head is not None:
-        return handle_service_request(record, service, head, context.placement, context.restrictions)
+        return _handle_request(record, service, head, context)
     if record.frozen and owner not in context.leaving:
         return None
     if service is None and is_guest(record.name):
@@ -266,27 +279,14 @@ def _decide_started(
                 record, service, intent, because, placement=context.placement, leaving=context.leaving
             )
         return Stop(service=record.name, generation=record.generation, intent=intent, because=because)
-    if record.evaluate and service is not None and not context.locked and not context.returning:
-        better = find_failback_node(service, record, owner, context.placement, context.leaving)
-        if better is None:
-            return KeepPlacement(
-                service=record.name, generation=record.generation, because=ReasonCode.NO_BETTER_NODE()
-            )
-        if better in record.may_run_on:
-            return None  # the service cannot start on that node yet
-        intent = Intent(goal=Goal.FAILBACK, target=better, origin=owner)
-        name = context.placement.names.get(better, str(better))
-        because = (
-            ReasonCode.HOME_UNDRAINED(node=name)
-            if better == record.home
-            else ReasonCode.BETTER_NODE(node=name)
-        )
-        step = propose_move(
-            record, service, intent, because, placement=context.placement, leaving=context.leaving
-        )
-        can_start = isinstance(step, Migrate) or is_dependency_met(service, context.placement)
-        return step if can_start else None
-    return None if service is None else propose_preferred_move(record, service, context)
+    if service is None or context.locked or context.returning:
+        return None
+    if record.evaluate:
+        return evaluate_failback(record, service, owner, context)
+    if record.awaited_nodes and is_evaluation_due(record, service, context.placement):
+        return propose_evaluation(record)
+    move = propose_leader_move(record, service, context, decide_next_step)
+    return move or propose_preferred_move(record, service, context)
 
 
 def _stop_after_failed_migration(
@@ -318,27 +318,45 @@ def _reason_to_stop(
         return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.OWNER_LEAVING()
     if owner in context.placement.without_manager:
         return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.OWNER_MANAGER_STOPPED()
-    if owner in context.drained and not context.locked:  # a lock prevents starting it elsewhere
-        return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.OWNER_DRAINED()
-    if not context.locked and (ban := find_ban(service.name, owner, context.placement.attributes)):
-        node = context.placement.names.get(owner, owner)
-        return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.MUST_LEAVE(node=node, reason=ban)
-    unmet = find_unmet_dependency(service, context.placement, hard_only=True)
-    if unmet and not _is_dependency_unreported(service, context):
+    placement, leave = context.placement, Intent(goal=Goal.RELOCATE, origin=owner)
+    if (
+        owner in context.drained
+        and not context.locked
+        and not find_holding_follower(service.name, owner, placement)
+    ):
+        return leave, ReasonCode.OWNER_DRAINED()  # a lock would prevent starting it elsewhere
+    cause = explain_eviction(service.name, owner, placement)
+    if cause is not None and _is_eviction_deferred(service, owner, cause, context):
+        cause = None
+    unmet = find_unmet_dependency(service, placement, hard_only=True)
+    if (
+        unmet
+        and (cause is None or cause.code not in _EXCLUSIONS)
+        and not _is_dependency_unreported(service, context)
+    ):
         return Intent(goal=Goal.RECONFIGURE, origin=owner), ReasonCode.DEPENDENCY_DOWN(service=str(unmet))
-    because = explain_eviction(service.name, owner, context.placement)
-    if because and not _awaits_new_leader(service, because, context):
-        return Intent(goal=Goal.RELOCATE, origin=owner), because
-    return None
+    if cause is None:
+        return None
+    return leave, ReasonCode.MUST_LEAVE(node=placement.names.get(owner, owner), reason=cause)
 
 
-def _awaits_new_leader(service: Service, eviction: Reason, context: SchedulerContext) -> bool:
+def _is_eviction_deferred(service: Service, owner: NodeId, cause: Reason, context: SchedulerContext) -> bool:
+    """Return True if a service stays although its node fails a requirement, because a stop would gain nothing yet."""
+    if cause.code is ReasonCode.NEEDS_COLOCATION:
+        return _awaits_new_leader(service, context)
+    if cause.code in _EXCLUSIONS and context.locked:
+        return True
+    if cause.code not in (*_EXCLUSIONS, ReasonCode.NEEDS_ATTRIBUTE):
+        return False
+    return find_holding_follower(service.name, owner, context.placement) is not None
+
+
+def _awaits_new_leader(service: Service, context: SchedulerContext) -> bool:
     """Return True if the service lacks a leader that is new, and is placed as soon as the probes have finished.
 
     The leader may start on the service's own node, so the order in which the nodes report must not decide whether it stops.
     """
-    cause = eviction.arguments.get("reason")
-    if not (context.is_probing and isinstance(cause, Reason) and cause.code is ReasonCode.NEEDS_COLOCATION):
+    if not context.is_probing:
         return False
     counts = get_counts(context.placement)
     return any(
@@ -402,22 +420,38 @@ def _handle_or_defer_request(
     )
     if is_being_probed and head.operation in START_OPERATIONS:
         return None
+    return _handle_request(record, service, head, context)
+
+
+def _handle_request(
+    record: ServiceRecord, service: Service | None, head: ServiceRequest, context: SchedulerContext
+) -> ServiceProposal:
+    """Handle an operator request, which may displace other services whatever happened in earlier attempts."""
+    record = replace(record, attempted_on=())
     return handle_service_request(record, service, head, context.placement, context.restrictions)
 
 
-def _start_automatically(record: ServiceRecord, service: Service, context: SchedulerContext) -> Start | None:
-    if record.parked or record.frozen or record.may_run_on:
-        return None
-    if context.locked or (record.retry_at_ms is not None and record.retry_at_ms > context.now_ms):
-        return None
-    if not is_dependency_met(service, context.placement):
+def _start_automatically(
+    record: ServiceRecord, service: Service, context: SchedulerContext
+) -> Start | FinishOperation | None:
+    if record.parked or record.frozen or record.may_run_on or context.locked:
         return None
     if record.is_new and context.is_probing:
         # New services start together, so that placement does not depend on the order in which probes finish.
         return None
-    usable = rank_candidate_nodes(service, record, context.placement, excluding=context.leaving)
-    if not usable:
+    is_delayed = record.retry_at_ms is not None and record.retry_at_ms > context.now_ms
+    if is_delayed and not (record.failed_on and is_constrained(record.name, context.placement)):
         return None
+    usable: tuple[NodeId, ...] = ()
+    if is_dependency_met(service, context.placement):
+        # The delay applies only to the nodes where it failed, so that a follower joins its leader at once.
+        avoided = context.leaving.union(record.failed_on if is_delayed else ())
+        usable = rank_candidate_nodes(service, record, context.placement, excluding=avoided)
+    if not usable:
+        if is_delayed or record.retry_at_ms is None:
+            return None
+        # An expired timer would hide all later ones from `next_deadline_ms`.
+        return FinishOperation(service=record.name, generation=record.generation, because=record.because)
     return Start(
         service=record.name,
         generation=record.generation,

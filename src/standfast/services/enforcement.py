@@ -5,10 +5,12 @@ from heapq import heappop, heappush
 
 from msgspec.structs import replace
 
-from standfast.conf.instances import is_primary
+from standfast.conf.instances import get_configured_name, is_copy
 from standfast.conf.model import Service
+from standfast.conf.policy_model import Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.constraints import Constraints
+from standfast.services.leader_moves import has_stopped_follower, list_leader_moves
 from standfast.services.migration import propose_move, supports_live_migration
 from standfast.services.occupancy import reserve_node
 from standfast.services.placement import (
@@ -16,13 +18,13 @@ from standfast.services.placement import (
     PlacementOrder,
     add_planned_placement,
     build_constraints,
-    check_promotion_score,
     evaluate_nodes,
+    explain_refusal,
     get_counts,
-    get_promotion_scores,
     is_dependency_met,
     list_harmless_moves,
     list_preferred_nodes,
+    make_constraints,
 )
 from standfast.services.proposal import FinishOperation, KeepPlacement, Migrate, ServiceProposal, Start, Stop
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
@@ -33,30 +35,43 @@ from standfast.wire.reasons import Reason, ReasonCode
 
 
 def explain_eviction(name: ServiceName, owner: NodeId, placement: PlacementContext) -> Reason | None:
-    """Return the requirement for which a running instance must leave its node, if any."""
-    if (constraints := build_constraints(name, placement)) is None:
+    """Return the requirement that a running instance's node no longer meets, if any."""
+    reason = explain_refusal(name, owner, placement, is_running=True)
+    if reason is None and (constraints := build_constraints(name, placement)) is not None:
+        reason = constraints.find_overflow(owner).get(name)
+    return reason
+
+
+def find_holding_follower(
+    name: ServiceName, owner: NodeId, placement: PlacementContext
+) -> ServiceRecord | None:
+    """Return the frozen or failed follower that alone keeps a running instance, or its primary, off other nodes."""
+    counts = get_counts(placement)
+    if not counts.rules.units:
         return None
-    reason = _find_violation(name, owner, constraints, placement) or constraints.find_overflow(owner).get(
-        name
-    )
-    return reason and ReasonCode.MUST_LEAVE(node=placement.names.get(owner, owner), reason=reason)
+    roles = counts.targets.list_instances(get_configured_name(name), Role.PRIMARY) if is_copy(name) else ()
+    for leader in filter(None, map(counts.get_record, (name, *roles))):
+        if leader.owner == owner and (
+            follower := make_constraints(placement).find_holding_follower(leader.name, owner)
+        ):
+            verdicts = evaluate_nodes(placement.services[leader.name], leader, placement, placement.online)
+            if any(v.fit.refusal and v.fit.refusal.code is ReasonCode.HELD_BY_FOLLOWER for v in verdicts):
+                return follower
+    return None
 
 
 def is_well_placed(record: ServiceRecord, service: Service, placement: PlacementContext) -> bool:
     """Return True if no rule asks a started instance to move. `Enforcer` finds those that exceed a capacity."""
-    if record.owner is None or (constraints := build_constraints(record.name, placement)) is None:
+    if record.owner is None:
+        return True
+    if explain_refusal(record.name, record.owner, placement, is_running=True) is not None:
+        return False
+    if build_constraints(record.name, placement) is None:
         return True
     return (
-        _find_violation(record.name, record.owner, constraints, placement) is None
+        not has_stopped_follower(record.name, placement)
         and list_preferred_nodes(service, record, placement) == record.passed_over
     )
-
-
-def _find_violation(
-    name: ServiceName, owner: NodeId, constraints: Constraints, placement: PlacementContext
-) -> Reason | None:
-    score = get_promotion_scores(name, placement).get(owner, 0) if is_primary(name) else 0
-    return constraints.find_violation(name, owner) or check_promotion_score(score)
 
 
 def lacks_requirement(name: ServiceName, placement: PlacementContext) -> bool:
@@ -64,7 +79,7 @@ def lacks_requirement(name: ServiceName, placement: PlacementContext) -> bool:
     if (constraints := build_constraints(name, placement)) is None:
         return False
     nodes = tuple(get_counts(placement).rules.confined.get(name, placement.online))
-    return len(constraints.find_unmet_requirements(name, nodes)) == len(nodes)
+    return len(constraints.find_refusals(name, nodes)) == len(nodes)
 
 
 def propose_preferred_move(
@@ -76,30 +91,36 @@ def propose_preferred_move(
     if constraints is None or record.owner is None or context.locked or context.returning:
         return None
     preferred = list_preferred_nodes(service, record, placement)
-    if (passed_over := tuple(n for n in record.passed_over if n in preferred)) != record.passed_over:
+    moves = list_leader_moves(record, service, placement) if record.passed_over else []
+    better = {*preferred, *(move.verdict.nodeid for move in moves)}
+    if (passed_over := tuple(n for n in record.passed_over if n in better)) != record.passed_over:
         return _keep_placement(record, passed_over)
     nodes = [n for n in preferred if n not in passed_over and n not in record.may_run_on]
     if not nodes or constraints.has_moving_target(record.name) or not is_dependency_met(service, placement):
         return None
     here, *others = evaluate_nodes(service, record, placement, (record.owner, *nodes))
-    if not (moves := list_harmless_moves(here, others)):
+    if (best := next(iter(list_harmless_moves(here, others)), None)) is None:
         return None
     because = ReasonCode.PREFERRED_NODE(
-        node=placement.names[moves[0].nodeid],
-        text=constraints.describe_advantage(record.name, moves[0].fit, here.fit),
+        node=placement.names[best.nodeid],
+        text=constraints.describe_advantage(record.name, best.fit, here.fit),
     )
-    intent = Intent(goal=Goal.FAILBACK, target=moves[0].nodeid, origin=record.owner)
+    intent = Intent(goal=Goal.FAILBACK, target=best.nodeid, origin=record.owner)
     return propose_move(record, service, intent, because, placement=placement, leaving=context.leaving)
 
 
 def find_start_obstacle(name: ServiceName, nodeid: NodeId, placement: PlacementContext) -> Reason | None:
     """Return why it would break a requirement to start the instance on the node at this moment, or None."""
-    if (constraints := build_constraints(name, placement)) is None:
-        return None
-    if (blocker := constraints.find_blocker(name, nodeid)) is not None:
+    constraints = build_constraints(name, placement)
+    if constraints is not None and (blocker := constraints.find_blocker(name, nodeid)) is not None:
         return ReasonCode.AWAITS_DEPARTURE(service=blocker, node=placement.names.get(nodeid, nodeid))
-    score = get_promotion_scores(name, placement).get(nodeid) if is_primary(name) else 0
-    return constraints.find_unmet_requirements(name, (nodeid,)).get(nodeid) or check_promotion_score(score)
+    if not placement.places_units:
+        # Earlier releases check no failover domain here, and bans only for an instance that has constraints.
+        counts = get_counts(placement)
+        placement = replace(placement, places=replace(counts, rules=replace(counts.rules, confined={})))
+        if constraints is None:
+            return None
+    return explain_refusal(name, nodeid, placement, is_running=False)
 
 
 def drop_unsafe_starts(
@@ -127,7 +148,7 @@ class Enforcer:
     def __init__(self, placement: PlacementContext) -> None:
         counts = get_counts(placement)
         self._index = counts.rules
-        constraints = Constraints(counts, placement.attributes, placement.checked)
+        constraints = make_constraints(placement)
         overflow = (name for nodeid in counts.claimed for name in constraints.find_overflow(nodeid))
         self._displaced = sorted(map(self._index.get_order, overflow))
 
@@ -146,8 +167,9 @@ class Enforcer:
         """Return what to propose for the instance, and the context for the instances that follow."""
         placement, name = context.placement, record.name
         steps: tuple[ServiceProposal, ...] = () if proposal is None else (proposal,)
-        if name not in self._index.units:
+        if (unit := self._index.units.get(name)) is None:
             return steps, context
+        attempt = _remember_attempt(record, proposal, placement)
         match proposal:
             case Start() | Migrate():
                 nodeid = _get_destination(proposal)
@@ -159,13 +181,14 @@ class Enforcer:
                 return (), context
             case Stop():
                 placement = count_proposal(placement, proposal)
-            case FinishOperation() if (
-                record.state is ServiceState.STARTED and self._index.units[name].preferences
+            case FinishOperation() if record.state is ServiceState.STARTED and (
+                unit.preferences or unit.is_root
             ):
                 return (*_remember_passed_over(record, placement), proposal), context
-        if self._index.units[name].reserves:
+        if unit.reserves:
             placement = _reserve_for_followers(name, placement)
-        return steps, context if placement is context.placement else replace(context, placement=placement)
+        context = context if placement is context.placement else replace(context, placement=placement)
+        return (*attempt, *steps), context
 
     def _clear_node(self, name: ServiceName, nodeid: NodeId, placement: PlacementContext) -> PlacementContext:
         """Claim the node for a waiting instance, so that the others leave it and none takes their place."""
@@ -207,12 +230,28 @@ def _reserve_for_followers(name: ServiceName, placement: PlacementContext) -> Pl
     ]
     if not nodes or is_stuck(record):
         return placement
-    constraints = Constraints(counts, placement.attributes, placement.checked)
+    constraints = make_constraints(placement)
     fit = constraints.fit_nodes(name, nodes[-1:])[nodes[-1]]
     for follower in constraints.list_followers(name) if fit.refusal is None else ():
         if follower not in fit.stranded and counts.records[follower].is_allowed_on(nodes[-1]):
             counts = reserve_node(counts, follower, nodes[-1])
     return replace(placement, places=counts)
+
+
+def _remember_attempt(
+    record: ServiceRecord, proposal: ServiceProposal | None, placement: PlacementContext
+) -> tuple[KeepPlacement, ...]:
+    """Record that a step displaces a service or moves a running leader, so that a failure does not repeat it."""
+    if not isinstance(proposal, Start | Migrate | Stop) or not placement.places_units:
+        return ()
+    unit = get_counts(placement).rules.units[record.name]
+    nodeid = proposal.intent.target if isinstance(proposal, Stop) else _get_destination(proposal)
+    if nodeid is None or (nodeid in record.attempted_on and nodeid not in record.failed_on):
+        return ()
+    interrupts = unit.is_root and proposal.because.code is ReasonCode.PREFERRED_NODE
+    if not isinstance(proposal, Stop) and (unit.demand or unit.apart or unit.reserves):
+        interrupts |= make_constraints(placement).fit_nodes(record.name, (nodeid,))[nodeid].displaces
+    return (replace(_keep_placement(record, record.passed_over), attempt_on=nodeid),) if interrupts else ()
 
 
 def _remember_passed_over(record: ServiceRecord, placement: PlacementContext) -> tuple[KeepPlacement, ...]:

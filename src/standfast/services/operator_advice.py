@@ -101,3 +101,17 @@ def _quote_name(service: ServiceName) -> str:
 
 def _format_possible_hosts(record: ServiceRecord, names: Mapping[NodeId, str]) -> str:
     return ", ".join(names.get(n, str(n)) for n in record.may_run_on)
+
+
+def format_cleanup_command(name: ServiceName) -> str:
+    """Return the command that makes the cluster forget the failures of an instance's service."""
+    return format_service_command("cleanup", get_configured_name(name))
+
+
+def describe_hold(follower: ServiceRecord) -> str:
+    """Return, as a predicate, why a leader cannot leave the node of a frozen or failed follower."""
+    if follower.frozen:
+        advice = f"is frozen; unfreeze it first with: {format_unfreeze_command(follower.name)}"
+    else:
+        advice = f"has failed; stop it first with: {format_clusvcadm_command('-d', follower.name)}"
+    return f"must stay with {follower.name}, which {advice}"

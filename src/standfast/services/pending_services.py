@@ -12,9 +12,9 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Constraint, Role
 from standfast.ids import ServiceName
-from standfast.services.bans import find_ban
 from standfast.services.clones.planner import can_skip_copy
 from standfast.services.enforcement import is_well_placed, lacks_requirement
+from standfast.services.failback import is_evaluation_due
 from standfast.services.failed_stop import is_failed_stop_resolved
 from standfast.services.placement import (
     PlacementContext,
@@ -73,7 +73,7 @@ def can_skip_service(record: ServiceRecord, service: Service | None, context: Sc
     """Return True if the scheduler can skip this service when no request is pending, which is the usual case.
 
     The result may depend only on the service's record and configuration, the records that `_list_watched` names,
-    the online nodes, the node attributes, and whether new services are still being probed.
+    those of its followers, the online nodes, the node attributes, and whether new services are being probed.
     """
     state = record.state
     unit = get_counts(context.placement).rules.units.get(record.name)
@@ -81,15 +81,19 @@ def can_skip_service(record: ServiceRecord, service: Service | None, context: Sc
         return unit is None or not unit.reserves
     if service is None or record.intent is not None:
         return False
-    if record.owner is not None and find_ban(record.name, record.owner, context.placement.attributes):
-        return False
     if record.pinned_to is not None and (can_skip := can_skip_copy(record, context)) is not None:
         return can_skip
     if state is ServiceState.STARTED:
         is_stable = not record.evaluate and record.owner in context.placement.online
-        is_stable = is_stable and (unit is None or is_well_placed(record, service, context.placement))
+        is_stable = is_stable and is_well_placed(record, service, context.placement)
+        if is_stable and record.awaited_nodes:  # room for followers depends on records that are not watched
+            is_stable = not (unit and unit.followers) and not is_evaluation_due(
+                record, service, context.placement
+            )
         return is_stable and is_dependency_met(service, context.placement)
     if state is ServiceState.STOPPED:
+        if record.retry_at_ms is not None:
+            return False
         waits_for_all_new = record.is_new and context.is_probing
         if record.parked or waits_for_all_new or not is_dependency_met(service, context.placement):
             return True
@@ -138,6 +142,8 @@ def _index_dependents(placement: PlacementContext) -> Mapping[ServiceName, tuple
         if service.depend is not None or rules.units:
             for name in _list_watched(service, rules):
                 found.setdefault(name, []).append(service.name)
+        if (unit := rules.units.get(service.name)) is not None and unit.roots:
+            found.setdefault(service.name, []).extend(sorted(unit.roots))
     return {name: tuple(others) for name, others in found.items()}
 
 

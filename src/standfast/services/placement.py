@@ -1,7 +1,7 @@
 """Service placement according to failover domains, exclusive services, dependencies and constraints.
 
-`evaluate_nodes` is the only function that applies the rules. The scheduler, operator requests and all explanations
-use its verdicts.
+`evaluate_nodes` ranks the nodes for a start, and `explain_refusal` tests one node for a start or a running instance.
+Both take the requirements from `Constraints.find_refusals`.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -15,9 +15,10 @@ from standfast.conf.model import DomainMember, FailoverDomain, Service
 from standfast.conf.policy_model import Amounts
 from standfast.ids import NodeId, ServiceName
 from standfast.services.attribute_rules import Rank
-from standfast.services.bans import find_ban, has_ban
+from standfast.services.bans import has_ban
 from standfast.services.constraints import Constraints, Fit
 from standfast.services.dependencies import Dependency, iter_dependencies, iter_providers
+from standfast.services.failed_nodes import has_failed_attempt
 from standfast.services.occupancy import (
     Occupancy,
     PlacementCounts,
@@ -26,6 +27,7 @@ from standfast.services.occupancy import (
     find_occupants,
     get_occupied_nodes,
 )
+from standfast.services.operator_advice import format_cleanup_command
 from standfast.services.promotion_score import compute_promotion_scores
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.rule_index import index_rules
@@ -65,6 +67,7 @@ class PlacementContext(Struct, frozen=True):
     capacities: Mapping[NodeId, Amounts] = {}
     checked: frozenset[str] = frozenset()  # the attributes that health checks set
     score_attributes: Mapping[ServiceName, tuple[str, ...]] = {}  # the promotion scores of each clone
+    places_units: bool = True  # False while a member's release cannot record failed and awaited nodes
 
 
 def cache_placement_counts(context: PlacementContext) -> PlacementContext:
@@ -177,16 +180,17 @@ def evaluate_nodes(
         if copy_node is not None and context.names.get(nodeid) != copy_node:
             reason = PlacementReason.OTHER_COPY
         verdicts.append(NodeVerdict(nodeid, reason, conflicts > 0, priorities.get(nodeid, 0), load))
-    if (constraints := build_constraints(service.name, context)) is None:
-        if has_ban(service.name, context.attributes):
-            return [
-                replace(v, fit=Fit(find_ban(service.name, v.nodeid, context.attributes)))
-                if v.domain_reason.score
-                else v
-                for v in verdicts
-            ]
+    if not is_constrained(service.name, context):
         return verdicts
-    fits = constraints.fit_nodes(service.name, [v.nodeid for v in verdicts if v.domain_reason.score])
+    allowed = [v.nodeid for v in verdicts if v.domain_reason.score]
+    if (constraints := build_constraints(service.name, context)) is None:
+        fits = {
+            n: Fit(why) for n, why in make_constraints(context).find_refusals(service.name, allowed).items()
+        }
+    else:
+        fits = constraints.fit_nodes(service.name, allowed)
+    if record.attempted_on and (record.intent is None or record.intent.request is None):
+        fits = {nodeid: _refuse_repeated_displacement(record, nodeid, fit) for nodeid, fit in fits.items()}
     if is_primary(service.name):
         scores = get_promotion_scores(service.name, context)
         for nodeid, fit in fits.items():
@@ -197,15 +201,37 @@ def evaluate_nodes(
     return [replace(v, fit=fits[v.nodeid]) if v.nodeid in fits else v for v in verdicts]
 
 
+def _refuse_repeated_displacement(record: ServiceRecord, nodeid: NodeId, fit: Fit) -> Fit:
+    if fit.refusal is not None or not fit.displaces or not has_failed_attempt(record, nodeid):
+        return fit
+    text = (
+        "the service has failed there, and displaces no other service again until you run: "
+        f"{format_cleanup_command(record.name)}"
+    )
+    return Fit(ReasonCode.TEXT(text=text))
+
+
+def explain_refusal(
+    name: ServiceName, nodeid: NodeId, context: PlacementContext, *, is_running: bool
+) -> Reason | None:
+    """Return the requirement that forbids the instance to start on the node, or to stay there if it `is_running`."""
+    if not is_constrained(name, context) and name not in get_counts(context).rules.confined:
+        return None
+    refusal = make_constraints(context).find_refusals(name, (nodeid,), is_running=is_running).get(nodeid)
+    if refusal is not None or not is_primary(name):
+        return refusal
+    return check_promotion_score(get_promotion_scores(name, context).get(nodeid, 0 if is_running else None))
+
+
+def make_constraints(context: PlacementContext) -> Constraints:
+    """Return the evaluator of constraints."""
+    return Constraints(get_counts(context), context.attributes, context.checked)
+
+
 def build_constraints(name: ServiceName, context: PlacementContext) -> Constraints | None:
     """Return the evaluator of constraints, or None if none of them concerns the instance."""
-    counts = get_counts(context)
-    unit = counts.rules.units.get(name)
-    return (
-        Constraints(counts, context.attributes, context.checked)
-        if unit is not None and unit.is_constrained
-        else None
-    )
+    unit = get_counts(context).rules.units.get(name)
+    return make_constraints(context) if unit is not None and unit.is_constrained else None
 
 
 def is_constrained(name: ServiceName, context: PlacementContext) -> bool:
@@ -276,22 +302,41 @@ def find_failback_node(
     """Return a better node for a started service, or its equally good node from before a drain; None to stay."""
     if service.clone is not None:
         return None
-    here = _apply_domain_rules(record, owner, _find_online_members(service, context), context).score
-    if record.home is None and here is Score.BEST:
-        return None  # fast path for nearly all services at each membership change
-    nodes = (nodeid for nodeid in context.online if nodeid != owner and nodeid not in leaving)
+    if not (nodes := [n for n in list_failback_candidates(service, record, context) if n not in leaving]):
+        return None
     current, *others = evaluate_nodes(service, record, context, (owner, *nodes))
     for verdict in list_harmless_moves(current, others):
-        is_home = verdict.nodeid == record.home and verdict.fit.preferences <= current.fit.preferences
-        if verdict.score > here or (is_home and verdict.score == here):
+        if verdict.score > current.domain_reason.score or verdict.fit.preferences <= current.fit.preferences:
             return verdict.nodeid
     return None
 
 
+def list_failback_candidates(
+    service: Service, record: ServiceRecord, context: PlacementContext
+) -> list[NodeId]:
+    """Return the nodes that the failover domain ranks above a running instance's, and an equally good home."""
+    assert record.owner is not None
+    members = _find_online_members(service, context)
+    here = _apply_domain_rules(record, record.owner, members, context).score
+    if record.home is None and here is Score.BEST:
+        return []  # fast path for nearly all services at each membership change
+    scores = ((n, _apply_domain_rules(record, n, members, context).score) for n in context.online)
+    return [
+        nodeid
+        for nodeid, score in scores
+        if (score > here or (score == here and nodeid == record.home))
+        and nodeid != record.owner
+        and not has_failed_attempt(record, nodeid)
+    ]
+
+
 def list_harmless_moves(here: NodeVerdict, others: Iterable[NodeVerdict]) -> list[NodeVerdict]:
-    """Return the eligible nodes, best first, to which a service can move without displacing or losing another one."""
-    stranded = set(here.fit.stranded)
-    usable = (v for v in others if v.score and not v.fit.displaces and stranded.issuperset(v.fit.stranded))
+    """Return the eligible nodes, best first, where a service could start at once and displace or lose no other."""
+    usable = (
+        v
+        for v in others
+        if v.score and not (v.fit.displaces or v.fit.is_early or v.fit.loses_follower(here.fit))
+    )
     return sorted(usable, key=lambda verdict: verdict.sort_key)
 
 
@@ -314,13 +359,13 @@ def list_preferred_nodes(
         return -_apply_domain_rules(record, nodeid, members, context).score, priorities.get(nodeid, 0)
 
     better = [
-        n for n in context.online if ranks[n] < ranks[owner] and rank_by_domain(n) <= rank_by_domain(owner)
+        n
+        for n in context.online
+        if ranks[n] < ranks[owner]
+        and rank_by_domain(n) <= rank_by_domain(owner)
+        and not has_failed_attempt(record, n)
     ]
-    return (
-        tuple(sorted(better - constraints.find_unmet_requirements(service.name, better).keys()))
-        if better
-        else ()
-    )
+    return tuple(sorted(better - constraints.find_refusals(service.name, better).keys())) if better else ()
 
 
 def get_placement_order(name: ServiceName, services: Mapping[ServiceName, Service]) -> PlacementOrder:
@@ -371,6 +416,8 @@ def explain_harm(there: Fit, here: Fit) -> str:
     """Return what it would cost other services to use one node instead of another, or "" if nothing."""
     if lost := [name for name in there.stranded if name not in here.stranded]:
         return f"{lost[0]} must run with the service, and cannot run there"
+    if there.has_failed_follower:
+        return "a service that must run with it has failed there"
     return "another service would have to leave it" if there.displaces else ""
 
 

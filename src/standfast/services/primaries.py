@@ -57,6 +57,8 @@ def decide_primary(
     match proposal:
         case Start():
             return None if obstacle else _choose_copy(proposal, record, service, head, context)
+        case Stop(intent=intent) if intent.goal is Goal.FAILBACK and obstacle:
+            return None  # a switchover for a follower waits until the promotion can follow
         case Stop(intent=intent) if (
             intent.goal in (Goal.RELOCATE, Goal.RECONFIGURE) and intent.target is None
         ):
@@ -175,15 +177,19 @@ def _choose_copy(
     head: ServiceRequest | None,
     context: SchedulerContext,
 ) -> Start:
-    """Return the promotion with the node that has the highest score, unless an operator has chosen the node."""
+    """Return the promotion with the node that has the highest score, unless a request or a follower needs another."""
     intent, placement = start.intent, context.placement
     if context.locked or intent.last_resort:
         return start
     usable = rank_candidate_nodes(service, record, placement, excluding=intent.tried)
     chosen: NodeId | None = None if head is None else head.target
     if record.intent is not None:
-        chosen = None if intent.request is None else intent.target
-        if intent.goal is Goal.RELOCATE and intent.origin is not None and intent.origin in usable:
+        chosen = None if intent.request is None and intent.goal is not Goal.FAILBACK else intent.target
+        if (
+            intent.goal in (Goal.RELOCATE, Goal.FAILBACK)
+            and intent.origin is not None
+            and intent.origin in usable
+        ):
             if chosen in intent.tried:  # a failed switchover; the former primary has all the data
                 return replace(start, owner=intent.origin, intent=replace(intent, last_resort=True))
             usable = tuple(nodeid for nodeid in usable if nodeid != intent.origin)

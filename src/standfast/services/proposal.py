@@ -50,6 +50,7 @@ class Start(Struct, frozen=True, tag=True, kw_only=True):
     failures_ms: tuple[int, ...] = ()
     count_restart: bool = False
     seen: int = 0  # how many of the record's `evaluate` events this proposal accounts for
+    awaited_nodes: tuple[NodeId, ...] | None = None  # replaces those of the record; None keeps them
 
 
 class Stop(Struct, frozen=True, tag=True, kw_only=True):
@@ -72,6 +73,7 @@ class Migrate(Struct, frozen=True, tag=True, kw_only=True):
     intent: Intent
     because: Reason
     seen: int = 0
+    awaited_nodes: tuple[NodeId, ...] | None = None
 
 
 class ProbeNodes(Struct, frozen=True, tag="Seek", kw_only=True):
@@ -177,6 +179,8 @@ class KeepPlacement(Struct, frozen=True, tag="Evaluated", kw_only=True):
     because: Reason
     seen: int = 0
     passed_over: tuple[NodeId, ...] = ()
+    awaited_nodes: tuple[NodeId, ...] | None = None
+    attempt_on: NodeId | None = None  # the node for which the service is about to interrupt a healthy one
 
 
 ServiceProposal = (

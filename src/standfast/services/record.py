@@ -116,6 +116,10 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     passed_over: tuple[
         NodeId, ...
     ] = ()  # preferred nodes where it failed, or that an operator did not choose
+    failed_on: tuple[NodeId, ...] = ()  # oldest failure first; see `failed_nodes`
+    attempted_on: tuple[NodeId, ...] = ()  # nodes for which it has interrupted a healthy instance
+    failed_at_ms: int = 0  # when a node was last added to `failed_on`
+    awaited_nodes: tuple[NodeId, ...] = ()  # better nodes to which it fails back once they are eligible
     failures_ms: tuple[int, ...] = ()  # recent recoveries, for max_restarts
     definition: int = 0
     running_definition: int = 0

@@ -6,6 +6,8 @@ from msgspec.structs import replace
 
 from standfast.conf.model import Recovery, Service
 from standfast.ids import NodeId
+from standfast.services.failed_nodes import add_failures
+from standfast.services.leader_moves import would_move_leader
 from standfast.services.operator_advice import format_clusvcadm_command
 from standfast.services.placement import (
     evaluate_nodes,
@@ -33,9 +35,11 @@ def continue_after_stop(
     """Return the next step of an operation whose service has stopped: start it, give up, or None to wait."""
     if record.may_run_on:
         return None
-    if not is_dependency_met(service, context.placement):
+    has_failed = intent.goal is Goal.RECOVER and not intent.tried
+    is_disabling = has_failed and service.recovery is Recovery.DISABLE
+    if not is_disabling and not is_dependency_met(service, context.placement):
         return abandon_start(record, None, Code.DEPEND, explain_unmet_dependency(service, context.placement))
-    if intent.goal is Goal.RECOVER and not intent.tried:
+    if has_failed:
         return _apply_recovery_policy(record, service, intent, context)
     same = record.definition == record.running_definition
     return _start_on_best_node(
@@ -60,7 +64,7 @@ def _apply_recovery_policy(
             ),
         )
     if service.recovery is Recovery.RELOCATE:
-        return _start_on_best_node(record, service, _avoid_origin(intent), context, failures_ms=())
+        return _relocate_after_failure(record, service, intent, context)
     recent = list_counted_restarts(record, service, context.now_ms)
     if service.max_restarts and len(recent) >= service.max_restarts:
         if service.recovery is Recovery.RESTART_DISABLE:
@@ -76,7 +80,7 @@ def _apply_recovery_policy(
                 ),
             )
         record = replace(record, because=ReasonCode.RESTARTS_EXCEEDED(reason=record.because))
-        return _start_on_best_node(record, service, _avoid_origin(intent), context, failures_ms=())
+        return _relocate_after_failure(record, service, intent, context)
     return _start_on_best_node(
         record,
         service,
@@ -93,9 +97,15 @@ def list_counted_restarts(record: ServiceRecord, service: Service, now_ms: int) 
     return tuple(t for t in record.failures_ms if not window_ms or now_ms - t < window_ms)
 
 
-def _avoid_origin(intent: Intent) -> Intent:
-    """Return the intent changed to prefer any node other than its origin."""
-    return intent if intent.origin is None else replace(intent, goal=Goal.RELOCATE)
+def _relocate_after_failure(
+    record: ServiceRecord, service: Service, intent: Intent, context: SchedulerContext
+) -> Start | FinishOperation:
+    """Give up on the node where the service failed. A follower stays stopped if its leader will move for it."""
+    if intent.origin is not None:
+        if would_move_leader(record, intent.origin, context):
+            return abandon_start(record, context.now_ms, Code.FAIL, record.because)
+        intent = replace(intent, goal=Goal.RELOCATE)
+    return _start_on_best_node(record, service, intent, context, failures_ms=())
 
 
 def _start_on_best_node(
@@ -113,6 +123,10 @@ def _start_on_best_node(
     if context.locked:
         avoided.extend(n for n in context.placement.online if n != intent.origin)
     usable = rank_candidate_nodes(service, record, context.placement, excluding=avoided)
+    if record.failed_on and record.intent is not None and record.intent.goal is Goal.RECOVER:
+        # Try all nodes in turn. By rank alone, the service would alternate between the best two.
+        failed = add_failures(record, filter(None, (intent.origin,)), context.now_ms).failed_on
+        usable = (*(n for n in usable if n not in failed), *(n for n in failed if n in usable))
     target = intent.target
     if (reserved := get_drain_target(intent)) is not None and reserved in usable:
         # A preferred node may have joined while the service was stopping.

@@ -9,8 +9,8 @@ from heapq import heapify, heappop, heappush
 
 from msgspec import Struct
 
-from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
-from standfast.conf.model import FailoverDomain, Service
+from standfast.conf.instances import get_configured_name, get_copy_node, is_copy, is_primary
+from standfast.conf.model import FailoverDomain, Recovery, Service
 from standfast.conf.policy_model import Amounts, AttributeRule, Constraint, Relation, Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
@@ -25,6 +25,7 @@ class UnitRules(Struct, kw_only=True):
 
     priority: int  # the lowest value among the unit and all that require it
     demand: Amounts
+    restarts_in_place: bool = False  # after a failed status check
     position: int = 0
     attributes: list[AttributeRule] = []
     leaders: list[Constraint] = []  # required: <colocate>, and <after local="1">
@@ -34,15 +35,18 @@ class UnitRules(Struct, kw_only=True):
     followers: list[ServiceName] = []  # the instances that require the node of this unit's only instance
     is_constrained: bool = False  # any of the above restricts or ranks its nodes
     reserves: bool = False  # a direct or indirect follower has a demand or a separation
+    roots: frozenset[ServiceName] = frozenset()  # the direct or indirect leaders that can move for this unit
+    is_root: bool = False  # it has followers, and is not itself the follower of a single instance
 
 
 class RuleIndex(Struct, frozen=True):
-    """The rules of every instance. It is empty if the configuration has no clones, rules or demands."""
+    """The rules of every instance. It has no units if the configuration has no clones, rules or demands."""
 
     targets: Targets = Targets()
     units: Mapping[ServiceName, UnitRules] = {}
     confined: Mapping[ServiceName, frozenset[NodeId]] = {}  # by a restricted domain, or as a copy
     capacities: Mapping[NodeId, Mapping[str, int]] = {}
+    domains: Mapping[ServiceName, str] = {}  # of the confined instances
 
     def get_order(self, name: ServiceName) -> tuple[int, ServiceName]:
         """Return the key that sorts instances for placement."""
@@ -58,13 +62,19 @@ def index_rules(
     capacities: Mapping[NodeId, Amounts],
 ) -> RuleIndex:
     """Return the index for the instances, node names, failover domains and node capacities of a configuration."""
+    confined = dict(_list_confinements(services.values(), names, domains))
+    domain_of = {name: services[name].domain or "" for name in confined}
     if not any(service.rules or service.demand or service.clone for service in services.values()):
-        return RuleIndex()
+        return RuleIndex(confined=confined, domains=domain_of)
     targets = index_targets(services.values())
     unit_of = {n: (get_configured_name(n), Role.PRIMARY if is_primary(n) else Role.ANY) for n in services}
     declared = {unit_of[name]: service for name, service in services.items()}
     rules = {
-        unit: UnitRules(priority=service.priority, demand=tuple(one for one in service.demand if one[1]))
+        unit: UnitRules(
+            priority=service.priority,
+            demand=tuple(one for one in service.demand if one[1]),
+            restarts_in_place=service.recovery in (Recovery.RESTART, Recovery.RESTART_DISABLE),
+        )
         for unit, service in declared.items()
     }
     graph = _Precedence(declared)
@@ -96,11 +106,13 @@ def index_rules(
         own.reserves = any(
             units[name].demand or units[name].apart or units[name].reserves for name in own.followers
         )
+    _assign_roots(units)
     return RuleIndex(
         targets,
         units,
-        dict(_list_confinements(services.values(), names, domains)),
+        confined,
         {nodeid: dict(capacities.get(nodeid, ())) for nodeid in names},
+        domain_of,
     )
 
 
@@ -194,12 +206,21 @@ def _assign_positions(graph: _Precedence, rules: Mapping[Target, UnitRules]) -> 
                     heappush(ready, (priority, -position if rules[other].leaders else 0, other))
 
 
+def _assign_roots(units: Mapping[ServiceName, UnitRules]) -> None:
+    """Mark the leaders that decide where a group runs, and tell each follower which they are."""
+    for name in sorted((name for name in units if units[name].followers), key=lambda n: units[n].position):
+        own = units[name]
+        own.is_root = not own.roots and not is_copy(name)
+        for follower in own.followers:
+            units[follower].roots |= {name} if own.is_root else own.roots
+
+
 def _list_confinements(
     services: Iterable[Service], names: Mapping[NodeId, str], domains: Mapping[str, FailoverDomain]
 ) -> Iterator[tuple[ServiceName, frozenset[NodeId]]]:
     ids = {name: nodeid for nodeid, name in names.items()}
     restricted = {
-        name: {m.name for m in domain.members} for name, domain in domains.items() if domain.restricted
+        name: set(filter(domain.allows, ids)) for name, domain in domains.items() if domain.restricted
     }
     for service in services:
         allowed = restricted.get(service.domain or "")

@@ -29,21 +29,23 @@ def find_awaited_start(start: Start, context: SchedulerContext, decide: Decide) 
         if (
             not dependency.is_required
             and not any(iter_providers(dependency, start.owner, counts.targets, counts.get_record))
-            and _is_about_to_start(dependency, start, context, decide)
+            and is_about_to_start(dependency, start.service, start.owner, context, decide)
         ):
             return dependency
     return None
 
 
-def _is_about_to_start(wanted: Dependency, start: Start, context: SchedulerContext, decide: Decide) -> bool:
+def is_about_to_start(
+    wanted: Dependency, dependent: ServiceName, nodeid: NodeId, context: SchedulerContext, decide: Decide
+) -> bool:
     """Return True if the dependency, or what it waits for, is starting or will start without an operator.
 
     One that could start only in the place of the waiting service does not count: it would be displaced again.
     """
-    counts = reserve_node(get_counts(context.placement), start.service, start.owner)
+    counts = reserve_node(get_counts(context.placement), dependent, nodeid)
     placement = replace(context.placement, places=counts)
     context = replace(context, placement=placement)
-    pending, seen = list(_iter_instances(wanted, start.owner, context)), {start.service}
+    pending, seen = list(_iter_instances(wanted, nodeid, context)), {dependent}
     while pending:
         name = pending.pop()
         record, service = counts.get_record(name), placement.services.get(name)

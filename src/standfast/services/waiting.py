@@ -2,11 +2,12 @@
 
 from standfast.services.clones.planner import explain_copy
 from standfast.services.coordinator_decisions import decide_next_step
-from standfast.services.enforcement import find_start_obstacle
-from standfast.services.operator_advice import explain_blocked_start, format_clusvcadm_command
+from standfast.services.enforcement import find_holding_follower, find_start_obstacle
+from standfast.services.operator_advice import describe_hold, explain_blocked_start, format_clusvcadm_command
 from standfast.services.placement import (
     build_constraints,
     explain_no_eligible_node,
+    explain_refusal,
     explain_unmet_dependency,
     is_dependency_met,
     rank_candidate_nodes,
@@ -17,11 +18,19 @@ from standfast.services.scheduler_context import SchedulerContext
 
 
 def explain_stopped_service(record: ServiceRecord, context: SchedulerContext) -> str:
-    """Return what a stopped service or an outdated copy is waiting for, or "" if it is not waiting."""
+    """Return what a stopped service, an outdated copy or a misplaced leader is waiting for, or ""."""
     if text := explain_copy(record, context):
         return text
     placement = context.placement
     service = placement.services.get(record.name)
+    if (
+        record.state is ServiceState.STARTED
+        and record.owner is not None
+        and service is not None
+        and (cause := explain_refusal(record.name, record.owner, placement, is_running=True))
+        and (follower := find_holding_follower(record.name, record.owner, placement))
+    ):
+        return f"it should leave its node ({cause}), but {describe_hold(follower)}"
     if record.owner is None and build_constraints(record.name, placement) is not None:
         head = next((r for r in context.requests if r.service == record.name and record.intent is None), None)
         step = decide_next_step(record, service, head, context)

@@ -77,7 +77,7 @@ def _read_first_word(command: str) -> str:
 def _iter_local_resources(cluster: Cluster, nodename: str) -> Iterator[tuple[str, str, dict[str, str]]]:
     """Yield the service, type and effective attributes of each resource that may run on this node."""
     rm = cluster.rm
-    excluded = {d.name for d in rm.domains if d.restricted and all(m.name != nodename for m in d.members)}
+    excluded = {d.name for d in rm.domains if not d.allows(nodename)}
     shared = {(element.type, element.get("name")): element for element in rm.resources}
     defaults = {element.type: dict(element.attributes) for element in rm.resource_defaults}
     for service in rm.services:

@@ -201,7 +201,7 @@ class ReasonCode(Enum):
     TARGET_DRAINED = "{node} is drained; undrain it with: standfast undrain {node}"
     TARGET_MANAGER_STOPPED = "rgmanager is stopped on {node}; start it there with: service rgmanager start"
     TARGET_OUTSIDE_DOMAIN = 'the target is not in failover domain "{domain}"'
-    TARGET_RESTRICTED = 'the target is not in failover domain "{domain}", which is restricted'
+    TARGET_RESTRICTED = 'the node is not in failover domain "{domain}", which is restricted'
     TARGET_EXCLUSIVE = "an exclusive service would have to share the target node"
     TARGET_NOT_PROBED = "the target has not yet confirmed that it is not running there"
     NOT_PROBED = "{nodes} has not yet reported whether it is running there"

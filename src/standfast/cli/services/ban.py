@@ -96,6 +96,8 @@ def _change_bans(args: Invocation, name: ServiceName, writes: Sequence[NodeAttri
     plan = make_daemon_client(args.environ)(PlanAttributes(tuple(writes)), timeout_s=ANSWER_S_MAX)
     if not isinstance(plan, Moves):
         raise StandfastError(describe_unexpected_response(plan), code="request-failed")
+    if plan.refusal:
+        raise StandfastError(plan.refusal, code="request-failed")
     out = args.err if args.json else args.out
     out.write(render_moves(plan.moves))
     if not args.dry_run:

@@ -34,6 +34,7 @@ from standfast.membership.quorum import VoteTableChanged, apply_quorum_event
 from standfast.membership.votes import build_vote_table
 from standfast.services.definition_changes import DefinitionChanges, carry_over_pause, compare_definitions
 from standfast.services.dependencies import list_removed_edges
+from standfast.services.failed_nodes import clear_failures
 from standfast.services.handover import mark_config_handovers
 from standfast.services.instance_index import index_instances
 from standfast.services.interruption import mark_interrupting_changes
@@ -171,7 +172,11 @@ def _update_service_records(
             continue
         records.append(
             replace(
-                carry_over_pause(record, changes, new.config_version),
+                carry_over_pause(
+                    clear_failures(record) if record.name in changes.redefined else record,
+                    changes,
+                    new.config_version,
+                ),
                 removed=False,
                 last_demand=(),
                 definition=new.config_version if record.name in changes.redefined else record.definition,

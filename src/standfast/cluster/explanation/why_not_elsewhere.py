@@ -9,9 +9,11 @@ from standfast.cluster.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import Service
 from standfast.ids import NodeId, ServiceName
+from standfast.services.failed_nodes import has_failed_attempt
 from standfast.services.operator_advice import (
     explain_blocked_start,
     explain_failed_service,
+    format_cleanup_command,
     format_unfreeze_command,
 )
 from standfast.services.placement import (
@@ -98,6 +100,11 @@ def _explain_why_not_moved(
     if record.state is ServiceState.STOPPING and record.intent is not None and record.intent.target == there:
         return AlternativeNode(name, f"it moves there once it has stopped on {owner}", could=True)
     other, current = evaluate_nodes(service, record, placement, nodes)
+    if has_failed_attempt(record, there):
+        text = f"the service has failed there; to let it return, run: {format_cleanup_command(record.name)}"
+        return AlternativeNode(name, text, could=True)
+    if there in record.awaited_nodes and other.fit.is_early:
+        return AlternativeNode(name, "it fails back once what it must run with has started there", could=True)
     if ranking := explain_ranking(service, other, current, placement) or explain_harm(other.fit, current.fit):
         return AlternativeNode(name, ranking, could=True)
     if there in list_preferred_nodes(service, record, placement):

@@ -36,6 +36,8 @@ def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
             return Moves((), obstacle)
         forecast = forecast_request(replace(state, locked=False), request[0], {}, {}, along_with=request[1:])
     elif isinstance(request, PlanAttributes):
+        if obstacle := _find_ban_obstacle(state, request):
+            return Moves((), obstacle)
         forecast = forecast_attribute_writes(replace(state, locked=False), request.writes)
     else:
         forecast = forecast_request(replace(state, locked=False), request, {}, {})
@@ -65,6 +67,14 @@ def _find_joint_drain_obstacle(state: ClusterState, requests: tuple[DrainRequest
     for nodeid in nodeids:
         state = set_drained(state, nodeid, drained=True)
     reasons = (describe_drain_obstacle(state, one) or find_missing_successor(state, one) for one in nodeids)
+    return str(next(filter(None, reasons), ""))
+
+
+def _find_ban_obstacle(state: ClusterState, request: PlanAttributes) -> str:
+    """Return why a service cannot leave a node from which the request bans it, or ""."""
+    nodeids = {node.name: node.nodeid for node in state.config.nodes}
+    bans = (ban for ban in list_bans(request.writes) if ban.node in nodeids)
+    reasons = (describe_drain_obstacle(state, nodeids[ban.node], {ban.service}) for ban in bans)
     return str(next(filter(None, reasons), ""))
 
 

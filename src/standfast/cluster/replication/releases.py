@@ -130,6 +130,14 @@ FIELDS_SINCE: dict[str, int] = {
     "Survey.tolerated": 4,
     "ServiceRecord.joins_primary": 4,
     "ServiceRecord.confirmed_stopped": 4,
+    "ServiceRecord.failed_on": 4,
+    "ServiceRecord.attempted_on": 4,
+    "ServiceRecord.failed_at_ms": 4,
+    "ServiceRecord.awaited_nodes": 4,
+    "Start.awaited_nodes": 4,
+    "Migrate.awaited_nodes": 4,
+    "Evaluated.awaited_nodes": 4,
+    "Evaluated.attempt_on": 4,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 

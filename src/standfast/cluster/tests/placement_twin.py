@@ -96,11 +96,26 @@ class Twin:
             other in names for name in names for other in self.specs[name].list_targets("separate")
         )
 
+    def suits(self, name, node):
+        """Return True if the node is in the service's domain and has the attributes that it requires."""
+        spec = self.specs[name]
+        tests = spec.list_targets("require")
+        return node in (spec.domain or NODES) and all(TESTS[test](self.values.get(node)) for test in tests)
+
+    def would_move(self, leader, follower, node, placed):
+        """Return True if a leader whose node does not suit the follower could move to this node for it."""
+        if any(self.suits(follower, n) for n in self.find_nodes(leader, placed)):
+            return False
+        if leader in ROLES:
+            return leader == "primary" and node in self.roles["any"]
+        targets = self.specs[leader].list_targets("colocate")
+        is_free = all(t in ("any", "secondary") and node in self.roles[t] for t in targets)
+        return is_free and self.suits(leader, node)
+
     def is_allowed(self, name, node, placed, undecided=()):
         spec = self.specs[name]
         return (
-            node in (spec.domain or NODES)
-            and all(TESTS[test](self.values.get(node)) for test in spec.list_targets("require"))
+            self.suits(name, node)
             and all(
                 t in undecided or node in self.find_nodes(t, placed) for t in spec.list_targets("colocate")
             )
@@ -163,7 +178,9 @@ class Twin:
         evictions = []
         for name in group:
             count = self.count_evictions(name, node, placed, set(group))
-            if count is not None and self.is_allowed(name, node, placed, () if name == leader else undecided):
+            others = set(self.specs[name].list_targets("colocate")) - set(group)
+            coming = [*undecided, *(t for t in others if self.would_move(t, name, node, placed))]
+            if count is not None and self.is_allowed(name, node, placed, () if name == leader else coming):
                 placed[name] = node
                 evictions.append(count)
             elif name == leader:

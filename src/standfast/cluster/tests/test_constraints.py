@@ -33,15 +33,14 @@ def test_group_goes_where_all_of_it_fits_and_keeps_the_room_while_the_leader_sta
     )
 
 
-def test_leader_runs_without_its_follower_and_is_not_moved_for_it():
+def test_leader_runs_without_its_follower_until_a_node_can_run_both():
     cluster = ConstrainedCluster(define("db"), define("app", WITH_DB, UPLINK))
-    cluster.write(3, "uplink", "1")
     assert cluster.placed == {"db": 1}
     assert cluster.explain_nodes("service:app")[:2] == [
         "the service requires uplink of at least 1, and the node has no value",
         "the service must share a node with service:db",
     ]
-    cluster.tell("ask -r service:db by=1")
+    cluster.write(3, "uplink", "1")
     assert cluster.placed == {"db": 3, "app": 3}
     assert (
         cluster.explain_nodes("service:db")[0]
@@ -117,8 +116,9 @@ def test_service_fails_over_to_its_replica_which_leaves_only_afterwards():
     assert cluster.placed == {"db": 2, "replica": 1}
 
 
-def test_virtual_ip_leaves_a_failed_copy_at_once_and_does_not_return():
-    cluster = ConstrainedCluster('<clone copies="all"><service name="db"/></clone>', define("vip", WITH_DB))
+def test_virtual_ip_leaves_a_failed_copy_at_once_unless_that_restarts_in_place():
+    clone = '<clone copies="all"><service name="db" recovery="relocate"/></clone>'
+    cluster = ConstrainedCluster(clone, define("vip", WITH_DB))
     node = cluster.placed["vip"]
     cluster.tell(f"check copy:db@node{node} failed")
     assert cluster.placed["vip"] != node

@@ -72,7 +72,7 @@ def build_services_field(document: Document, element: Element | None) -> Field:
     return Field(
         name=SERVICES,
         label="Assign services",
-        about="A running service stays on its node until you move it, or a node joins or leaves",
+        about="A running service moves at once only if a restricted domain excludes its node",
         control=Control.CHECKBOXES,
         choices=tuple(
             (name, f"{name} (now in {domain})" if domain else name)

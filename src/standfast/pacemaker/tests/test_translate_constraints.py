@@ -98,6 +98,13 @@ def test_stickiness_between_two_differences_is_reported():
     )
 
 
+def test_colocation_with_some_copies_is_reported():
+    translation = import_cib(
+        primitive("a") + clone("c", primitive("c1"), "clone-max=2"), colocation("a", "c")
+    )
+    assert any("are not moved to a node where a can run" in one.text for one in translation.findings)
+
+
 def test_scores_and_stickiness_of_followers_count_for_their_leader():
     resources = primitive("a", "resource-stickiness=30") + primitive("b", "resource-stickiness=30")
     translation = import_cib(resources, location("n3", 50, "b") + colocation("b", "a"))

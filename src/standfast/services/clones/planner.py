@@ -221,7 +221,7 @@ def _decide_started(
         if record.frozen or record not in copies.rank_started()[maximum:]:
             return proposal
         goal, because = Goal.RELOCATE, ReasonCode.SURPLUS_COPY(number=maximum)
-    elif isinstance(proposal, KeepPlacement) and (spares := copies.rank_spares(decide)):
+    elif record.evaluate and isinstance(proposal, KeepPlacement) and (spares := copies.rank_spares(decide)):
         goal, because = Goal.FAILBACK, _explain_failback(record, spares[0], copies)
         if not because:
             return proposal
