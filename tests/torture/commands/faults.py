@@ -67,6 +67,13 @@ def repair_services(trial: CommandTrial, rng: Random) -> None:
 
 def _repair_failed(trial: CommandTrial, rng: Random, service: str) -> None:
     name = trial.configuration.get_name(service)
+    if rng.random() < 0.5:
+        with trial.run_step(f"standfast service confirm-stopped {name}") as step:
+            for node in sorted(list_nodes(service, trial.judge.broken)):
+                trial.call_agent("stop", service, node)
+            step.disturbed.add(service)  # it continues as after a fencing
+            trial.require_command(f"{step.text} --yes")
+        return
     if Decision(DISABLED, service) not in trial.decisions:
         decide(trial, f"standfast service disable {name}", Decision(DISABLED, service), prints_plan=False)
         decide(trial, f"standfast service enable {name}", Decision(DISABLED, service), prints_plan=False)
