@@ -13,7 +13,7 @@ from standfast.console.store.records import pin_released_name
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.commands import build_dry_run
 from standfast.console.work.task import Task
-from standfast.console.work.task_access import format_masked_command
+from standfast.console.work.task_access import mask_arguments
 from standfast.wire.ricci import Right
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
@@ -139,7 +139,9 @@ async def _unregister_cluster(visit: RequestContext) -> UnpairResult:
 @ENDPOINTS.route("POST", "/clusters/{cluster}/run", Right.VIEW)
 async def _run_command(visit: RequestContext, command: CommandToRun) -> Task:
     """Run a command on a node. The required permission depends on the command."""
-    visit.audit_action = ("dry run: " if command.dry_run else "") + format_masked_command(command.arguments)
+    visit.audit_action = ("dry run: " if command.dry_run else "") + " ".join(
+        mask_arguments(command.arguments)
+    )
     arguments = build_dry_run(command.arguments, visit.requester) if command.dry_run else command.arguments
     return visit.console.commands.start_task(
         visit.cluster, arguments, visit.requester, node=command.node, stdin=command.stdin

@@ -80,7 +80,7 @@ def test_secret_of_a_command_is_not_stored(tmp_path: Path) -> None:
     body = json.encode({"arguments": ["standfast", "fence", "device", "set", "pdu", f"passwd=a {SECRET}"]})
     assert asyncio.run(client.request("POST", "/api/clusters/votus/run", body))[0] == 403
     assert client.database.rows("SELECT action FROM audit") == [
-        ("standfast fence device set pdu 'passwd=****'",)
+        ("standfast fence device set pdu passwd=****",)
     ]
 
 
@@ -92,6 +92,7 @@ def test_secret_of_a_command_is_not_stored(tmp_path: Path) -> None:
         ["--password", f"a {SECRET}"],
         [f"--options=rw,password={SECRET}"],
         [f"command=mysql -p{SECRET}"],
+        [f"passwd_script=echo {SECRET}"],
         ["--pair", f"vapp2={SECRET}"],
         [f"--pair=vapp2={SECRET}"],
     ],

@@ -3,17 +3,15 @@
 Pure.
 """
 
-import re
 import shlex
 from collections.abc import Sequence
+from itertools import pairwise
 
 from standfast.command_line.remote_access import ARGUMENT_BYTES_MAX, ARGUMENTS_MAX, get_required_permission
 from standfast.command_line.table import list_subcommands
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
 from standfast.console.work.task import Task
 from standfast.wire.ricci import Right
-
-_PAIRING_CODE = re.compile(r"(--pair[= ][^\s=]*=)\S+")
 
 
 def can_read_output(task: Task, rights: frozenset[Right]) -> bool:
@@ -33,12 +31,25 @@ def can_read_output(task: Task, rights: frozenset[Right]) -> bool:
 
 
 def format_masked_command(arguments: Sequence[str]) -> str:
-    """Return a command line as it is typed, with its secrets masked and without what exceeds the limits."""
-    words = (_mask_word(word[:ARGUMENT_BYTES_MAX]) for word in arguments[:ARGUMENTS_MAX])
-    return _PAIRING_CODE.sub(rf"\g<1>{HIDDEN}", redact_value(shlex.join(words)))
+    """Return a command line as it is typed, with its secrets masked."""
+    return redact_value(shlex.join(mask_arguments(arguments)))
 
 
-def _mask_word(word: str) -> str:
+def mask_arguments(arguments: Sequence[str]) -> list[str]:
+    """Return the words of a command line with their secrets masked, and without what exceeds the limits."""
+    words = (word[:ARGUMENT_BYTES_MAX] for word in arguments[:ARGUMENTS_MAX])
+    return [_mask_word(word, before) for before, word in pairwise(("", *words))]
+
+
+def _mask_word(word: str, before: str) -> str:
+    if before.startswith("--") and "=" not in before and _is_secret_name(before):
+        return HIDDEN
     key, _, value = word.partition("=")
-    is_masked = value and is_secret(key.lstrip("-").rpartition(".")[2], "")
-    return f"{key}={HIDDEN}" if is_masked else redact_value(word)
+    if value and _is_secret_name(key):
+        return f"{key}={HIDDEN}"
+    return redact_value(f"{key}={redact_value(value, key)}" if value else word)
+
+
+def _is_secret_name(name: str) -> bool:
+    """Whether an option or a setting holds a secret. The value of --pair contains a pairing code."""
+    return name == "--pair" or is_secret(name.lstrip("-").rpartition(".")[2], "")
