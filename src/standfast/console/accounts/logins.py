@@ -1,7 +1,7 @@
 """Rate-limited authentication by password, authentication code or one-time login."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 
 from msgspec import Struct
 
@@ -16,8 +16,9 @@ from standfast.ricci.rate_limit import get_rate_limit_key
 FREE_ATTEMPTS = 5  # failures allowed without a delay
 WAIT_MS_MAX = 60_000
 FORGOTTEN_MS = 15 * 60_000  # the failure count resets after this idle time
-ADDRESSES_MAX = 10_000
+COUNTS_MAX = 20_000
 
+_NAME_CHARS_MAX = 256  # of a name that failures are counted against
 _AT_ONCE = 2  # each check of a password needs a processor and 32 MiB
 _SYSTEM_AT_ONCE = 8  # PAM delays for seconds after a failure
 
@@ -27,44 +28,49 @@ class _FailedLoginCount(Struct):
     last_ms: int
 
 
-class LoginRateLimiter:
-    """Counts failed logins per address and account. After several from one address, each further one increases its delay.
+_CountKey = tuple[str, str | None]  # an address, and a user name or None for all names
 
-    The delay follows from the sum over all accounts, so trying many accounts gains nothing. A successful login clears
-    only the count of its own account.
+
+class LoginRateLimiter:
+    """Counts failed logins per address, and per address and user name. After several, each one increases the delay.
+
+    A successful login clears the count of its address, which others may share, but not the counts of other names.
     """
 
     def __init__(self) -> None:
         """Start with no recorded failures."""
-        self._failures: dict[str, dict[str, _FailedLoginCount]] = {}
+        self._failures: dict[_CountKey, _FailedLoginCount] = {}
 
-    def get_retry_delay_ms(self, host: str, now_ms: int) -> int:
-        """Return how long this address has to wait for its next try."""
-        counts = self._failures.get(get_rate_limit_key(host), {})
-        number = sum(count.number for count in counts.values())
-        if number < FREE_ATTEMPTS:
-            return 0
-        wait_ms = min(WAIT_MS_MAX, 1000 << min(number - FREE_ATTEMPTS, 10))
-        return max(0, _get_last_failure_ms(counts) + wait_ms - now_ms)
+    def get_retry_delay_ms(self, host: str, name: str, now_ms: int) -> int:
+        """Return how long this address has to wait for its next try with this name."""
+        ends_ms = [
+            count.last_ms + min(WAIT_MS_MAX, 1000 << min(count.number - FREE_ATTEMPTS, 10))
+            for key in _list_count_keys(host, name)
+            if (count := self._failures.get(key)) and count.number >= FREE_ATTEMPTS
+        ]
+        return max([now_ms, *ends_ms]) - now_ms
 
-    def record_failure(self, host: str, account: str, now_ms: int) -> None:
-        """Count a failure. `account` is "" if the login names no existing account."""
-        for address, counts in list(self._failures.items()):
-            if not counts or now_ms - _get_last_failure_ms(counts) > FORGOTTEN_MS:
-                del self._failures[address]
-        counts = self._failures.pop(get_rate_limit_key(host), {})
-        counts[account] = _FailedLoginCount(counts[account].number + 1 if account in counts else 1, now_ms)
-        self._failures[get_rate_limit_key(host)] = counts  # reinserted, so that it is evicted last
-        if len(self._failures) > ADDRESSES_MAX:
+    def record_failure(self, host: str, name: str, now_ms: int) -> None:
+        """Count a failure."""
+        for old in [one for one, its in self._failures.items() if now_ms - its.last_ms > FORGOTTEN_MS]:
+            del self._failures[old]
+        for key in _list_count_keys(host, name):
+            number = self._failures.pop(key, _FailedLoginCount(0, 0)).number
+            self._failures[key] = _FailedLoginCount(
+                number + 1, now_ms
+            )  # reinserted, so that it is evicted last
+        while len(self._failures) > COUNTS_MAX:
             del self._failures[next(iter(self._failures))]
 
-    def reset_failures(self, host: str, account: str) -> None:
-        """Forget the failures of an address on one account."""
-        self._failures.get(get_rate_limit_key(host), {}).pop(account, None)
+    def reset_failures(self, host: str, name: str) -> None:
+        """Forget the failures of an address, except for those counted against other names."""
+        for key in _list_count_keys(host, name):
+            self._failures.pop(key, None)
 
 
-def _get_last_failure_ms(counts: Mapping[str, _FailedLoginCount]) -> int:
-    return max(count.last_ms for count in counts.values())
+def _list_count_keys(host: str, name: str) -> tuple[_CountKey, ...]:
+    address = get_rate_limit_key(host)
+    return (address, None), (address, name[:_NAME_CHARS_MAX])
 
 
 class Authenticator:
@@ -88,7 +94,7 @@ class Authenticator:
 
     def authenticate_by_code(self, code: str, host: str) -> str:
         """Use up a one-time login and return its account's name; raises SignedOutError, TooManyRequestsError."""
-        self._enforce_rate_limit(host)
+        self._enforce_rate_limit(host, "")
         account = self._sessions.redeem_login_code(code)
         if account is None or self._accounts.get(account) is None:
             self._attempts.record_failure(host, "", self._clock_ms())
@@ -101,10 +107,10 @@ class Authenticator:
 
     async def authenticate_by_password(self, name: str, password: str, host: str) -> str:
         """Return the account's name if this is its password; raises SignedOutError, TooManyRequestsError."""
-        self._enforce_rate_limit(host)
-        account = self._accounts.get(name)
+        self._enforce_rate_limit(host, name)
         # Counted before the check, to include concurrent attempts.
-        self._attempts.record_failure(host, name if account else "", self._clock_ms())
+        self._attempts.record_failure(host, name, self._clock_ms())
+        account = self._accounts.get(name)
         if account is not None and account.is_system_user:
             async with self._system_checks:
                 right = await asyncio.to_thread(passwords.verify_system_password, name, password)
@@ -141,8 +147,8 @@ class Authenticator:
         async with self._checks:
             return await asyncio.to_thread(passwords.hash_password, password)
 
-    def _enforce_rate_limit(self, host: str) -> None:
-        wait_ms = self._attempts.get_retry_delay_ms(host, self._clock_ms())
+    def _enforce_rate_limit(self, host: str, name: str) -> None:
+        wait_ms = self._attempts.get_retry_delay_ms(host, name, self._clock_ms())
         if wait_ms:
             raise TooManyRequestsError(
                 f"too many failed logins from {host}; try again in {wait_ms // 1000 + 1} s",

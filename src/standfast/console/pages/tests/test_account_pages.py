@@ -115,10 +115,12 @@ def test_signing_in_clears_only_the_failures_on_that_account(visitor: Visitor) -
     assert [sign_in("first", "wrong") for _ in range(4)] == [401] * 4
     assert sign_in("second", PASSWORD) == 303
     assert [sign_in("first", "wrong") for _ in range(2)] == [401, 429]
-    assert sign_in("third", "wrong") == 429
+    assert sign_in("second", PASSWORD) == 303
+    assert sign_in("first", PASSWORD) == 429
     visitor.now_ms += 1000
     assert sign_in("first", PASSWORD) == 303
     assert [sign_in("first", "wrong") for _ in range(2)] == [401, 401]
+    assert [sign_in(f"guess{number}", "wrong") for number in range(4)] == [401, 401, 401, 429]
 
 
 def test_wrong_codes_are_throttled_although_the_password_is_right(visitor: Visitor, secret: str) -> None:
