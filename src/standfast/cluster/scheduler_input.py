@@ -19,6 +19,7 @@ from standfast.cluster.store.durable_store import LOST, MEMBER, Store, get_recor
 from standfast.conf.model import Cluster
 from standfast.fencing.requested_fencing import is_fence_request_active
 from standfast.ids import ServiceName
+from standfast.services.conflicts import index_conflicts
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import (
     index_instances,
@@ -95,12 +96,14 @@ def build_scheduler_context(state: ClusterState, now_ms: int) -> SchedulerContex
 
 
 def has_start_requirements(state: ClusterState) -> bool:
-    """Return True if `apply` must check starts against clones, constraints, demands, restricted domains or bans."""
+    """Return True if `apply` must check starts against any requirement, such as a constraint or a ban."""
     context = _index_configuration(state.config)
     rules = index_rules(context.services, context.names, context.domains, context.capacities)
     if rules.units or state.protocol < UNIT_PLACEMENT_SINCE:
         return bool(rules.units)
-    return bool(rules.confined) or any(BAN_PREFIX in record.name for record in state.store)
+    return bool(rules.confined or context.conflicts) or any(
+        BAN_PREFIX in record.name for record in state.store
+    )
 
 
 def _build_placement_context(state: ClusterState) -> PlacementContext:
@@ -119,6 +122,7 @@ def _index_configuration(config: Cluster) -> PlacementContext:
         capacities={n.nodeid: n.capacity for n in config.nodes},
         checked=frozenset(check.attribute for check in config.rm.checks),
         score_attributes=index_score_attributes(config.rm),
+        conflicts=index_conflicts(config.rm),
     )
 
 

@@ -73,7 +73,8 @@ def can_skip_service(record: ServiceRecord, service: Service | None, context: Sc
     """Return True if the scheduler can skip this service when no request is pending, which is the usual case.
 
     The result may depend only on the service's record and configuration, the records that `_list_watched` names,
-    those of its followers, the online nodes, the node attributes, and whether new services are being probed.
+    those of its followers and conflicting services, the online nodes, the node attributes,
+    and whether new services are being probed.
     """
     state = record.state
     unit = get_counts(context.placement).rules.units.get(record.name)
@@ -142,6 +143,8 @@ def _index_dependents(placement: PlacementContext) -> Mapping[ServiceName, tuple
         if service.depend is not None or rules.units:
             for name in _list_watched(service, rules):
                 found.setdefault(name, []).append(service.name)
+        for conflict in placement.conflicts.get(service.name, ()):
+            found.setdefault(service.name, []).extend(conflict.services)
         if (unit := rules.units.get(service.name)) is not None and unit.roots:
             found.setdefault(service.name, []).extend(sorted(unit.roots))
     return {name: tuple(others) for name, others in found.items()}

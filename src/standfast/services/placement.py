@@ -16,6 +16,7 @@ from standfast.conf.policy_model import Amounts
 from standfast.ids import NodeId, ServiceName
 from standfast.services.attribute_rules import Rank
 from standfast.services.bans import has_ban
+from standfast.services.conflicts import ConflictIndex, explain_conflict
 from standfast.services.constraints import Constraints, Fit
 from standfast.services.dependencies import Dependency, iter_dependencies, iter_providers
 from standfast.services.failed_nodes import has_failed_attempt
@@ -67,6 +68,7 @@ class PlacementContext(Struct, frozen=True):
     capacities: Mapping[NodeId, Amounts] = {}
     checked: frozenset[str] = frozenset()  # the attributes that health checks set
     score_attributes: Mapping[ServiceName, tuple[str, ...]] = {}  # the promotion scores of each clone
+    conflicts: ConflictIndex = {}
     places_units: bool = True  # False while a member's release cannot record failed and awaited nodes
 
 
@@ -183,7 +185,9 @@ def evaluate_nodes(
     if not is_constrained(service.name, context):
         return verdicts
     allowed = [v.nodeid for v in verdicts if v.domain_reason.score]
-    if (constraints := build_constraints(service.name, context)) is None:
+    if conflict := _explain_conflict(service.name, context, is_running=record.owner is not None):
+        fits = dict.fromkeys(allowed, Fit(conflict))
+    elif (constraints := build_constraints(service.name, context)) is None:
         fits = {
             n: Fit(why) for n, why in make_constraints(context).find_refusals(service.name, allowed).items()
         }
@@ -217,10 +221,18 @@ def explain_refusal(
     """Return the requirement that forbids the instance to start on the node, or to stay there if it `is_running`."""
     if not is_constrained(name, context) and name not in get_counts(context).rules.confined:
         return None
+    if conflict := _explain_conflict(name, context, is_running=is_running):
+        return conflict
     refusal = make_constraints(context).find_refusals(name, (nodeid,), is_running=is_running).get(nodeid)
     if refusal is not None or not is_primary(name):
         return refusal
     return check_promotion_score(get_promotion_scores(name, context).get(nodeid, 0 if is_running else None))
+
+
+def _explain_conflict(name: ServiceName, context: PlacementContext, *, is_running: bool) -> Reason | None:
+    if name not in context.conflicts or not context.places_units:
+        return None
+    return explain_conflict(name, context.conflicts, get_counts(context).get_record, is_running=is_running)
 
 
 def make_constraints(context: PlacementContext) -> Constraints:
@@ -235,8 +247,12 @@ def build_constraints(name: ServiceName, context: PlacementContext) -> Constrain
 
 
 def is_constrained(name: ServiceName, context: PlacementContext) -> bool:
-    """Return True if a constraint or a ban concerns the instance."""
-    return build_constraints(name, context) is not None or has_ban(name, context.attributes)
+    """Return True if a constraint, a ban or a resource conflict concerns the instance."""
+    return (
+        build_constraints(name, context) is not None
+        or has_ban(name, context.attributes)
+        or name in context.conflicts
+    )
 
 
 def get_promotion_scores(primary: ServiceName, context: PlacementContext) -> dict[NodeId, int]:

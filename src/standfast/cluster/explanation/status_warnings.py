@@ -10,9 +10,13 @@ from standfast.cluster.replication.replica import Session
 from standfast.cluster.rollout_state import list_rollout_warnings
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
+from standfast.conf.model import Cluster
+from standfast.conf.resource_conflicts import find_resource_conflicts
+from standfast.conf.resource_identity import describe_exclusive_identifier
 from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.device_failures import find_unresolved_failures
 from standfast.ids import NodeId, ServiceName
+from standfast.services.identity_cache import cache_by_identity
 from standfast.services.record import ServiceState
 from standfast.services.repeated_failures import FAIL_COUNT_EXPIRY_S, FailCount
 from standfast.wire.health import Check, HealthWarning
@@ -76,6 +80,7 @@ def list_status_warnings(session: Session, time_s: int) -> tuple[str, ...]:
         *_list_repeated_failures(state, time_s),
         *list_replica_warnings(state),
         *_list_handover_wait_warnings(state),
+        *_list_conflict_warnings(state.config),
         *remarks,
         *list_disk_mismatches(group_storage_items(reports)),
         *_list_mixed_release_warnings(session, state),
@@ -119,6 +124,16 @@ def format_rough_duration(seconds: int) -> str:
         if seconds >= 2 * length:
             return f"{seconds // length} {unit}"
     return f"{max(1, seconds)} s"
+
+
+@cache_by_identity
+def _list_conflict_warnings(config: Cluster) -> tuple[str, ...]:
+    return tuple(
+        f"{' and '.join(holder.service for holder in holders)} have the same "
+        f"{describe_exclusive_identifier(identifier)}, so only one of them runs; "
+        "remove it from the others with: standfast resource remove"
+        for identifier, holders in find_resource_conflicts(config.rm).items()
+    )
 
 
 def _list_handover_wait_warnings(state: ClusterState) -> Iterator[str]:
