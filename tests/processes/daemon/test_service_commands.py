@@ -136,6 +136,7 @@ def test_operator_confirms_a_stop_that_cannot_succeed(cluster):
         (node.root / f"service-web.fail-{action}").touch()
     eventually(lambda: (row := other.service("web")).state == "failed" and not row.under_way)
     assert "standfast service confirm-stopped web" in run(other, "status")
+    assert "standfast service confirm-stopped web" in run(other, "service cleanup web", 1)
     assert "nothing was changed" in run(other, "service confirm-stopped web", 1)
     assert f"would count as stopped on {node.name}" in run(other, "service confirm-stopped web -n")
     assert not run(other, f"service confirm-stopped web --node {other.name} --json")["changed"]

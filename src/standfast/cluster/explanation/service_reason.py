@@ -7,7 +7,8 @@ from standfast.cluster.replication.releases import CONFIRMED_STOP_SINCE
 from standfast.cluster.roles.role_state import find_barrier
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.fencing_limit import find_caused_fencing
-from standfast.conf.instances import is_primary
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.ids import ServiceName
 from standfast.services.handover import Handovers
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.notify_barrier import describe_barrier_wait
@@ -43,12 +44,12 @@ def describe_handover_wait(record: ServiceRecord, state: ClusterState) -> str:
             )
         elif holder.state in (ServiceState.FAILED, ServiceState.DISABLED) and not holder.is_new:
             clauses.append(
-                f"retry the stop with: {format_clusvcadm_command('-d', holder.name)}{_advise_on_failed_stop(holder, state)}"
+                f"retry the stop with: {format_clusvcadm_command('-d', holder.name)}{advise_on_failed_stop(holder, state)}"
             )
     return "; ".join(clauses)
 
 
-def _advise_on_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
+def advise_on_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
     """Return the clauses to append for a stop that has failed on a member, or ""."""
     node = record.last_owner
     member = None if node is None else state.member(node)
@@ -59,6 +60,12 @@ def _advise_on_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
     caused = find_caused_fencing(state, record.name)
     limit = f"; it causes no fencing, because it has already had {caused.node} fenced" if caused else ""
     return f"{limit}; {suggest_stop_confirmation(record.name)}"
+
+
+def advise_after_failed_request(name: ServiceName, state: ClusterState) -> str:
+    """Return the clauses to append to the result of a request for a service or clone that has failed to stop, or ""."""
+    records = (r for r in state.services if name in (r.name, get_configured_name(r.name)))
+    return next(filter(None, (advise_on_failed_stop(record, state) for record in records)), "")
 
 
 def _describe_role_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> str:
@@ -94,14 +101,16 @@ def explain_service_state(record: ServiceRecord, state: ClusterState, context: S
     if record.removed and is_stuck(record):
         return (
             f"it is no longer configured, but may still run on {', '.join(names.values())} ({record.because}); "
-            f"repeat the stop with: {format_clusvcadm_command('-d', record.name)}{_advise_on_failed_stop(record, state)}"
+            f"repeat the stop with: {format_clusvcadm_command('-d', record.name)}{advise_on_failed_stop(record, state)}"
         )
     if record.state is ServiceState.FAILED:
         return (
-            f"{explain_failed_service(record, names, context.victims)}{_advise_on_failed_stop(record, state)}"
+            f"{explain_failed_service(record, names, context.victims)}{advise_on_failed_stop(record, state)}"
         )
     if record.state is ServiceState.DISABLED and names and not record.is_new:
-        return f"{explain_blocked_start(record, names, context.reachable)}{_advise_on_failed_stop(record, state)}"
+        return (
+            f"{explain_blocked_start(record, names, context.reachable)}{advise_on_failed_stop(record, state)}"
+        )
     awaits = describe_order_wait(record, state, context) or explain_stopped_service(record, context)
     return f"{record.because}; {awaits}" if awaits and awaits != str(record.because) else str(record.because)
 

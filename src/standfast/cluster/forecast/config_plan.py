@@ -5,7 +5,7 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from standfast.cluster.explanation.service_reason import describe_handover_wait
+from standfast.cluster.explanation.service_reason import advise_on_failed_stop, describe_handover_wait
 from standfast.cluster.forecast.decision_plan import plan_decisions
 from standfast.cluster.forecast.planned_actions import (
     RESOURCES_CHANGED,
@@ -218,6 +218,7 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast) -> Iterat
             yield (
                 f"{record.name} has failed and may still run on {', '.join(map(state.name_of, record.may_run_on))}; "
                 f"if it does not stop, fix the cause and run: {format_clusvcadm_command('-d', record.name)}"
+                f"{advise_on_failed_stop(record, state)}"
             )
     for record in forecast.after.services:
         if record.owner is not None and (wait := describe_handover_wait(record, forecast.after)):

@@ -11,6 +11,7 @@ from standfast.cluster.explanation.cman_status import (
     compute_current_votes,
     describe_qdevice_expected_votes,
 )
+from standfast.cluster.explanation.service_reason import advise_after_failed_request
 from standfast.cluster.explanation.state_change_text import STOP_WARNING
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
@@ -449,7 +450,7 @@ class CallHandler:
 
             def settle(outcome: Outcome) -> None:
                 self._send_stop_warnings(reply, began_at, call.service)
-                reply(self._build_operation_answer(outcome))
+                reply(self._build_operation_answer(outcome, request.service))
 
             self.requests.submit(request, settle)
 
@@ -526,10 +527,15 @@ class CallHandler:
         else:
             reply(build_request_failure(outcome))
 
-    def _build_operation_answer(self, outcome: Outcome) -> control.ServiceOperationResult:
+    def _build_operation_answer(
+        self, outcome: Outcome, service: ServiceName
+    ) -> control.ServiceOperationResult:
         owner = None if outcome.owner is None else self._get_node_name(outcome.owner)
+        text, state = str(outcome.text), self._get_participant().session.state
+        if text and state is not None and outcome.code in (Code.ABORT, Code.WARNING):
+            text += advise_after_failed_request(service, state)
         return control.ServiceOperationResult(
-            code=outcome.code, owner=owner, text=str(outcome.text), not_durable=outcome.not_durable
+            code=outcome.code, owner=owner, text=text, not_durable=outcome.not_durable
         )
 
     def _resolve_node(self, name: str | None, reply: ReplyCallback) -> NodeId | None:
