@@ -46,6 +46,10 @@ class SurveyComparison:
                     promoted[get_configured_name(name)].append(member.nodeid)
         for clone, nodes in promoted.items():
             self._assign_primaries(clone, nodes)
+        for member in state.members:
+            for name in () if member.survey is None else member.survey.unanswered:
+                if member.nodeid not in promoted[get_configured_name(name)]:
+                    self._report_unknown_role(get_configured_name(name), member.nodeid)
         for victim in state.fence.victims if unfrozen is None else ():
             self._report_victim(victim.nodeid)
         self.records = tuple(
@@ -103,6 +107,18 @@ class SurveyComparison:
                 self._report(DifferenceKind.CONFLICT, clone, text)
             else:
                 self._running[role.name].append(nodeid)
+
+    def _report_unknown_role(self, clone: ServiceName, nodeid: NodeId) -> None:
+        """Report a copy that did not answer, if a promotion would follow: it may have been promoted by hand."""
+        roles = (
+            r for r in self._state.services if is_primary(r.name) and get_configured_name(r.name) == clone
+        )
+        if any(self._covers(r) and _is_adoptable(r) and not self._running[r.name] for r in roles):
+            text = (
+                f"lacks a primary, but its copy on {self._state.name_of(nodeid)} did not report its role; "
+                "stop that copy or promote one by hand, and repeat the command"
+            )
+            self._report(DifferenceKind.CONFLICT, clone, text)
 
     def _resolve(self, record: ServiceRecord) -> ServiceRecord:
         name, owner = record.name, record.owner

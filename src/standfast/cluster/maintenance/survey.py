@@ -19,3 +19,4 @@ class Survey(Struct, frozen=True, tag=True, kw_only=True):
         ServiceName, ...
     ] = ()  # partial ones that lack only independent or non-critical resources
     outdated: tuple[ServiceName, ...] = ()  # their current definition stops or starts a resource
+    unanswered: tuple[ServiceName, ...] = ()  # copies whose agent did not report a role

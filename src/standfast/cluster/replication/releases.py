@@ -128,6 +128,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Survey.outdated": 4,
     "Survey.scope": 4,
     "Survey.tolerated": 4,
+    "Survey.unanswered": 4,
     "ServiceRecord.joins_primary": 4,
     "ServiceRecord.confirmed_stopped": 4,
     "ServiceRecord.failed_on": 4,

@@ -20,11 +20,13 @@ from standfast.cluster.tests.story_world import state_of
 from standfast.conf.model import ResourceElement, Service
 from standfast.conf.policy_model import Clone, Constraint, Relation, Role
 from standfast.services.clone_plan import ClonePlan
+from standfast.services.primaries import find_promotion_obstacle
 from standfast.services.promotion_score import INFINITY, compute_promotion_scores
 from standfast.services.proposal import ServiceRequest
 from standfast.services.tasks import NotifyCopy, StartService, StopService
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.operations import Operation
+from standfast.wire.reasons import ReasonCode
 
 ALL = ("node1", "node2", "node3")
 
@@ -280,6 +282,19 @@ def test_slow_secondary_is_promoted_if_no_other_is_eligible():
     start_slowly(db, 3)
     assert "promote" not in db.run("dies 1")
     assert db.run("ended 3 copy:db@node3 ok") == "post-start 23, pre-promote 23, promote 3, post-promote 23"
+
+
+def test_slow_secondary_is_awaited_if_the_replication_rule_needs_it():
+    db = Database(10, 5, 1)
+    start_slowly(db, 3)
+    db.run("ask -d primary:db by=2")
+    role, context = db.state.service("primary:db"), build_scheduler_context(db.state, 0)
+    assert not find_promotion_obstacle(role, context)
+    election = ReasonCode.REPLICA_AWAITS_POSITIONS(nodes="node3")
+    assert (
+        find_promotion_obstacle(role, replace(context, replica_obstacles={"service:db": election}))
+        == election
+    )
 
 
 def test_switchover_is_refused_while_a_secondary_starts():

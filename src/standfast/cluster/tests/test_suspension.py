@@ -71,6 +71,20 @@ def test_two_primaries_keep_management_suspended(suspend, resume):
 
 
 @BOTH_WAYS
+@pytest.mark.parametrize("primary", [1, 3])
+def test_copy_of_unknown_role_prevents_a_promotion(suspend, resume, primary):
+    db = Database(10, 5, 1)
+    db.run(suspend)
+    promote_by_hand(db, primary)
+    db.world.agents.slow_survey.add(3)
+    db.run(resume)
+    copy, surveys = ("copy:db@node3",), db.world.agents.surveys
+    surveys[3] = replace(surveys[3], running=(), promoted=(), partial=copy, unanswered=copy)
+    assert finish_survey(db, 3) == ""
+    assert is_suspended(db.state) == ("node3 did not report its role" in db.output) == (primary == 3)
+
+
+@BOTH_WAYS
 def test_copy_that_has_stopped_is_announced_as_a_restart(suspend, resume):
     db = Database(10, 5, 1)
     db.run(suspend)

@@ -213,6 +213,7 @@ class LocalServiceManager:
                 partial=tuple(name for name in names if found[name].is_partial),
                 promoted=tuple(name for name in names if found[name].is_promoted),
                 scope=scope,
+                unanswered=tuple(name for name in names if found[name].is_role_unknown),
                 tolerated=tuple(name for name in names if found[name].is_tolerated),
                 outdated=tuple(filter(self._has_pending_change, names)),
             )

@@ -21,6 +21,7 @@ class ProbeResult(Struct, frozen=True, kw_only=True):
     is_running: bool = False
     is_partial: bool = False
     is_promoted: bool = False
+    is_role_unknown: bool = False  # a promotable resource gave no answer
     is_tolerated: bool = False  # it is partial, but lacks only independent or non-critical resources
 
 
@@ -30,7 +31,7 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
     depths = {timer.key: timer.depth for timer in build_probe_schedule(root).timers}
     promotable = {node.key for node in list_promotable(root)} if root.clone else set()
     codes: list[int | None] = []  # None: the agent gave no answer
-    is_promoted = False
+    is_promoted = is_role_unknown = False
     missing = set()
     for node in iter_subtree(root):
         is_container = node is root and not is_guest(context.service)
@@ -42,6 +43,7 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
         if code not in PROMOTED and code not in UNPROMOTED:
             missing.add(node.key)
         if node.key in promotable:
+            is_role_unknown |= code is None
             is_promoted |= tree.primary is not None if code is None else is_wrong_role(Role.SECONDARY, code)
     if not codes:
         return ProbeResult(is_running=tree.root is not None, is_promoted=tree.primary is not None)
@@ -52,5 +54,9 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
     critical = missing.difference(*(subtree.keys for subtree in find_independent_subtrees(root)))
     is_tolerated = is_partial and not critical and tree.phase is not TreePhase.CHANGING
     return ProbeResult(
-        is_running=all(passed), is_partial=is_partial, is_promoted=is_promoted, is_tolerated=is_tolerated
+        is_running=all(passed),
+        is_partial=is_partial,
+        is_promoted=is_promoted,
+        is_role_unknown=is_role_unknown,
+        is_tolerated=is_tolerated,
     )

@@ -188,3 +188,20 @@ def test_node_is_unfenced_only_after_stale_resources_have_stopped(tmp_path, tuni
         assert before_unfencing == expected
 
     run_on_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(("missing", "tolerated"), [("db", ()), ("cache", (A,))])
+def test_survey_reports_what_resuming_would_do(tmp_path, missing, tolerated):
+    async def scenario(host):
+        parts = '<part name="db"/><part name="cache" __independent_subtree="1"/>'
+        host.configure(parts, '<part name="web"/>')
+        for service in (A, B):
+            await host.run_task(service, "start")
+        host.services.suspend()
+        host.configure(parts, '<part name="web" tuning="new"/>')
+        (tmp_path / f"{missing}.status.fails").touch()
+        await host.services.survey("key")
+        survey = await host.events.get()
+        assert (survey.partial, survey.tolerated, survey.outdated) == ((A,), tolerated, (B,))
+
+    run_on_host(tmp_path, scenario)
