@@ -540,7 +540,7 @@ Fault = (
 class RestartDaemons(Struct, frozen=True, tag=True):
     """These daemons restart at once, each after its own time. The run is compared with one that skips the restart.
 
-    `variant` selects the random delays of agents from then on.
+    `variant` selects the pause that follows, and the random delays of agents from then on.
     """
 
     nodeids: tuple[NodeId, ...]

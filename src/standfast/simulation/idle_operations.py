@@ -25,6 +25,7 @@ from standfast.wire.operations import Operation
 
 RETRY_MS = 61_000  # the longest retry interval of the cluster, on a clock with normal speed
 PATIENCE_MS = 300_000  # until a cluster must be idle, with every service where it can run
+VARIANT_MS = 2_500  # shifts the next operation against the cluster's retries
 LOOK_MS = 1_000
 RESTART_MS = 7_000  # interval for restarting daemons and machines that are down
 
@@ -105,7 +106,7 @@ class IdleOperations:
                 for nodeid, ms in zip(operation.nodeids, operation.away_ms, strict=True):
                     if not operation.is_skipped:
                         inject_fault(world, faults.KillDaemon(nodeid, ms))
-                world.idleness.postpone(max(operation.away_ms))
+                world.idleness.postpone(max(operation.away_ms) + operation.variant * VARIANT_MS)
                 world.agents.vary_delays(operation.variant)
             case faults.Suspend(is_freeze=True):
                 self._work_during_freeze(operation)

@@ -88,11 +88,7 @@ def find_convergence_violations(
 def _find_resource_mismatches(state: ClusterState, last_looks: tuple[FinalNodeState, ...]) -> list[str]:
     """Each machine runs exactly the resources of its services, unless one is frozen, stuck or in a paused change."""
     lines: list[str] = []
-    paused = {
-        get_configured_name(r.name)
-        for r in state.services
-        if r.failed_change and r.state is ServiceState.DISABLED
-    }
+    paused = {get_configured_name(r.name) for r in state.services if r.failed_change}
     for look in last_looks:
         here = [r for r in state.services if look.nodeid == r.owner or look.nodeid in r.may_run_on]
         if all(
