@@ -14,7 +14,7 @@ from math import inf
 
 from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.conf.model import Cluster, Service
-from standfast.conf.policy_model import AttributeRule, OnFail
+from standfast.conf.policy_model import AttributeRule, OnFail, Relation
 from standfast.ids import NodeId, ServiceName
 from standfast.simulation import chronicle as steps
 from standfast.simulation.chronicle import ActualState, Step
@@ -86,6 +86,8 @@ class NeedlessInterruption(InstanceRule):
             yield f"{one} is interrupted without a cause"
         if key in self._spared and one.service not in find_related(self._waiting, self._configs):
             yield f"{one} is interrupted, which the plan did not say"
+        if self._has_lost_starting_leader(one):
+            return
         times = self._interrupted[key]
         times.append(now_ms)
         if now_ms - times[0] >= AGAIN_MS or len(times) > REACTIONS_MAX:
@@ -136,6 +138,18 @@ class NeedlessInterruption(InstanceRule):
                 self._failed = {key for key in self._failed if key[0] != step.service}
             case _:
                 pass
+
+    def _has_lost_starting_leader(self, one: Instance) -> bool:
+        """Return True if a follower has started beside a leader whose own start never ended."""
+        for rule in one.list_constraints(Relation.COLOCATE):
+            lives = [
+                o
+                for o in self.instances.lives[rule.service]
+                if o.nodeid == one.nodeid and o.is_target_of(rule)
+            ]
+            if lives and lives[-1].started_ms == inf and lives[-1].decision.at_ms <= one.decision.at_ms:
+                return True
+        return False
 
     def _list_services(self) -> Iterator[Service]:
         return (service for config in self._configs for service in config.rm.services)
