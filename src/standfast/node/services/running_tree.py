@@ -9,7 +9,7 @@ from standfast.node.services.runner_context import RunnerContext
 from standfast.node.services.trees import CopyRole, StoredTree, TreePhase
 from standfast.resources.agent_call import AgentOperation
 from standfast.resources.identity import identify_resolved_resource
-from standfast.resources.never_started import REFUSALS, StartHistory
+from standfast.resources.never_started import REFUSALS, StartHistory, StopErrors
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.resources.roles import expect_role
 from standfast.resources.walk import RunAgent, Walk, WalkKind
@@ -39,6 +39,7 @@ class RunningTree:
         self._shared = shared
         self._call: RunAgent | None = None
         self._identifiers: frozenset[Identifier] = frozenset()
+        self.initial_errors: dict[ResourceKey, StopErrors] = {}  # see `has_never_started`
         self._refused: set[ResourceKey] = set()  # stopped resources whose agent has refused every start since
         if stored is not None:
             self.assume_started(stored.root, stored.phase)
@@ -64,6 +65,7 @@ class RunningTree:
         """Treat all resources of a tree as started, although this daemon has not started them."""
         self.root, self.phase = root, phase
         self._refused.clear()
+        self.initial_errors.clear()
         self.set_started(tuple(node.key for node in iter_subtree(root)))
 
     def store(self, root: ResourceNode, phase: TreePhase) -> str:
@@ -121,11 +123,12 @@ class RunningTree:
             self.set_phase(TreePhase.CHANGING)
 
     def get_start_history(self, key: ResourceKey) -> StartHistory:
-        """Return whether a resource may have run here. Without a tree, this daemon knows nothing about it."""
+        """Return whether a resource may have run here."""
+        if self.root is None:
+            return StartHistory.UNTRACKED
         if key in self._refused:
             return StartHistory.REFUSED
-        is_unknown = self.root is None or key in self.started
-        return StartHistory.MAY_HAVE_RUN if is_unknown else StartHistory.NOT_CALLED
+        return StartHistory.MAY_HAVE_RUN if key in self.started else StartHistory.NOT_CALLED
 
     def record_outcome(self, call: RunAgent, before: StartHistory, exit_code: int | None) -> None:
         """Record how an agent call has ended. `before` is the resource's history before the call."""
@@ -137,6 +140,9 @@ class RunningTree:
             self._refused.add(call.key)
         elif call.operation in (AgentOperation.START, AgentOperation.RECOVER, AgentOperation.STOP):
             self._refused.discard(call.key)
+        is_start = call.operation in (AgentOperation.START, AgentOperation.RECOVER)
+        if (is_start and not exit_code) or (call.operation is AgentOperation.STOP and exit_code == 0):
+            self.initial_errors.pop(call.key, None)
 
     def has_started(self, node: ResourceNode) -> bool:
         """Return True if this service has started the resource here, or has tried to."""

@@ -26,7 +26,7 @@ from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.resources import agent_call, ocf_agents
 from standfast.resources.agent import Action
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.resources.never_started import StartHistory, confirms_never_started, may_count_as_stopped
+from standfast.resources.never_started import StartHistory, StopErrors, has_never_started
 from standfast.resources.resource import ResourceKey, ResourceNode, find_resource, iter_subtree
 from standfast.resources.roles import list_promotable
 from standfast.resources.walk import (
@@ -74,6 +74,8 @@ ListRunningTrees = Callable[[], Iterable[tuple[ResourceNode, Collection[Resource
 
 class StartedResourceTracker(Protocol):
     """Keeps track of which resources of a service are started on this node."""
+
+    initial_errors: dict[ResourceKey, StopErrors]
 
     def record_progress(self, walk: Walk) -> None:
         """Record the progress of a walk. Called before each agent call and at the end of the walk."""
@@ -258,7 +260,7 @@ class ResourceTreeWalker:
                 exit_code=outcome.exit_code,
                 timed_out=outcome.timed_out,
                 at_ms=int(self._loop.time() * 1000),
-                never_started=await self._has_never_started(context, effect, history, outcome),
+                never_started=await self._judge_failed_stop(context, effect, history, outcome),
             )
             walk, effects = advance_walk(walk, exited)
             failures = tuple(failure for failure in walk.failures if failure not in known)
@@ -277,27 +279,28 @@ class ResourceTreeWalker:
                             self._output_directory, get_configured_name(context.service), text
                         )
 
-    async def _has_never_started(
+    async def _judge_failed_stop(
         self, context: WalkContext, call: RunAgent, history: StartHistory, outcome: AgentOutcome
     ) -> bool:
-        """Return True if the call is a stop that has failed, and the resource has not run since its last stop."""
-        exit_code = _get_exit_code(outcome)
-        if call.operation is not agent_call.AgentOperation.STOP or not exit_code:
-            return False
-        if not may_count_as_stopped(history, exit_code):
+        """Return True if the call is a failed stop of a resource that never started. Note the errors of an initial stop."""
+        exit_code, tracker = _get_exit_code(outcome), context.tracker
+        if call.operation is not agent_call.AgentOperation.STOP or not exit_code or tracker is None:
             return False
         node = find_resource(context.root, call.key)
         assert node is not None
-        if (
-            exit_code == agent_call.NOT_INSTALLED
-            and context.tracker
-            and not context.tracker.has_started(node)
-        ):
+        if exit_code == agent_call.NOT_INSTALLED and not tracker.has_started(node):
             return True
+        is_initial = history is StartHistory.UNTRACKED and bool(node.primary_actions)
+        initial = tracker.initial_errors.get(call.key)
+        if not (is_initial or initial or history in (StartHistory.NOT_CALLED, StartHistory.REFUSED)):
+            return False
         if (check := make_shallowest_check(node)) is None:
-            return history is StartHistory.NOT_CALLED
+            return history is StartHistory.NOT_CALLED and exit_code != agent_call.STILL_HERE
         status = await self.query(structs.replace(context, is_search=True), check)
-        return confirms_never_started(history, _get_exit_code(status))
+        errors = (exit_code, _get_exit_code(status))
+        if is_initial:
+            tracker.initial_errors[call.key] = errors
+        return not is_initial and has_never_started(history, errors, initial)
 
     async def _call_with_retries(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
         """Run one agent, retrying if the result says nothing about the resource. Return None if cancelled beforehand."""

@@ -382,6 +382,31 @@ def test_agent_gets_self_fence_only_while_its_service_may_reset_a_node(run_daemo
     run_daemon(scenario)
 
 
+@pytest.mark.parametrize(
+    ("at_boot", "start", "later", "is_stopped"),
+    [
+        (9, 1, 9, True),
+        (1, 1, 1, True),
+        (9, 1, 8, False),
+        (1, 1, 9, False),
+        (9, 0, 9, False),
+        (0, 1, 0, False),
+    ],
+)
+def test_stop_may_fail_as_it_did_at_boot_until_the_copy_starts(
+    run_daemon, tmp_path, *, at_boot, start, later, is_stopped
+):
+    async def scenario(node):
+        for _ in range(2):
+            await node.run(COPY, "start")
+            node.write("monitor.exit", later)
+            assert (await node.run(COPY, "stop")).ok == is_stopped
+
+    for action, code in {"monitor": at_boot, "start": start, "demote": 1, "stop": 1}.items():
+        (tmp_path / f"r.{action}.exit").write_text(str(code))
+    run_daemon(scenario)
+
+
 @pytest.mark.parametrize("cause", ["r.start.kill", "child.start.exit"])
 def test_failed_stop_counts_once_a_start_may_have_launched_the_server(run_daemon, tmp_path, cause):
     async def scenario(node):
