@@ -425,7 +425,7 @@ def _handle_or_defer_request(
 
 def _handle_request(
     record: ServiceRecord, service: Service | None, head: ServiceRequest, context: SchedulerContext
-) -> ServiceProposal:
+) -> ServiceProposal | None:
     """Handle an operator request, which may displace other services whatever happened in earlier attempts."""
     record = replace(record, attempted_on=())
     return handle_service_request(record, service, head, context.placement, context.restrictions)
