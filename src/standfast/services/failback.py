@@ -71,9 +71,11 @@ def list_awaited_nodes(
     record: ServiceRecord, service: Service, placement: PlacementContext
 ) -> tuple[NodeId, ...]:
     """Return the nodes to which a running instance would fail back if they were eligible."""
-    if not placement.places_units or is_primary(record.name) or not is_constrained(record.name, placement):
+    if not placement.places_units or is_primary(record.name):
         return ()
     candidates = list_failback_candidates(service, record, placement)
+    if not (candidates or record.pinned_to) or not is_constrained(record.name, placement):
+        return ()
     if record.pinned_to is not None:
         return _list_awaited_spares(record, service, candidates, placement)
     awaited = make_constraints(placement).find_unready_nodes(record.name, candidates)

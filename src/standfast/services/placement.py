@@ -219,8 +219,9 @@ def explain_refusal(
     name: ServiceName, nodeid: NodeId, context: PlacementContext, *, is_running: bool
 ) -> Reason | None:
     """Return the requirement that forbids the instance to start on the node, or to stay there if it `is_running`."""
-    if not is_constrained(name, context) and name not in get_counts(context).rules.confined:
-        return None
+    rules = get_counts(context).rules
+    if name not in rules.units and name not in rules.confined and not context.attributes.get(nodeid):
+        return None  # fast path for a service without rules
     if conflict := _explain_conflict(name, context, is_running=is_running):
         return conflict
     refusal = make_constraints(context).find_refusals(name, (nodeid,), is_running=is_running).get(nodeid)

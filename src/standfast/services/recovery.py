@@ -166,6 +166,10 @@ def _explain_no_candidate(
     placement = context.placement
     if context.locked:
         return ReasonCode.SERVICES_LOCKED()
+    if intent.tried and would_move_leader(record, intent.tried[-1], context):
+        return ReasonCode.TEXT(
+            text=f"{record.because}; it starts again once its leader has moved to another node"
+        )
     if intent.tried:
         names = ", ".join(placement.names.get(n, str(n)) for n in intent.tried)
         if record.because.code is ReasonCode.START_FAILED:

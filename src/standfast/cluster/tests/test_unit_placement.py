@@ -80,7 +80,7 @@ def test_follower_that_starts_nowhere_moves_its_leader_to_each_node_once(leader)
     cluster.tell("start_fails service:web 1,2,3")
     assert cluster.tell("check service:web failed", *MINUTES).count(f"stops {leader}") == 2
     assert f"stops {leader}" not in cluster.tell(
-        *MINUTES, "lock by=1", "unlock by=1", "time 7200000", *RESTART_DAEMONS, *MINUTES
+        *MINUTES, "lock by=1", "unlock by=1", "time 3700000", *RESTART_DAEMONS, *MINUTES
     )
     cluster.tell("works service:web", *MINUTES)
     assert list(cluster.placed.values()) == [3, 3]
@@ -90,7 +90,7 @@ def test_follower_that_crashes_everywhere_ends_up_restarting_in_place(leader):
     cluster = start_unit(leader, 'recovery="relocate"')
     assert cluster.tell(*["check service:web failed"] * 8).count(f"stops {leader}") == 2
     assert list(cluster.placed.values()) == [3, 3]
-    cluster.tell("time 7200000", "check service:web failed")  # a new fault
+    cluster.tell("time 3700000", "check service:web failed")  # a new fault
     assert list(cluster.placed.values()) == [1, 1]
 
 
@@ -111,6 +111,12 @@ def test_primary_moves_only_to_a_copy_that_may_be_promoted():
     )
     cluster.write(3, "master-db", "1")
     assert cluster.placed == {"primary:db": 3, "web": 3}
+
+
+def test_failed_enable_of_a_follower_announces_the_move():
+    cluster = start_unit("service:db", 'autostart="0"', setup=["start_fails service:web 1"])
+    assert "it starts again once its leader has moved" in cluster.tell("ask -e service:web by=1")
+    assert cluster.placed == {"db": 2, "web": 2}
 
 
 def test_frozen_leader_is_not_moved_for_its_follower():
@@ -259,7 +265,7 @@ FAILS_EVERYWHERE = ["start_fails service:db 1,2,3"]
 def test_service_that_cannot_start_displaces_others_once(rule):
     cluster = start_crowded_cluster(rule, 'autostart="0"', FAILS_EVERYWHERE)
     assert "stops service:a" in cluster.tell("ask -e service:db by=1")
-    told = cluster.tell(*MINUTES, "time 7200000", *RESTART_DAEMONS, *MINUTES)
+    told = cluster.tell(*MINUTES, "time 3700000", *RESTART_DAEMONS, *MINUTES)
     assert not [name for name in "abc" if f"stops service:{name}" in told]
     assert set(cluster.placed) == set("abc")
 
