@@ -17,6 +17,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.attribute_rules import Rank, describe_condition, rank_value
 from standfast.services.bans import find_ban
 from standfast.services.claims import NO_USAGE, get_active_node
+from standfast.services.failed_nodes import is_retrying
 from standfast.services.occupancy import PlacementCounts
 from standfast.services.operator_advice import format_unfreeze_command
 from standfast.services.record import Goal, ServiceRecord, ServiceState
@@ -370,6 +371,14 @@ class Constraints:
     def _list_records(self, service: ServiceName, role: Role) -> list[ServiceRecord]:
         return self._index.targets.list_records(self._counts.get_record, service, role)
 
+    def _list_settled_records(self, service: ServiceName, role: Role) -> list[ServiceRecord]:
+        """Return the records for a role. A copy stays a secondary while a promotion that failed there is retried."""
+        records = self._list_records(service, role)
+        if role is not Role.SECONDARY:
+            return records
+        nodes = {r.owner for r in self._list_records(service, Role.PRIMARY) if is_retrying(r)}
+        return [*records, *(r for r in self._list_records(service, Role.ANY) if r.pinned_to in nodes)]
+
     def _list_usable_records(self, rule: Constraint) -> list[ServiceRecord]:
         """Return the records of a rule's target, without the standbys that cannot serve reads."""
         records = self._list_records(rule.service, rule.role)
@@ -385,7 +394,10 @@ class Constraints:
 
     def _list_separated(self, name: ServiceName) -> list[ServiceRecord]:
         return [
-            r for target in self._units[name].apart for r in self._list_records(*target) if r.name != name
+            r
+            for target in self._units[name].apart
+            for r in self._list_settled_records(*target)
+            if r.name != name
         ]
 
     def _find_rivals(self, name: ServiceName) -> dict[NodeId, list[ServiceName]]:
@@ -407,7 +419,7 @@ class Constraints:
             return self._find_started_nodes(rule)
         own = self._counts.records.get(name)
         runs = own is not None and own.owner is not None  # only then can it migrate along with its leader
-        records = self._list_usable_records(rule)
+        records = [r for r in self._list_usable_records(rule) if not is_retrying(r)]
         return {get_active_node(r) for r in records if runs or r.state is not ServiceState.MIGRATING}
 
     def _find_claimed_nodes(self, rule: Constraint, name: ServiceName) -> set[NodeId]:
@@ -418,7 +430,7 @@ class Constraints:
         """Return True if the target is on the node or restarts there, or is new and the node has yet to report on it."""
         if self._get_condition(rule, nodeid) == StandbyCondition.OUT_OF_SYNC:
             return False
-        records = self._list_records(rule.service, rule.role)
+        records = self._list_settled_records(rule.service, rule.role)
         return any(
             (nodeid in r.may_run_on and (r.is_new or get_active_node(r) == nodeid))
             or self._is_restarting_on(r, nodeid)

@@ -30,6 +30,14 @@ def has_failed_attempt(record: ServiceRecord, nodeid: NodeId) -> bool:
     return nodeid in record.failed_on and nodeid in record.attempted_on
 
 
+def is_retrying(record: ServiceRecord) -> bool:
+    """Return True if the instance is starting, or has just failed to start, on a node where it failed before."""
+    has_failed_again = record.state is ServiceState.RECOVERABLE and bool(
+        record.intent and record.intent.tried
+    )
+    return record.owner in record.failed_on and (record.state is ServiceState.STARTING or has_failed_again)
+
+
 def update_node_lists(
     before: ServiceRecord,
     after: ServiceRecord,

@@ -119,6 +119,20 @@ def test_failed_enable_of_a_follower_announces_the_move():
     assert cluster.placed == {"db": 2, "web": 2}
 
 
+@pytest.mark.parametrize(
+    "rule", ['colocate role="primary"', 'colocate role="secondary"', 'separate role="secondary"']
+)
+def test_retries_of_a_failed_promotion_start_and_stop_no_other_service(rule):
+    cluster = ConstrainedCluster(
+        PROMOTABLE, define("web", f'<{rule} service="db"/>'), setup=["start_fails primary:db 1,2,3"]
+    )
+    for node in (1, 2, 3):
+        cluster.write(node, "master-db", "1")
+    told = cluster.tell("time 11000")
+    assert "starts primary:db" in told
+    assert "service:web" not in told
+
+
 def test_frozen_leader_is_not_moved_for_its_follower():
     cluster = start_unit("service:db", 'recovery="relocate"')
     cluster.tell("ask -Z service:db by=1", "check service:web failed")
