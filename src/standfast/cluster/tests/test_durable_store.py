@@ -6,6 +6,7 @@ from random import Random
 import pytest
 
 from standfast.cluster.explanation.status import build_cluster_status
+from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.store.durable_store import (
     RecordVersion,
     StoredRecord,
@@ -205,7 +206,7 @@ def test_protocol_follows_the_oldest_member_and_decisions_are_kept(old, departur
     cluster.tell("drain 2 by=1", "daemon 3 dies", f"daemon 3 starts speaks=1-{old}")
     assert cluster.state().protocol == old
     cluster.tell(departure)
-    assert cluster.state().protocol == 3
+    assert cluster.state().protocol == PROTOCOL_VERSION
     cluster.cold_start(1, 2)
     assert cluster.state().drained
 
