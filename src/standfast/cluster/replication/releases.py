@@ -303,7 +303,7 @@ def _reset_nested_newer_fields(value: object, protocol: int) -> object:
 
 def _drop_newer_protocol_fields(value: object, plain: Any, protocol: int, *, lossless: bool) -> None:
     """Remove later fields from `plain`, which is `value` converted to built-in types."""
-    if isinstance(value, Struct):
+    if isinstance(value, Struct) and not value.__struct_config__.array_like:  # an array cannot gain fields
         for field, since in _list_fields_with_min_protocol(value.__class__):
             if since > protocol and (not lossless or getattr(value, field.name) == field.default):
                 plain.pop(field.encode_name, None)
