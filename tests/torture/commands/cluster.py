@@ -41,6 +41,8 @@ def restart_daemons(trial: CommandTrial, rng: Random) -> None:
             trial.start_command(node, node, "standfast up" if is_killed else "standfast daemon restart")
 
         def is_back(node: str) -> bool:
+            if not is_killed:  # a restart keeps the process ID
+                return node not in trial.pending
             status = trial.nodes.find_daemon(node) not in (None, old[node]) and trial.nodes.read_status(node)
             return bool(status and status.synced)
 
@@ -48,6 +50,7 @@ def restart_daemons(trial: CommandTrial, rng: Random) -> None:
         for node in nodes if time.monotonic() > began + GRACE_S - 1 else ():
             trial.log(f"the daemon of {node} may have missed its grace period")
             step.may_fence.add(node)
+            trial.judge.note_lost_node(node)
         trial.await_condition("a daemon has not restarted", lambda: not trial.pending)
 
 

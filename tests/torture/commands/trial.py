@@ -223,8 +223,10 @@ class CommandTrial(Trial):
             return []
         for node in sorted(present):
             status = self.nodes.read_status(node)
-            if not status or status.services is None or any(one.victim for one in status.nodes):
-                return [f"{node} has not joined, or waits for fencing"]
+            if not status or status.services is None:
+                return [f"{node} has not joined"]
+            if not self.in_maintenance and any(one.victim for one in status.nodes):
+                return [f"{node} waits for fencing"]
             if present != {one.name for one in status.nodes if one.manager}:
                 return [f"{node} does not see exactly {sorted(present)} as members"]
         self.status = status
