@@ -69,7 +69,7 @@ def begin_epoch(state: ClusterState, begin: BeginEpoch, by: NodeId, view_id: int
     domain = domain if cuts == domain.cuts else replace(domain, cuts=cuts)
     state = state if domain is state.fence else replace(state, fence=domain)
     is_change = len(state.members) < len(before)
-    return reevaluate_placement(state) if is_change else _retry_failed_starts(state)
+    return reevaluate_placement(state) if is_change else _continue_with_same_nodes(state)
 
 
 def _has_left_cleanly(state: ClusterState, member: Member) -> bool:
@@ -308,7 +308,7 @@ def bring_member_online(state: ClusterState, sender: NodeId, inventory: Inventor
         )
         state = replace(state, fence=domain)
     is_change = not member.has_been_online  # otherwise only its daemon has restarted
-    return reevaluate_placement(state) if is_change else _retry_failed_starts(state)
+    return reevaluate_placement(state) if is_change else _continue_with_same_nodes(state)
 
 
 def set_service_manager_state(state: ClusterState, nodeid: NodeId, *, stopped: bool) -> ClusterState:
@@ -393,16 +393,21 @@ def reevaluate_placement(state: ClusterState) -> ClusterState:
     )
 
 
+def _continue_with_same_nodes(state: ClusterState) -> ClusterState:
+    """Handle a new view or inventory that is no membership change. Failed starts keep their retry times."""
+    if state.protocol < releases.STORED_RECORDS_SINCE:
+        return _retry_failed_starts(state)
+    return replace(state, services=tuple(map(_forget_probe, state.services)))
+
+
 def _retry_failed_starts(state: ClusterState) -> ClusterState:
     """Retry the services that could not start on any node, without moving any other service."""
-    return replace(
-        state,
-        services=tuple(
-            # Earlier probe results are no longer valid.
-            replace(s, retry_at_ms=None, sought=s.sought if s.may_run_on else -1)
-            for s in state.services
-        ),
-    )
+    return replace(state, services=tuple(replace(_forget_probe(s), retry_at_ms=None) for s in state.services))
+
+
+def _forget_probe(record: ServiceRecord) -> ServiceRecord:
+    """Invalidate a finished probe of all nodes."""
+    return record if record.may_run_on or record.sought == -1 else replace(record, sought=-1)
 
 
 def apply_link_or_mount_change(state: ClusterState, member: Member, fingerprint: str) -> ClusterState:

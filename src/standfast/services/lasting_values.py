@@ -34,7 +34,10 @@ def select_intent(record: ServiceRecord, _: Cluster) -> Intent | None:
 
 def select_reason(record: ServiceRecord, _: Cluster) -> Reason | None:
     """Select why a service has failed or was stopped. The reason also tells a block from a failed stop."""
-    return record.because if record.parked or _has_open_failure(record) else None
+    is_waiting = (
+        record.parked or record.retry_at_ms is not None or (record.failed_on and record.owner is None)
+    )
+    return record.because if is_waiting or _has_open_failure(record) else None
 
 
 def select_last_owner(record: ServiceRecord, config: Cluster) -> NodeId | None:

@@ -78,6 +78,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     "failed_stop": STORED,
     "confirmed_stopped": _REQUEST,
     "parked": STORED,
+    "retry_at_ms": Stored(unit=Unit.CLUSTER_TIME),
     "restarts": STORED,
     "failures_ms": Stored(unit=Unit.CLUSTER_TIME),
     "evaluate": Stored(select=lasting.select_pending_failback),
@@ -95,7 +96,6 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     **_declare(_INVENTORY, "takes_from leftovers removed_in added_in"),
     "may_change": Rebuilt("the next decision; an unfinished turn is stored as `failed_change`"),
     "joins_primary": Lost("a daemon restart interrupts the start that it describes"),
-    "retry_at_ms": Lost("the service runs nowhere, and its start is only retried earlier"),
     "transition_s": Lost("it breaks ties between surplus copies, and its loss only prolongs a fencing limit"),
     **_declare(Lost("it only refines forecasts, and is measured again"), "start_ms stop_ms"),
 }

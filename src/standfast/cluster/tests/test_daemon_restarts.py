@@ -153,6 +153,16 @@ def test_failed_stop_keeps_its_goal():
     assert (cluster.restart(), cluster.record().failed_stop) == ([], before)
 
 
+@ORDERS
+def test_failed_start_is_retried_at_its_time(order):
+    cluster = Cluster(make_service())
+    cluster.tell(
+        "start_fails service:web 1,2,3", "check service:web failed", "works service:web", "time 30000"
+    )
+    assert (cluster.restart(order), list_actions(cluster.tell("time 28000"))) == ([], [])
+    assert len(list_actions(cluster.tell("time 2000"))) == 1
+
+
 def test_restarts_still_count_towards_the_limit():
     cluster = Cluster(make_service(policy='max_restarts="2" restart_expire_time="600"'))
     cluster.tell("check service:web failed", "check service:web failed")
@@ -213,6 +223,7 @@ def test_rolling_change_stays_paused(is_interrupted, order):
     cluster.update(f"<clone>{make_service('db', script='bad')}</clone>", make_service(policy='autostart="0"'))
     cluster.world.agents.by_hand, cluster.world.agents.tasks = False, []
     cluster.restart(order)
+    cluster.tell("time 60000")
     assert {node for node, task in cluster.world.agents.tasks if task.service.startswith("copy:")} == {1}
     assert "copy:db@node1 failed with the new one" in str(cluster.explain("copy:db@node2"))
 
