@@ -45,12 +45,14 @@ def carry_over_decisions(state: ClusterState, renames: Renames) -> ClusterState:
 
 def list_unfinished_renames(state: ClusterState) -> Renames:
     """Return the renames with decisions whose old name is still in use."""
+    if state.protocol < NODE_REMOVAL_SINCE:
+        return {}
     return {ServiceName(r.name): ServiceName(r.value) for r in select_kind(state.store, RENAME) if r.value}
 
 
 def unfreeze_other_names(state: ClusterState, request: ServiceRequest) -> ClusterState:
     """Repeat a finished unfreeze for the service's other name. A frozen service keeps running under the old one."""
-    if request.operation is not Operation.UNFREEZE or request.parent or state.protocol < NODE_REMOVAL_SINCE:
+    if request.operation is not Operation.UNFREEZE or request.parent:
         return state
     for old, new in list_unfinished_renames(state).items():
         name = rename_instance(request.service, {old: new, new: old})

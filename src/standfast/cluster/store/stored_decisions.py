@@ -34,7 +34,6 @@ from standfast.cluster.store.durable_store import (
     FREEZE,
     LOCK,
     MAINTENANCE,
-    NODE,
     ROLLOUT,
     SERVICE,
     YES,
@@ -172,9 +171,7 @@ def merge_current_records(stores: Iterable[Store]) -> Store:
     merged = merge_stores(stores)
     baseline = get_record(merged, BASELINE).version
     return tuple(
-        r
-        for r in merged
-        if r.version >= baseline or (r.permanent and r.kind not in (DRAIN, MAINTENANCE, NODE))
+        r for r in merged if r.version >= baseline or (r.permanent and r.kind not in (DRAIN, MAINTENANCE))
     )
 
 
