@@ -47,7 +47,7 @@ def explain_other_nodes(state: ClusterState, name: ServiceName, now_ms: int) -> 
         because = describe_node_unavailability(node.nodeid, state, context)
         if because and state.member(node.nodeid) is None and state.fence.victim(node.nodeid) is None:
             because = describe_fenced_node(state, node.nodeid) or because
-        because = because or _find_obstacle(service, record, node.nodeid, context)
+        because = because or _find_obstacle(state, service, record, node.nodeid, context)
         if because:
             found.append(AlternativeNode(node.name, because))
         elif here is None:
@@ -57,10 +57,11 @@ def explain_other_nodes(state: ClusterState, name: ServiceName, now_ms: int) -> 
     return tuple(found)
 
 
-def _find_obstacle(service: Service, record: ServiceRecord, nodeid: NodeId, context: SchedulerContext) -> str:
+def _find_obstacle(
+    state: ClusterState, service: Service, record: ServiceRecord, nodeid: NodeId, context: SchedulerContext
+) -> str:
     """Return why an available node cannot run this service, or "" if it can."""
-    names = context.placement.names
-    unsure = [names.get(n, str(n)) for n in record.may_run_on if n in context.victims]
+    unsure = [state.name_of(n) for n in record.may_run_on if n in context.victims]
     if unsure:
         return f"it may still run on {' and '.join(unsure)}, which has to be fenced first"
     (verdict,) = evaluate_nodes(service, record, context.placement, (nodeid,))
