@@ -47,6 +47,8 @@ def test_cluster_life_cycle(tmp_path: Path) -> None:
         check_full_stop(*machines)
         check_restore(*machines)
         check_fourth_node(machines[0], vapp4)
+        check_replacement(machines[0], vapp4)
+        check_restore_without_a_node(machines[0], vapp4)
 
 
 def assert_unconfigured(*machines: BootedMachine) -> None:
@@ -208,3 +210,28 @@ def check_fourth_node(vapp1: BootedMachine, vapp4: BootedMachine) -> None:
     change_once(vapp1, "node remove vapp4 --yes")
     assert take_actions(vapp4) == ["stop app"]
     assert_unconfigured(vapp4)
+
+
+def check_replacement(vapp1: BootedMachine, vapp4: BootedMachine) -> None:
+    """An empty machine takes the place of a node that has a promotion score."""
+    vapp1.must("ccs_tool", "addnode", "vapp4", "-n", "4", "-f", "person")
+    for name in ("master-db", "rack"):
+        vapp1.must("standfast", "attribute", "set", name, "9", "--node", "vapp4")
+    assert "master-db" not in str(
+        run_json(vapp1, "node replace vapp4 --keep-attributes --dry-run")["changes"]
+    )
+    run_json(vapp1, "node replace vapp4")
+    attributes = vapp4.must("standfast", "attribute", "list")
+    assert ("master-db" in attributes, "rack" in attributes) == (False, True)
+
+
+def check_restore_without_a_node(vapp1: BootedMachine, vapp4: BootedMachine) -> None:
+    """The backup is from before vapp4 was added."""
+    run_json(vapp1, "cluster stop --yes")
+    vapp4.must("standfast", "up", "--no-wait", "--engine", "corosync")
+    assert "vapp4: it is not in the backup" in run_refused(vapp1, "cluster restore /root/shop.tar.gz --yes")
+    vapp4.must("standfast", "down")
+    change_once(vapp1, "cluster restore /root/shop.tar.gz --yes")
+    assert_unconfigured(vapp4)
+    run_json(vapp1, "cluster start --wait")
+    assert "rack" not in vapp1.must("standfast", "attribute", "list")
