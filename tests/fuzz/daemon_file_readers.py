@@ -9,7 +9,15 @@ from tests.fuzz.reading import BOOT, from_file
 from standfast.client import _connection
 from standfast.cluster.explanation.local_ledger_lines import HeartbeatRecord
 from standfast.cluster.state import Drained
-from standfast.cluster.store.durable_store import DRAIN, StoredRecord, decode_value
+from standfast.cluster.store.durable_store import (
+    DRAIN,
+    VALUE_BYTES_MAX,
+    StoredRecord,
+    StoreFile,
+    decode_store,
+    decode_value,
+)
+from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
 from standfast.fencing.two_node_race import RaceHistory
 from standfast.node.agents import metadata_query, running_agents
@@ -109,6 +117,15 @@ DAEMON_FILE_READERS = (
             StoredRecord(DRAIN, permanent=data.decode(errors="replace")), Drained
         ),
         covers=("cluster/store/durable_store.py:decode_value",),
+    ),
+    Reader(
+        name="the decisions in a cluster backup",
+        writer="`standfast cluster backup`",
+        bytes_max=VALUE_BYTES_MAX,
+        sound=made(StoreFile),
+        read=lambda data, _: decode_store(data),
+        refuses=(UnreadableError,),
+        covers=("cluster/store/durable_store.py:decode_store",),
     ),
     Reader(
         name="the saved boot state",
