@@ -1,6 +1,9 @@
 """A short torture run on each kind of machine."""
 
+import subprocess
+import sys
 from collections import Counter
+from pathlib import Path
 from threading import Event
 
 import pytest
@@ -8,6 +11,7 @@ from tests.corosync.storm_lab import need_corosync
 from tests.corosync.waiting import WAIT_S_MAX
 from tests.torture.judge import Violation
 from tests.torture.seeds import open_trial, run_rounds
+from tests.torture.workload import OCF_PROVIDERS
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -27,6 +31,20 @@ def test_round_passes_and_a_second_copy_of_a_server_is_detected(seed: int) -> No
             trial.start_command(node, node, f"{trial.workload.directory}/server {server}")
         with pytest.raises(Violation, match=f"ran twice: {server}"):
             trial.watch(WAIT_S_MAX)
+
+
+def test_commands_do_what_their_plans_say() -> None:
+    """The seed changes a constraint and a resource, passes through maintenance mode, and restarts all daemons."""
+    need_corosync()
+    if not OCF_PROVIDERS.is_dir():
+        pytest.skip("the package resource-agents is not installed")
+    # The test agent is mounted in a private namespace, which needs a process of its own.
+    command = (sys.executable, "-m", "tests.torture", "--commands", "--seed=2510", "--seeds=1", "--rounds=1")
+    result = subprocess.run(
+        command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "1 rounds, 6 operations" in result.stdout
 
 
 def test_postgresql_fails_over_and_a_second_writable_server_is_detected() -> None:

@@ -115,6 +115,7 @@ def change_members(trial: CommandTrial, rng: Random) -> None:
         back_up_cluster(trial, rng)
     else:
         services.apply_capacity(trial, rng)
+        services.move_service(trial, rng, node)
 
 
 def rotate_key(trial: CommandTrial, rng: Random) -> None:

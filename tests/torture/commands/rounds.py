@@ -34,10 +34,12 @@ def _list_possible(trial: CommandTrial) -> Weights:
             cluster.start_cluster: 1,
             cluster.restore_cluster: 3 * bool(trial.backups and trial.restored is None),
         }
+    # A backup that omits a member is rare, so the way to its restore gets more weight.
+    is_outdated = bool(trial.backups) and len(trial.backups[-1].configuration.members) < len(trial.members)
     if trial.in_maintenance:
         return {
             cluster.leave_maintenance: 6,
-            cluster.stop_cluster: 4,
+            cluster.stop_cluster: 20 if is_outdated else 4,
             cluster.abandon_leaving: 2,
             cluster.restart_daemons: 1,
             cluster.rotate_key: 1,
@@ -79,10 +81,10 @@ def _list_possible(trial: CommandTrial) -> Weights:
         cluster.restart_daemons: 10 if is_faulty or is_frozen else 4,
         cluster.lose_node: 1 * (not is_frozen),
         cluster.stop_and_start_node: 2 * is_clear,
-        cluster.change_members: (2 if trial.members == trial.names else 10)
+        cluster.change_members: (2 if trial.members == trial.names else 20)
         * (is_clear and len(trial.names) > 2),
         cluster.rotate_key: 1,
-        cluster.enter_maintenance: 5,
+        cluster.enter_maintenance: 30 if is_outdated else 5,
         cluster.stop_cluster: 2 * is_clear,
         cluster.back_up_cluster: 2 if trial.backups else 6,
     }

@@ -73,9 +73,9 @@ def move_by_hand(trial: CommandTrial, rng: Random) -> None:
                 trial.call_agent("start", service, rng.choice([one for one in trial.members if one != node]))
 
 
-def move_service(trial: CommandTrial, rng: Random) -> None:
+def move_service(trial: CommandTrial, rng: Random, node: str = "") -> None:
     name = trial.configuration.get_name(choose_service(trial, rng, (PRIMARY, *MOVABLE)))
-    text = f"standfast move {name} {rng.choice((*trial.members, ''))}"
+    text = f"standfast move {name} {node or rng.choice((*trial.members, ''))}"
     with trial.run_step(text):
         trial.run_planned(text, prints_plan=False)
 
