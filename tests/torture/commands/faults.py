@@ -3,6 +3,7 @@
 from random import Random
 
 from tests.torture.clones.judge import list_nodes
+from tests.torture.clones.policy import Rules
 from tests.torture.commands.model import DISABLED, Decision
 from tests.torture.commands.services import choose_service, decide, set_edition
 from tests.torture.commands.trial import CommandTrial
@@ -67,7 +68,8 @@ def repair_services(trial: CommandTrial, rng: Random) -> None:
 
 def _repair_failed(trial: CommandTrial, rng: Random, service: str) -> None:
     name = trial.configuration.get_name(service)
-    if rng.random() < 0.5:
+    may_be_blocked = "block" in trial.configuration.policy.services.get(service, Rules()).options
+    if rng.random() < 0.5 and not may_be_blocked:  # a block has no failed stop to confirm
         with trial.run_step(f"standfast service confirm-stopped {name}") as step:
             for node in sorted(list_nodes(service, trial.judge.broken)):
                 trial.call_agent("stop", service, node)
