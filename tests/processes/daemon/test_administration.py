@@ -83,6 +83,15 @@ def test_service_is_created_placed_cloned_and_deleted(cluster: Town) -> None:
     assert "<!-- the shop -->" in other.conf.read_text()
 
 
+def test_rename_keeps_a_disable_and_a_replacement_asks(cluster: Town) -> None:
+    node, path = cluster.nodes[0], cluster.folder / "replaced.conf"
+    run(node, "service disable web --yes")
+    assert "renamed to service:shop, which stays disabled" in run(node, "service set web name=shop")
+    assert node.service("shop").state == "disabled"
+    path.write_text(cluster.conf(cluster.service("other")))
+    assert "to discard the decisions about service:shop" in run(node, f"apply --auto-version {path}", 1)
+
+
 def test_wait_reports_slow_and_failed_starts(cluster: Town) -> None:
     node, gate = cluster.nodes[0], cluster.folder / "gate"
     slow = cluster.script("slow", f'while [ "$1" = start ] && [ ! -e {gate} ]; do sleep 0.1; done')
