@@ -10,7 +10,7 @@ from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.state import DrainRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.simulation.chronicle import DaemonUp, ReplicaPromoted
-from standfast.simulation.fault import Ask, Crash, EraseDisk, KillAllDaemons, PowerCut
+from standfast.simulation.fault import Ask, Crash, Defect, EraseDisk, KillAllDaemons, PowerCut, ServiceDies
 from standfast.simulation.run import run_world
 from standfast.simulation.scenario import Scenario, Scheduled
 from standfast.simulation.world import World
@@ -66,6 +66,23 @@ def test_promotion_waits_only_if_the_absent_node_may_be_ahead(nodes, schedule, a
 def test_restarted_daemons_adopt_the_primary(nodes):
     steps = list_steps_after_faults(nodes, (0, KillAllDaemons(nodes * (100,))))
     assert not any(isinstance(step, ReplicaPromoted) for step in steps)
+
+
+@pytest.mark.parametrize("broken", [(1,), (1, 2)])
+def test_follower_that_cannot_start_switches_the_primary_over_once_without_loss(broken):
+    faults = (Scheduled(FAULT_MS, Defect(1, broken, "start")), Scheduled(FAULT_MS + 1, ServiceDies(1)))
+    world = World(
+        Scenario(
+            seed=1,
+            nodes=2,
+            two_node=True,
+            replication=Replication(policy=ReplicationPolicy.DEGRADE),
+            writer=True,
+            schedule=faults,
+        )
+    )
+    assert run_world(world).violations == ()
+    assert [s.nodeid for s in world.chronicle if isinstance(s, ReplicaPromoted)] == [1, 2]
 
 
 def sample_states(nodes, *schedule, policy=ReplicationPolicy.DEGRADE, observer=2):

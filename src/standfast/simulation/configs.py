@@ -61,9 +61,9 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
             )
             for s in services
         )
-        if scenario.reader:
-            name = service_name(1)
-            rule = Constraint(relation=Relation.COLOCATE, service=services[0].name, role=Role.SECONDARY)
+        if scenario.reader or scenario.writer:
+            name, role = service_name(1), Role.SECONDARY if scenario.reader else Role.PRIMARY
+            rule = Constraint(relation=Relation.COLOCATE, service=services[0].name, role=role)
             services += (model.Service(name=name, element=_build_service_element(name, 0), rules=(rule,)),)
     cluster = model.Cluster(
         name="simulated",

@@ -56,6 +56,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
     )
     replication: Replication | None = None  # the first service is a replicated database
     reader: bool = False  # with `replication`: a second service runs beside a standby
+    writer: bool = False  # with `replication` and no `reader`: a second service runs beside the primary
     diskless: tuple[NodeId, ...] = ()  # machines that lose their files at power-off
     copy_version: int = 1  # config_version of the boot server's copy at first
     copy_late_ms: int | None = None  # how long after the cluster it has a new version; None: never
