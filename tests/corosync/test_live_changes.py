@@ -13,7 +13,9 @@ from tests.corosync.administered import (
 from tests.corosync.booted import CONF, KEY, BootedMachine, eventually, some_machines
 
 WEB_UNIT = "[Service]\nExecStart=/usr/bin/python3 -m http.server --directory /srv 8080\nStandardError=null\n"
-SERVICE = '<service name="web"><ip address="10.77.0.100/24"/><systemd name="web"/></service>'
+SERVICE = (
+    '<service name="web"><ip address="10.77.0.100/24"/><systemd name="web" unit="web.service"/></service>'
+)
 CLIENT = """
 import time, urllib.request
 with open("/run/polls", "w", buffering=1) as log:
