@@ -20,7 +20,7 @@ from standfast.services.proposal import (
     Start,
     Stop,
 )
-from standfast.services.record import Goal, ServiceRecord, ServiceState
+from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
 
 NEW_FAULT_AFTER_MS = 3_600_000  # a failure after this long without one is unrelated to the earlier ones
 
@@ -49,32 +49,20 @@ def update_node_lists(
     is_disabled = isinstance(proposal, FinishOperation) and after.state is ServiceState.DISABLED
     if is_disabled or isinstance(proposal, ResetFailures):
         return clear_failures(after)
-    match proposal:
-        case Start() | FinishOperation():
-            failed = [nodeid for nodeid in _list_new_failures(before, proposal) if find_member(nodeid)]
-            after = add_failures(after, failed, now_ms)
-            if isinstance(proposal, Start):
-                return _set_awaited_nodes(after, proposal.awaited_nodes)
-            if after.state is ServiceState.STARTED and after.owner in after.failed_on:
-                return _remove_failure(after, after.owner)
-            if after.owner is None and not set(failed).isdisjoint(after.attempted_on):
-                # The displaced services have moved to the other nodes that it tried, and must be left alone there.
-                return replace(after, attempted_on=tuple(sorted({*after.attempted_on, *failed})))
-        case Stop() | Migrate() if after.intent is not None:
-            target = after.intent.target
-            if after.intent.goal is Goal.FAILBACK and target is not None and target in after.failed_on:
-                after = _add_attempt(after, target)
-            elif after.intent.goal is Goal.RELOCATE and before.state is ServiceState.STARTED:
-                after = replace(after, attempted_on=())  # it was healthy, and needs another node
-            return (
-                _set_awaited_nodes(after, proposal.awaited_nodes) if isinstance(proposal, Migrate) else after
-            )
-        case KeepPlacement():
-            after = _set_awaited_nodes(after, proposal.awaited_nodes)
-            if before.home in after.awaited_nodes:
-                after = replace(after, home=before.home)
-            return after if proposal.attempt_on is None else _add_attempt(after, proposal.attempt_on)
-    return after
+    if isinstance(proposal, Start | FinishOperation):
+        failed = [nodeid for nodeid in _list_new_failures(before, proposal) if find_member(nodeid)]
+        after = add_failures(after, failed, now_ms)
+        if isinstance(proposal, FinishOperation):
+            return _finish_attempts(after, failed)
+    elif isinstance(proposal, Stop | Migrate):
+        after = _begin_move(before, after, proposal.intent)
+    if isinstance(proposal, Start | Migrate | KeepPlacement) and proposal.awaited_nodes is not None:
+        after = replace(after, awaited_nodes=proposal.awaited_nodes)
+    if not isinstance(proposal, KeepPlacement):
+        return after
+    if before.home in after.awaited_nodes:
+        after = replace(after, home=before.home)
+    return after if proposal.attempt_on is None else _add_attempt(after, proposal.attempt_on)
 
 
 def add_failures(record: ServiceRecord, nodes: Iterable[NodeId], now_ms: int) -> ServiceRecord:
@@ -121,6 +109,24 @@ def _list_new_failures(record: ServiceRecord, proposal: Start | FinishOperation)
     return nodes
 
 
+def _finish_attempts(record: ServiceRecord, failed: list[NodeId]) -> ServiceRecord:
+    """Update the lists at the end of an operation in which the instance failed on these nodes."""
+    if record.owner is not None:
+        return _remove_failure(record, record.owner) if record.owner in record.failed_on else record
+    if set(failed).isdisjoint(record.attempted_on):
+        return record
+    # The displaced services have moved to the other nodes that it tried, and must be left alone there.
+    return replace(record, attempted_on=tuple(sorted({*record.attempted_on, *failed})))
+
+
+def _begin_move(before: ServiceRecord, after: ServiceRecord, intent: Intent) -> ServiceRecord:
+    """Count a failback to a node where it failed as an attempt. A healthy instance that must leave starts afresh."""
+    if intent.goal is Goal.FAILBACK and intent.target is not None and intent.target in after.failed_on:
+        return _add_attempt(after, intent.target)
+    is_relocated = intent.goal is Goal.RELOCATE and before.state is ServiceState.STARTED
+    return replace(after, attempted_on=()) if is_relocated else after
+
+
 def _add_attempt(record: ServiceRecord, nodeid: NodeId) -> ServiceRecord:
     attempts = tuple(sorted({*record.attempted_on, nodeid}))
     return replace(_remove_failure(record, nodeid), attempted_on=attempts)
@@ -129,10 +135,6 @@ def _add_attempt(record: ServiceRecord, nodeid: NodeId) -> ServiceRecord:
 def _remove_failure(record: ServiceRecord, nodeid: NodeId | None) -> ServiceRecord:
     rest = _remove_node(record.failed_on, nodeid)
     return replace(record, failed_on=rest, failed_at_ms=record.failed_at_ms if rest else 0)
-
-
-def _set_awaited_nodes(record: ServiceRecord, nodes: tuple[NodeId, ...] | None) -> ServiceRecord:
-    return record if nodes is None or nodes == record.awaited_nodes else replace(record, awaited_nodes=nodes)
 
 
 def _remove_node(nodes: tuple[NodeId, ...], nodeid: NodeId | None) -> tuple[NodeId, ...]:
