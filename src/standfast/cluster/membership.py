@@ -24,7 +24,7 @@ from standfast.cluster.state import (
     reset_protocol_2_fields,
 )
 from standfast.cluster.store.durable_store import FREEZE, MEMBER, get_record
-from standfast.conf.instances import is_copy
+from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing import domain as fencing
 from standfast.fencing.requested_fencing import (
     drop_completed_requests,
@@ -493,7 +493,8 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
         records.append(transitions.update_state_dependent_fields(record, merged) if is_current else merged)
     found = set(inventory.resources)
     if state.protocol >= releases.STORED_RECORDS_SINCE:
-        found |= running  # a primary role has no resources of its own
+        found |= running  # a primary role has no resources of its own, so only its copy can wait for one
+        records = [replace(r, added_in=0) if is_primary(r.name) else r for r in records]
     if not is_current or not found:
         return tuple(records)
     records += (

@@ -5,7 +5,9 @@ import re
 import pytest
 from msgspec.structs import replace
 
+from standfast.cluster.entry import Inventory
 from standfast.cluster.maintenance.requests import build_maintenance_record
+from standfast.cluster.membership import merge_inventory
 from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.store.durable_store import FIELDS, StoredRecord, select_kind
 from standfast.cluster.store.field_lifetimes import LIFETIMES, Stored
@@ -14,6 +16,8 @@ from standfast.cluster.store.store_writing import COLLECT_MS, LARGE_STORE_RECORD
 from standfast.cluster.store.stored_decisions import record_changes, restore_at_cluster_formation
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.conf.model import FenceDaemon
+from standfast.conf.resource_identity import identify_resource
+from standfast.services.handover import Handovers
 from standfast.services.targets import is_stuck
 from standfast.wire.maintenance import Maintenance
 from standfast.wire.rollout import Rollout, RolloutOrder
@@ -248,6 +252,28 @@ def test_frozen_primary_of_a_removed_clone_stays(order):
     before = cluster.placed
     assert (cluster.restart(order), cluster.placed) == ([], before)
     assert "primary:db" in before
+
+
+def test_primary_does_not_wait_for_the_removed_resources_of_another_service():
+    state = Cluster(f'<clone primaries="1">{make_service("db")}</clone>').state
+    state = create_initial_state(
+        state.config,
+        state.document,
+        epoch=2,
+        by=1,
+        view_id=1,
+        present=frozenset({1}),
+        ballot=state.ballot,
+        wall_s=0,
+    )
+    resources = {
+        name: (identify_resource("script", (("name", script), ("file", f"/{script}/a"))),)
+        for name, script in (("copy:db@node1", "db"), ("service:removed", "web"))
+    }
+    inventory = Inventory(incarnation=1, running=(*resources, "primary:db"), broken=(), resources=resources)
+    records = merge_inventory(state, 1, inventory)
+    waiting = [record.name for record in records if Handovers(records).must_wait(record)]
+    assert waiting == ["copy:db@node2", "copy:db@node3"]  # their nodes have not reported yet
 
 
 def test_clean_start_does_not_excuse_a_node_whose_daemon_returns_late():
