@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from standfast.cluster.forecast.dry_run import DryRunCluster
-from standfast.cluster.forecast.planned_actions import Action, PlannedAction
+from standfast.cluster.forecast.planned_actions import PlannedAction, confirms_definition
 from standfast.cluster.maintenance.differences import SurveyComparison
 from standfast.cluster.maintenance.requests import end_maintenance
 from standfast.cluster.node_work import record_check_failure
@@ -47,13 +47,10 @@ def _run_with_fencing(dry_run: DryRunCluster, surveyed: ClusterState) -> Iterato
 
 
 def _calls_agents(action: PlannedAction, resumed: ClusterState, surveyed: ClusterState) -> bool:
-    """Return False for a change that only confirms that an adopted service runs as it is defined."""
-    record, member = resumed.service(action.service), surveyed.member(action.nodeid)
-    if action.action is not Action.CHANGE or record is None or record.running_definition:
-        return True
-    return record.change_interrupts or bool(
-        member and member.survey and record.name in member.survey.outdated
-    )
+    """Return False for a change that the survey shows to be without effect."""
+    member = surveyed.member(action.nodeid)
+    is_outdated = bool(member and member.survey and action.service in member.survey.outdated)
+    return is_outdated or not confirms_definition(action, resumed.service(action.service))
 
 
 def _describe_fencing(state: ClusterState, member: Member) -> Iterator[str]:

@@ -5,7 +5,12 @@ The prediction is a dry run of the real policy functions.
 
 from msgspec.structs import replace
 
-from standfast.cluster.forecast.planned_actions import Action, PlannedAction, group_by_service
+from standfast.cluster.forecast.planned_actions import (
+    Action,
+    PlannedAction,
+    confirms_definition,
+    group_by_service,
+)
 from standfast.cluster.forecast.request_forecast import forecast_attribute_writes, forecast_request
 from standfast.cluster.leaving import describe_drain_obstacle, set_drained
 from standfast.cluster.replicas.availability import find_missing_successor
@@ -41,9 +46,10 @@ def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
         forecast = forecast_attribute_writes(replace(state, locked=False), request.writes)
     else:
         forecast = forecast_request(replace(state, locked=False), request, {}, {})
+    effective = (one for one in forecast.actions if not confirms_definition(one, state.service(one.service)))
     moves = [
         _describe_move(state, request, forecast.after, actions)
-        for actions in group_by_service(forecast.actions).values()
+        for actions in group_by_service(effective).values()
     ]
     if state.locked:
         moves = [

@@ -54,6 +54,12 @@ def group_by_service(actions: Iterable[PlannedAction]) -> dict[ServiceName, list
     return found
 
 
+def confirms_definition(action: PlannedAction, record: ServiceRecord | None) -> bool:
+    """Return True for a change that only confirms that an adopted service runs as it is defined."""
+    is_adopted = record is not None and not (record.running_definition or record.change_interrupts)
+    return action.action is Action.CHANGE and is_adopted
+
+
 def build_planned_action(
     nodeid: NodeId, task: PlannableTask, record: ServiceRecord | None, old: Trees, new: Trees
 ) -> PlannedAction:

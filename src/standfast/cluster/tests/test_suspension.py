@@ -142,6 +142,16 @@ def test_unfreeze_can_be_planned():
     }
 
 
+def test_unfreeze_after_a_restart_of_all_daemons_plans_no_restart():
+    db = Database(10, 5, 1)
+    db.run("ask -Z service:vip by=2")
+    db.run("slowly", *(f"daemon {node} {event}" for event in ("dies", "starts") for node in (1, 2, 3)))
+    db.world.slowly = False
+    db.run("settle")
+    request = ServiceRequest(id="plan", asked_by=2, operation=Operation.UNFREEZE, service="service:vip")
+    assert forecast_moves(db.state, request).moves == ()
+
+
 def test_freeze_changes_no_instance_while_a_copy_stops():
     db = Database(10, 5, 1)
     db.run("agents by hand", "check copy:db@node2 failed", "ask -Z service:db by=2 how=permanent")
