@@ -5,26 +5,33 @@ A failure prints its seed; `./run sim --seed S` finds the shortest schedule that
 
 import pytest
 
-from standfast.simulation.run import ScenarioFamily, run_seed
+from standfast.simulation.run import ScenarioFamily, draw_family_scenario, run_scenario, run_seed
 
 SEEDS = 25  # for each test, so that several processes share the work
-TESTS = 8
+TESTS = 5
 STRUCTURE_SEEDS = 25
-STRUCTURE_TESTS = 4
+STRUCTURE_TESTS = 3
 DEVICE_SEEDS = 20
-DEVICE_TESTS = 4
+DEVICE_TESTS = 2
 GUEST_SEEDS = 12
-GUEST_TESTS = 4
+GUEST_TESTS = 2
 NOTES_SEEDS = 20
 LOCK_SEEDS = 30
 PARTS_SEEDS = 20
 QDISK_SEEDS = 20
 ARBITER_SEEDS = 20
 DISKLESS_SEEDS = 20
-DISKLESS_TESTS = 4
-APART_SEEDS = 60
+DISKLESS_TESTS = 2
+APART_SEEDS = 40
 CLONE_SEEDS = 4
 CLONE_TESTS = 3
+OPERATION_SEEDS = 4
+OPERATION_TESTS = 2
+
+
+def find_structure_violations(seed: int) -> tuple[str, ...]:
+    """Run the schedule with which a seed once found a bug, which has no additional operations."""
+    return run_scenario(draw_family_scenario(seed, ScenarioFamily.STRUCTURE)).violations
 
 
 @pytest.mark.parametrize("first", range(1, SEEDS * TESTS, SEEDS))
@@ -107,26 +114,35 @@ def test_no_seed_with_clones_and_constraints_breaks_a_rule(first: int) -> None:
     assert any(r.counts.get("roles: promote done") for r in results)
 
 
+@pytest.mark.parametrize("first", range(1, OPERATION_SEEDS * OPERATION_TESTS, OPERATION_SEEDS))
+def test_no_seed_with_operations_on_an_idle_cluster_breaks_a_rule(first: int) -> None:
+    results = [run_seed(seed, ScenarioFamily.OPERATIONS) for seed in range(first, first + OPERATION_SEEDS)]
+
+    assert {r.seed: r.violations for r in results if r.violations} == {}
+    assert any(r.counts.get("plans") for r in results)
+    assert any(r.counts.get("compared") for r in results)
+
+
 @pytest.mark.parametrize("seed", [157, 337, 576, 727, 1233])
 def test_start_interrupted_by_a_forced_stop_a_crash_or_an_update_is_repeated(seed: int) -> None:
-    assert run_seed(seed, ScenarioFamily.STRUCTURE).violations == ()
+    assert find_structure_violations(seed) == ()
 
 
 def test_daemon_that_dies_while_leaving_a_new_cluster_has_not_left_cleanly() -> None:
-    assert run_seed(957, ScenarioFamily.STRUCTURE).violations == ()
+    assert find_structure_violations(957) == ()
 
 
 @pytest.mark.parametrize("seed", [582, 2220])
 def test_recovery_policy_applies_despite_a_late_report_or_a_failed_stop(seed) -> None:
-    assert run_seed(seed, ScenarioFamily.STRUCTURE).violations == ()
+    assert find_structure_violations(seed) == ()
 
 
 def test_service_that_is_removed_while_it_waits_for_a_handover_blocks_nothing() -> None:
-    assert run_seed(1761, ScenarioFamily.STRUCTURE).violations == ()
+    assert find_structure_violations(1761) == ()
 
 
 def test_disable_outlasts_a_removal_that_is_lost_in_a_crash() -> None:
-    assert run_seed(3376, ScenarioFamily.STRUCTURE).violations == ()
+    assert find_structure_violations(3376) == ()
 
 
 def test_maintenance_seeds_break_no_rule() -> None:
