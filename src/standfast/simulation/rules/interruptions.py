@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from standfast.conf.instances import get_configured_name, make_primary_name
+from standfast.conf.instances import get_configured_name, is_primary, make_primary_name
 from standfast.conf.model import Cluster, Service
 from standfast.conf.policy_model import AttributeRule, OnFail, Relation
 from standfast.ids import NodeId, ServiceName
@@ -73,6 +73,7 @@ class NeedlessInterruption(InstanceRule):
         self._failed: set[Key] = set()  # and have not started since; a retry may still succeed
         self._waiting: set[ServiceName] = set()  # whose recovery or change was unfinished in the idle cluster
         self._spared: set[Key] = set()  # what runs on according to a plan, while nothing else has happened
+        self._promoted_by_hand: set[Key] = set()  # and nothing has failed since
         self._known: set[tuple[Key, bool]] = set()  # failed starts and stops since the last event
         self._interrupted: defaultdict[Key, list[int]] = defaultdict(list)  # since the last event
 
@@ -86,6 +87,8 @@ class NeedlessInterruption(InstanceRule):
             yield f"{one} is interrupted without a cause"
         if key in self._spared and one.service not in find_related(self._waiting, self._configs):
             yield f"{one} is interrupted, which the plan did not say"
+        if key in self._promoted_by_hand and not one.stop_goal and one.nodeid not in self._nodes:
+            yield f"{one} is demoted as if it had failed, although an operator has switched over to it"
         if self._has_lost_starting_leader(one):
             return
         times = self._interrupted[key]
@@ -109,11 +112,14 @@ class NeedlessInterruption(InstanceRule):
                 self._configs, self._nodes, self._spared = self._configs[-1:], set(), set()
                 self._waiting = {get_configured_name(name) for name, _ in self._failed} | step.deferred
                 self._services = set(self._waiting)
+            case steps.StartedByHand() if is_primary(step.service):
+                self._promoted_by_hand.add((step.service, step.nodeid))
             case steps.PlanShown():
                 self._spared = self.instances.present.keys() - {make_key(*key) for key in step.interrupted}
             case steps.PolicyActivated() if self._configs[-1:] != [step.config]:
                 self._services.update(_list_changed(self._configs[-1], step.config) if self._configs else ())
                 self._configs.append(step.config)
+                self._promoted_by_hand.clear()
                 self._forget_interruptions()
             case steps.OperatorRequestSent(operation="drain" | "undrain"):
                 self._add_nodes((NodeId(int(step.service.removeprefix("node"))),))
@@ -156,6 +162,7 @@ class NeedlessInterruption(InstanceRule):
 
     def _add_failure(self, key: Key, step: Step) -> None:
         self._failed.add(key)
+        self._promoted_by_hand.clear()
         self._services.add(get_configured_name(key[0]))
         self._spared.clear()  # a plan assumes that all agents succeed
         if not isinstance(step, steps.ServiceActionEnded):

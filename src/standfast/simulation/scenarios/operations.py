@@ -12,6 +12,7 @@ from standfast.simulation.policy_configs import DURABLE, SERVICES_MAX
 from standfast.simulation.scenario import SETTLED_MS, Scenario, Scheduled
 from standfast.wire.operations import Operation
 
+AWAY_MS = (50, 300, 800)  # of a daemon that restarts; within post_join_delay on the fastest clock
 EVERY = 4  # one in so many seeds gets operations
 
 _AMID_FAULTS: dict[type[IdleOperation], int] = {
@@ -53,7 +54,12 @@ def draw_operations_scenario(seed: int) -> Scenario:
         policy=seed,
         faults_end_ms=SETTLED_MS,
     )
-    return replace(scenario, operations=_draw_operations(rng, scenario, _WEIGHTS, 10))
+    operations = _draw_operations(rng, scenario, _WEIGHTS, 10)
+    # Whatever the operations have left in the state must survive a restart.
+    restart = faults.RestartDaemons(
+        tuple(NodeId(n + 1) for n in range(nodes)), tuple(rng.choices(AWAY_MS, k=nodes))
+    )
+    return replace(scenario, operations=(*operations, restart))
 
 
 def add_operations(scenario: Scenario) -> Scenario:
@@ -136,5 +142,5 @@ def _draw_operation(
         case _:
             restarted = tuple(ids) if rng.random() < 0.75 else (node,)
             # If all restart, one that misses post_join_delay is fenced.
-            delays = (50, 300, 800) if scenario.post_join_delay_s else (50,)
+            delays = AWAY_MS if scenario.post_join_delay_s else AWAY_MS[:1]
             return faults.RestartDaemons(restarted, tuple(rng.choice(delays) for _ in restarted))
