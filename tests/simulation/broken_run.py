@@ -12,8 +12,10 @@ from standfast.simulation.run import (
     generate_scenario,
     minimize_failing_scenario,
     run_scenario,
+    run_world,
 )
 from standfast.simulation.scenario import Scenario
+from standfast.simulation.world import World
 
 
 class Order(Struct, frozen=True, kw_only=True):
@@ -61,7 +63,9 @@ def _find(order: Order) -> Found:
 
 
 def _list_violations(scenario: Scenario, order: Order) -> tuple[str, ...]:
-    return tuple(line for line in run_scenario(scenario).violations if line.startswith(order.rule))
+    needs_control_run = "S9".startswith(order.rule)
+    result = run_scenario(scenario) if needs_control_run else run_world(World(scenario))
+    return tuple(line for line in result.violations if line.startswith(order.rule))
 
 
 def _shortened(scenario: Scenario, order: Order, violations: tuple[str, ...]) -> Found:

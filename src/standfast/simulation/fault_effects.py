@@ -75,7 +75,7 @@ def inject_fault(world: World, fault: Fault) -> None:
             )
             inject_fault(world, faults.ServiceDies(fault.service))
         case faults.Defect():
-            world.agents.defects.add(select_target_service(world, fault.service), fault.nodeids, fault.action)
+            _add_defect(world, fault)
         case faults.BanService():
             _switch_ban(world, fault)
         case faults.NotesLost():
@@ -241,6 +241,16 @@ def _record_conditions(world: World, fault: Fault) -> None:
     record()
     world.time.call_in(ms, record)
     world.idleness.postpone(ms)
+
+
+def _add_defect(world: World, fault: faults.Defect) -> None:
+    """Add a defect. One that prevents starts on several nodes also crashes what runs there."""
+    name = select_target_service(world, fault.service)
+    world.agents.defects.add(name, fault.nodeids, fault.action)
+    if fault.action == "start" and len(fault.nodeids) > 1:
+        for machine in map(world.machines.__getitem__, fault.nodeids):
+            for instance in (name, make_copy_name(name, machine.name)):
+                world.agents.crash_resource(machine, instance, Random(fault.service))
 
 
 def _switch_ban(world: World, fault: faults.BanService) -> None:

@@ -215,8 +215,8 @@ def run_world(world: World) -> Result:
 def simulate_until_settled(world: World) -> list[str]:
     """Run the simulation to its end and return the problems that remain."""
     violations = _simulate_faults_and_operations(world)
-    if world.steps <= STEPS_MAX:
-        violations += _recover_with_operator(world)
+    if not violations:
+        violations = _recover_with_operator(world)
         world.chronicle.append(RecoveryPeriodEnded(world.time.now_ms))
     return violations
 

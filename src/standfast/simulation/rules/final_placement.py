@@ -66,6 +66,10 @@ class FinalPlacement:
                 ):
                     continue
                 if not any(self._iter_obstacles(name, nodeid, primary=primary, is_new=True)):
+                    if (name, nodeid) in self._failed and not copy(self).try_move(
+                        [], [(name, primary)], nodeid
+                    ):
+                        continue  # it would displace others for a node on which it has failed
                     yield f"L5 {record.name} could run on node {nodeid}, but is stopped: {record.because}"
                 elif self._could_move_leaders(record.name, nodeid, is_defective):
                     yield f"L1 {record.name} could run on node {nodeid} with its leader, but is stopped: {record.because}"

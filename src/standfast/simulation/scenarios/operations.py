@@ -138,7 +138,7 @@ def _draw_operation(
         case faults.ConfirmStop if scenario.policy is not None or not scenario.structural:  # no shared mounts
             return faults.ConfirmStop(node)
         case faults.ReplaceNode if len(ids) > 3 and not scenario.silent_votes and not scenario.votes:
-            return faults.ReplaceNode(node, by_restore=rng.random() < 0.5, confirms_off=number % 2 == 0)
+            return faults.ReplaceNode(node, by_restore=rng.random() < 0.7, confirms_off=number % 3 == 0)
         case _:
             restarted = tuple(ids) if rng.random() < 0.75 else (node,)
             # If all restart, one that misses post_join_delay is fenced.
