@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from msgspec import Struct, json
 from msgspec.structs import replace
 
+from standfast.cluster.configuration.renames import find_renames
 from standfast.cluster.replication.releases import CONFIRMED_STOP_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
@@ -28,6 +29,7 @@ from standfast.services.instance_index import resolve_instance_definitions
 from standfast.services.on_fail import is_left_untouched
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import ServiceRecord, ServiceState
+from standfast.services.restart_needed import resolve_definitions
 from standfast.services.sorted_records import select_by_prefix, upsert_record
 from standfast.wire.operations import Code, Operation
 from standfast.wire.reasons import ReasonCode
@@ -69,10 +71,24 @@ def update_fencing_limits(before: ClusterState, state: ClusterState) -> ClusterS
         has_recovered = at_s is not None and at_s <= state.wall_s
         if has_recovered or _is_redefined(before, state, name) or _is_cleaned_up(before, state, name):
             state = _end_limit(state, name)
+    state = _carry_over_renamed_limits(before, state)
     for instance, nodeid in () if before.members is state.members else _list_new_fencings(before, state):
         if find_caused_fencing(state, instance) is None:
             value = json.encode(CausedFencing(state.name_of(nodeid), state.wall_s)).decode()
             record = StoredRecord(FENCING, get_configured_name(instance), permanent=value)
+            state = write_record_if_changed(state, record)
+    return state
+
+
+def _carry_over_renamed_limits(before: ClusterState, state: ClusterState) -> ClusterState:
+    """Give a renamed service the limit of its old name, unless the update also changes its resources."""
+    if before.config is state.config or not _list_limited(before):
+        return state
+    old, new = resolve_definitions(before.config.rm), resolve_definitions(state.config.rm)
+    for name, target in sorted(find_renames(before.config, state.config).items()):
+        fencing = find_caused_fencing(before, name)
+        if fencing and old[name].children == new[target].children:
+            record = StoredRecord(FENCING, target, permanent=json.encode(fencing).decode())
             state = write_record_if_changed(state, record)
     return state
 

@@ -78,6 +78,14 @@ def test_what_allows_another_fencing(event, fenced):
     assert fail(cluster) == fenced
 
 
+@pytest.mark.parametrize(("file", "fenced"), [("/a", []), ("/b", [2])])
+def test_rename_allows_another_fencing_only_with_changed_resources(file, fenced):
+    cluster = ConstrainedCluster(write_service())
+    assert fail(cluster) == [2]
+    cluster.update(write_service(resource=f'<script name="a" file="{file}"/>').replace('"web"', '"shop"'))
+    assert fail(cluster, "service:shop") == fenced
+
+
 def test_withheld_fencing_does_not_follow_later():
     cluster = ConstrainedCluster(write_service())
     assert [fail(cluster), fail(cluster)] == [[2], []]
