@@ -83,6 +83,8 @@ LONGEST = (
     "test_emulated_machines",
     "test_booted_nodes",
     "test_adopted_servers",
+    "test_missed_key_switch",
+    "test_slow_join",
     "test_daemon_watchdog",
     "test_engine_contract",
     "test_changes",
