@@ -15,6 +15,7 @@ from standfast.simulation import chronicle as steps
 from standfast.simulation.machine import Daemon, Machine
 from standfast.simulation.policy_configs import HEALTH, format_policy
 from standfast.simulation.rules.final_placement import FinalPlacement
+from standfast.simulation.rules.instances import make_score_name
 from standfast.simulation.rules.interruptions import find_failure
 from standfast.simulation.timeline import Timeline
 
@@ -85,6 +86,10 @@ class PolicyObserver:
     def read_placement(self, state: ClusterState, machines: Collection[Machine]) -> FinalPlacement:
         """Return what runs on the machines, for the rules about placement."""
         attributes = {machine.nodeid: _read_attributes(state, machine.nodeid) for machine in machines}
+        for service in (s for s in state.config.rm.services if s.clone and s.clone.primaries):
+            for machine in machines:  # an agent that is asked as a promotable one reports this score
+                if machine.score is not None:
+                    attributes[machine.nodeid].setdefault(make_score_name(service), machine.score)
         running = {machine.nodeid: (*machine.services, *machine.roles) for machine in machines}
         failures = filter(None, map(find_failure, self._chronicle[self._seen :]))
         self._failed.update((get_configured_name(name), nodeid) for name, nodeid in failures)

@@ -56,7 +56,7 @@ class Promotion(InstanceRule):
         is_replicated = any(
             s.clone and s.clone.replication for s in one.list_definitions()
         )  # S6 judges the choice
-        if not is_replicated and read_score(one.service, one.decision.attributes, "-1") < 0:
+        if not is_replicated and read_score(one.list_definitions()[0], one.decision.attributes, "-1") < 0:
             yield f"{one} is promoted with a missing or negative score"
         for lost in self.instances.unfenced:
             if lost.service == one.service and lost.nodeid in one.decision.victims:

@@ -170,7 +170,7 @@ class FinalPlacement:
             has_own_rule = (
                 clone is not None and clone.replication is not None
             )  # L7 checks that one is promoted
-            score = read_score(service.name, attributes, "-1" if is_new else "0")
+            score = read_score(service, attributes, "-1" if is_new else "0")
             if (service, False) not in local or (is_new if has_own_rule else score < 0):
                 yield "a missing or ineligible copy"
         elif service.demand:

@@ -103,9 +103,14 @@ def passes_test(rule: AttributeRule, attributes: Mapping[str, str]) -> bool:
             return (value is None) == (rule.comparison is Comparison.UNDEFINED)
 
 
-def read_score(service: ServiceName, attributes: Mapping[str, str], default: str) -> float:
-    """Return a node's promotion score. A simulated clone and its promotable resource have the same name."""
-    return float(attributes.get(f"master-{service.partition(':')[2]}", default))
+def make_score_name(service: Service) -> str:
+    """Return the attribute with a simulated clone's promotion score. Its first resource is the promotable one."""
+    return f"master-{service.element.children[0].get('name')}"
+
+
+def read_score(service: Service, attributes: Mapping[str, str], default: str) -> float:
+    """Return a node's promotion score."""
+    return float(attributes.get(make_score_name(service), default))
 
 
 def make_key(name: ServiceName, nodeid: NodeId) -> Key:
