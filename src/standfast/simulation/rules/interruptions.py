@@ -117,7 +117,13 @@ class NeedlessInterruption(InstanceRule):
             case steps.PlanShown():
                 self._spared = self.instances.present.keys() - {make_key(*key) for key in step.interrupted}
             case steps.PolicyActivated() if self._configs[-1:] != [step.config]:
-                self._services.update(_list_changed(self._configs[-1], step.config) if self._configs else ())
+                changed = _list_changed(self._configs[-1], step.config) if self._configs else set()
+                self._services |= changed
+                removed = changed - {service.name for service in step.config.rm.services}
+                # A renamed service keeps its pending retry.
+                self._failed |= {
+                    (new, n) for old, n in self._failed if old in removed for new in changed - removed
+                }
                 self._configs.append(step.config)
                 self._promoted_by_hand.clear()
                 self._forget_interruptions()
