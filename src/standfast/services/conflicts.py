@@ -8,12 +8,17 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from standfast.conf.model import ResourceManager
+from standfast.conf.model import ResourceElement, ResourceManager, walk_resources
 from standfast.conf.resource_conflicts import find_resource_conflicts
-from standfast.conf.resource_identity import describe_exclusive_identifier
+from standfast.conf.resource_identity import (
+    Identifier,
+    describe_exclusive_identifier,
+    list_exclusive_identifiers,
+)
 from standfast.ids import ServiceName
 from standfast.services.claims import get_active_node
 from standfast.services.record import RUNNING_STATES, ServiceRecord
+from standfast.services.restart_needed import LEFT_OUT, resolve_definitions
 from standfast.services.targets import RecordLookup
 from standfast.wire.reasons import Reason, ReasonCode
 
@@ -32,10 +37,12 @@ def index_conflicts(rm: ResourceManager) -> ConflictIndex:
     """Return the conflicts of each service that has any."""
     index: dict[ServiceName, tuple[ResourceConflict, ...]] = {}
     for identifier, holders in find_resource_conflicts(rm).items():
-        conflict = ResourceConflict(
-            describe_exclusive_identifier(identifier), tuple(h.service for h in holders)
+        definitions = resolve_definitions(rm)
+        names = tuple(
+            one.service for one in holders if not _is_left_out(identifier, definitions[one.service])
         )
-        for name in conflict.services:
+        conflict = ResourceConflict(describe_exclusive_identifier(identifier), names)
+        for name in names:
             index[name] = (*index.get(name, ()), conflict)
     return index
 
@@ -53,6 +60,12 @@ def explain_conflict(
             elif _prevails(other, is_earlier=is_earlier) if is_running else _holds_resource(other, own):
                 return ReasonCode.TEXT(text=f"{other.name} holds its {conflict.resource}")
     return None
+
+
+def _is_left_out(identifier: Identifier, definition: ResourceElement) -> bool:
+    """Return True if the service loads without the resource, because an earlier one of its type has the same value."""
+    omitted = (one.children[0] for one in walk_resources(definition.children) if one.type == LEFT_OUT)
+    return any(identifier in list_exclusive_identifiers(one.type, one.attributes) for one in omitted)
 
 
 def _prevails(other: ServiceRecord, *, is_earlier: bool) -> bool:

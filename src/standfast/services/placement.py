@@ -220,10 +220,10 @@ def explain_refusal(
 ) -> Reason | None:
     """Return the requirement that forbids the instance to start on the node, or to stay there if it `is_running`."""
     rules = get_counts(context).rules
-    if name not in rules.units and name not in rules.confined and not context.attributes.get(nodeid):
-        return None  # fast path for a service without rules
     if conflict := _explain_conflict(name, context, is_running=is_running):
         return conflict
+    if name not in rules.units and name not in rules.confined and not context.attributes.get(nodeid):
+        return None  # fast path for a service without rules
     refusal = make_constraints(context).find_refusals(name, (nodeid,), is_running=is_running).get(nodeid)
     if refusal is not None or not is_primary(name):
         return refusal

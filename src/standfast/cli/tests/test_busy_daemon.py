@@ -6,11 +6,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.cli import start
+from standfast.cli.doctor.tests.well_node import REPORT
 from standfast.cli.tests.daemon_double import STATUS, serving
 from standfast.command_line.dispatch import dispatch_command
-from standfast.wire.control import Acknowledged, Answer, Failure, History, HistoryLine
+from standfast.wire.control import Acknowledged, Answer, Failure
+from standfast.wire.daemon import DaemonReport
 
 BUSY = Failure(code="daemon-busy", text="too many clients are connected; try again when some have gone")
 CONF = '<cluster name="c" config_version="1"><clusternodes><clusternode name="n1" nodeid="1"/></clusternodes></cluster>'
@@ -64,8 +67,8 @@ def test_busy_daemon_is_told_in_a_sentence(
     assert status == 1
 
 
-def started(at_ms: int) -> History:
-    return History((HistoryLine(at_ms=at_ms, event="daemon.started", subject="n1"),))
+def started(incarnation: int) -> DaemonReport:
+    return replace(REPORT, incarnation=str(incarnation))
 
 
 def test_new_daemon_that_is_too_busy_to_say_what_runs_there_is_told() -> None:
