@@ -59,7 +59,7 @@ from standfast.services.on_fail import (
     is_left_untouched,
     recover_without_fencing,
 )
-from standfast.services.proposal import Answer, Start, Stop
+from standfast.services.proposal import Answer, ServiceRequest, Start, Stop
 from standfast.services.record import ServiceState
 from standfast.wire.operations import Code
 from standfast.wire.reasons import Reason, ReasonCode
@@ -100,7 +100,13 @@ def decide(
     if (protocol := choose_protocol(state, view)) != state.protocol:
         return (Tick(because=ReasonCode.OLDEST_PROTOCOL(version=protocol), protocol=protocol),)
     if state.requests and (due := find_due_request(state)):
-        return (AdvanceMaintenance(request=due.id, because=ReasonCode.MAINTENANCE_REQUESTED()),)
+        is_freeze = isinstance(due, ServiceRequest)
+        because = (
+            ReasonCode.TEXT(text="a freeze or unfreeze is due")
+            if is_freeze
+            else ReasonCode.MAINTENANCE_REQUESTED()
+        )
+        return (AdvanceMaintenance(request=due.id, because=because),)
     if state.maintenance is not None:
         return (
             *_declare_overdue_nodes_victims(state, view, now_ms),

@@ -18,9 +18,9 @@ from standfast.services.proposal import ServiceRequest
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 
-RESTORE_REQUEST_PREFIX = (
-    "stored-"  # begins the ID of a request by which the cluster carries out a stored decision
-)
+# These begin the IDs of requests that the cluster makes itself, and that therefore have no command.
+RESTORE_REQUEST_PREFIX = "stored-"  # carries out a stored decision
+RENAME_REQUEST_PREFIX = "renamed-"  # repeats an unfreeze for the other name of a service
 
 
 class RequestWithdrawn(Struct, frozen=True, tag=True, kw_only=True):
@@ -31,7 +31,7 @@ class RequestWithdrawn(Struct, frozen=True, tag=True, kw_only=True):
 
 def ends_with_command(request: OperatorRequest) -> bool:
     """Return True for an operator's request that suspends or resumes management, and has changed no service yet."""
-    if request.id.startswith(RESTORE_REQUEST_PREFIX):
+    if request.id.startswith((RESTORE_REQUEST_PREFIX, RENAME_REQUEST_PREFIX)):
         return False
     if isinstance(request, ServiceRequest):
         return request.operation in FREEZE_OPERATIONS and not request.parent and not request.results

@@ -6,6 +6,7 @@ A RENAME record links both names until the old one is gone from the disks and th
 from msgspec.structs import replace
 
 from standfast.cluster.configuration.renames import Renames, rename_instance
+from standfast.cluster.maintenance.withdrawal import RENAME_REQUEST_PREFIX
 from standfast.cluster.replication.releases import NODE_REMOVAL_SINCE
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.decision_subjects import find_record_service, rename_record
@@ -59,7 +60,7 @@ def unfreeze_other_names(state: ClusterState, request: ServiceRequest) -> Cluste
         is_frozen = any(r.frozen and name in (r.name, get_configured_name(r.name)) for r in state.services)
         if name != request.service and is_frozen:
             repeated = ServiceRequest(
-                id=f"renamed-{state.epoch}-{state.index}-{name}",
+                id=f"{RENAME_REQUEST_PREFIX}{state.epoch}-{state.index}-{name}",
                 operation=Operation.UNFREEZE,
                 service=name,
                 asked_by=request.asked_by,
