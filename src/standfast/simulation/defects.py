@@ -4,10 +4,11 @@ from collections.abc import Iterable
 
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.model import Cluster
+from standfast.conf.structural_edits import MISSING_TYPE
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.agent_call import AgentOperation
 from standfast.simulation.machine import AgentCall, Machine
-from standfast.simulation.trees import BAD_SUFFIX, TYPO_SUFFIX, list_exclusive_resources
+from standfast.simulation.trees import BAD_SUFFIX, TYPO_SUFFIX, list_elements, list_exclusive_resources
 
 
 class Defects:
@@ -50,6 +51,8 @@ class Defects:
         """Return True if a service or copy cannot start on the node, or a primary cannot be promoted there."""
         service = get_configured_name(name)
         action = AgentOperation.PROMOTE if is_primary(name) else AgentOperation.START
+        if any(element.type == MISSING_TYPE for element in list_elements(config, service)):
+            return True
         return not self._is_repaired and (
             (service, nodeid, action) in self._failing or _has_bad_value(config, service)
         )

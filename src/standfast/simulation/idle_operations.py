@@ -46,7 +46,10 @@ class IdleOperations:
         """Carry out all operations, end the defects, and return the violations."""
         world = self._world
         try:
-            state = self._settle()
+            state = self._repeat_failed_stops(self._settle())
+            for machine in world.machines.values():
+                if machine.disk != state.config:  # an operator discards a file that has drifted
+                    world.disks.replace_config_manually(machine, state.config)
             for operation in world.scenario.operations:
                 world.chronicle.append(steps.OperationBegan(world.time.now_ms))
                 self._perform(operation, state)
@@ -59,6 +62,17 @@ class IdleOperations:
         finally:
             world.chronicle.append(steps.OperationsEnded(world.time.now_ms))
         return []
+
+    def _repeat_failed_stops(self, state: ClusterState) -> ClusterState:
+        """Disable what failed to stop during the faults. A new daemon would repeat that stop, and now succeed."""
+        stuck = [
+            r.name
+            for r in state.services
+            if r.may_run_on and r.owner is None and r.name in self._world.agents.stuck
+        ]
+        for name in stuck:
+            self._ask(next(iter(self._world.machines.values())), Operation.DISABLE, name)
+        return self._settle() if stuck else state
 
     def _settle(self) -> ClusterState:
         """Wait until the cluster is idle, no retry can succeed, and every service runs where it can."""

@@ -11,8 +11,10 @@ from math import inf
 
 from standfast.conf.instances import make_primary_name
 from standfast.conf.policy_model import AttributeRule, Constraint, OnFail, Relation, Role
+from standfast.conf.structural_edits import INDEPENDENT
 from standfast.simulation.chronicle import ActualState
 from standfast.simulation.rules.instances import Instance, InstanceRule, passes_test
+from standfast.simulation.trees import list_elements
 
 UNPLANNED_WAIT_MS = 10_000  # how long an unplanned stop waits for dependents, on the fastest simulated clock
 
@@ -146,6 +148,7 @@ class FailurePolicy(InstanceRule):
             or one.truth is not ActualState.DEAD
             or changed
             or one.was_found_stopped
+            or any(element.get(INDEPENDENT) for element in list_elements(one.configs[0], one.service))
             or service.on_fail is OnFail.RECOVER
             or (service.on_fail is OnFail.FENCE and one.service in self.instances.fenced_for)
         ):

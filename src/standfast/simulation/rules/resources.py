@@ -110,9 +110,14 @@ def not_stopped_under_a_user(history: Sequence[Step]) -> Verdict:
 def interrupted_starts_are_repeated(history: Sequence[Step]) -> Verdict:
     """I1: no daemon treats a resource as running if its start was interrupted."""
     checks: defaultdict[NodeId, Counter[str]] = defaultdict(Counter)
+    suspended: set[NodeId] = set()  # their checks are probes for an operator
     for step in history:
         match step:
-            case steps.AgentCalled(operation=AgentOperation.STATUS):
+            case steps.ManagementSwitched(scope=None):
+                (suspended.add if step.is_suspended else suspended.discard)(step.nodeid)
+            case steps.OperatorRequestSent(operation="unfreeze"):
+                checks.clear()
+            case steps.AgentCalled(operation=AgentOperation.STATUS) if step.nodeid not in suspended:
                 checks[step.nodeid][step.resource] += 1
                 if checks[step.nodeid][step.resource] > PROBES_MAX:
                     text = f"node {step.nodeid} takes the interrupted start of {step.resource} in {step.service} as complete"
@@ -121,6 +126,7 @@ def interrupted_starts_are_repeated(history: Sequence[Step]) -> Verdict:
                 del checks[step.nodeid][step.resource]
             case steps.DaemonUp():
                 checks.pop(step.nodeid, None)
+                suspended.discard(step.nodeid)
             case _:
                 pass
     return make_held_verdict("I1")
