@@ -452,6 +452,11 @@ def clear_recovery_blockers(world: World, state: ClusterState) -> None:
             ask = Ask(machine.nodeid, Operation.UNFREEZE if record.frozen else Operation.DISABLE, 0, None)
             name = get_configured_name(record.name) if record.frozen else record.name
             world.send_operator_request(machine, operators.service_request(machine, ask, name))
+    if world.agents.database is not None:  # L7 requires that it runs
+        for record in state.services:
+            if record.state is ServiceState.DISABLED and not record.may_run_on:
+                ask = Ask(machine.nodeid, Operation.ENABLE, 0, None)
+                world.send_operator_request(machine, operators.service_request(machine, ask, record.name))
     has_edited_trees = world.scenario.structural and world.scenario.policy is None
     if has_edited_trees and remove_unknown_resources(state.config).rm != state.config.rm:
         world.send_operator_request(machine, operators.config_request(machine, remove_unknown_resources))
