@@ -3,6 +3,7 @@
 from standfast.cluster.configuration import staging
 from standfast.cluster.configuration.activation import describe_handover_conflict
 from standfast.cluster.configuration.plan_staleness import compute_plan_fingerprint
+from standfast.cluster.configuration.renames import find_renames
 from standfast.cluster.leaving import describe_leave_obstacle
 from standfast.cluster.maintenance.requests import describe_config_obstacle, describe_halt_obstacle
 from standfast.cluster.proposal import (
@@ -13,6 +14,7 @@ from standfast.cluster.proposal import (
     Proposal,
     RejectConfig,
 )
+from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replication.feature_level import describe_unmet_requirement, find_stored_feature_level
 from standfast.cluster.replication.releases import FULL_STOP_SINCE
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
@@ -78,6 +80,7 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
             staging.is_staged_on_all_members(state, request.id)
             and describe_handover_conflict(state, request.cluster)
         )
+        or (not request.brought and _describe_missing_replicas(state, request.cluster))
         or ReasonCode.TEXT(text=explain_changed_keys(state.config, request.cluster))
     )
     if text := objection:
@@ -90,6 +93,28 @@ def _describe_unarmed_victim(state: ClusterState, new: Cluster) -> Reason:
     for victim in state.fence.victims:
         if find_plan(new, victim.nodeid) not in (None, find_plan(state.config, victim.nodeid)):
             return ReasonCode.FENCING_PENDING(node=state.name_of(victim.nodeid))
+    return NO_REASON
+
+
+def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
+    """Object to a rename that would leave a replicated clone without a primary.
+
+    The new name has no replication record, so its first promotion needs a report from every copy.
+    """
+    before, after = index_replicated_clones(state.config), index_replicated_clones(new)
+    if before.keys() <= after.keys():
+        return NO_REASON
+    for name, target in sorted(find_renames(state.config, new).items()):
+        if name in before and target in after:
+            view = CloneView(state, name)
+            missing = [
+                node for node in after[target].nodes if node in view.nodes and node not in view.running
+            ]
+            if view.is_promoted and missing:
+                return ReasonCode.TEXT(
+                    text=f"{name} would have no primary after a rename, because no copy is running on "
+                    f"{', '.join(missing)}; start all copies first, and check them with: standfast replica status"
+                )
     return NO_REASON
 
 

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from standfast.cluster.configuration.update_policy import propose_config_step
 from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
@@ -130,3 +131,18 @@ def test_clone_setting_does_not_resume_a_paused_change():
     cluster.world.agents.tasks.clear()
     cluster.update(write_clone('ordered="1"', 'nfslock="1"'))
     assert list_tasks(cluster) == []
+
+
+@pytest.mark.parametrize(
+    ("events", "is_refused"),
+    [((), False), (("dies 3",), True), (("dies 3", "ask -d primary:db by=1"), False)],
+)
+def test_replicated_clone_with_a_primary_is_renamed_only_while_all_copies_run(events, is_refused):
+    cluster = ConstrainedCluster(write_clone('primaries="1"'))
+    cluster.write(1, "master-r", "1")
+    assert cluster.placed["primary:db"] == 1
+    cluster.tell(*events)
+    renamed = load_config(write_clone(REPLICATED).replace('"db"', '"shop"'), EMPTY_NODES, 2).cluster
+    request = ConfigRequest(id="r", asked_by=1, document="", cluster=renamed)
+    (step,) = propose_config_step(replace(cluster.state, config=load_clone(REPLICATED)), request, 0)
+    assert ("no copy is running on node3" in str(step.because)) == is_refused
