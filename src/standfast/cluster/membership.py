@@ -24,6 +24,7 @@ from standfast.cluster.state import (
     reset_protocol_2_fields,
 )
 from standfast.cluster.store.durable_store import FREEZE, MEMBER, get_record
+from standfast.cluster.store.stored_handovers import restore_removal_versions
 from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing import domain as fencing
 from standfast.fencing.requested_fencing import (
@@ -503,6 +504,8 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
         if state.service(name) is None and not is_guest(name)
     )
     records.sort(key=lambda record: record.name)
+    if state.protocol >= releases.STORED_RECORDS_SINCE:
+        records = restore_removal_versions(state, records, inventory.resources)
     return mark_joining_node_handovers(
         records, inventory.resources, resolve_instance_definitions(state.config), sender
     )

@@ -34,6 +34,7 @@ TOKENS = "tokens"  # the number of the last block of fencing tokens
 FENCED = "fenced"  # by node id: JSON of its last Fencing, until it is online again
 FIELDS = "fields"  # by service name: JSON of the stored fields of its ServiceRecord
 MEMBER = "member"  # by node id: the boot ID with which it is online, or LOST until it has been fenced
+HANDOVERS = "handovers"  # JSON of stored_handovers.HandoverVersions
 STOP_ORDER = "stop-order"  # JSON of ClusterState.removed_edges
 BASELINE = "baseline"  # its version is the time at which the store was last rebuilt from the state
 

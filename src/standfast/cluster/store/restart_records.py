@@ -1,4 +1,4 @@
-"""Keeps the records that carry service fields, members, fencings and the stop order over a restart of all daemons.
+"""Keeps service fields, members, fencings, handovers and the stop order over a restart of all daemons.
 
 Part of `apply`. Source: docs/decisions/0038-the-durable-store.md.
 """
@@ -15,6 +15,7 @@ from standfast.cluster.store import stored_fields
 from standfast.cluster.store.durable_store import (
     FENCED,
     FIELDS,
+    HANDOVERS,
     LOST,
     MEMBER,
     STOP_ORDER,
@@ -28,11 +29,12 @@ from standfast.cluster.store.durable_store import (
 )
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.cluster.store.stored_fencings import record_fencings, restore_fencing
+from standfast.cluster.store.stored_handovers import build_handover_record, restore_addition_versions
 from standfast.ids import NodeId
 from standfast.services.dependencies import Edge
 from standfast.services.instance_index import index_instances
 
-RESTART_KINDS = (FENCED, FIELDS, MEMBER, STOP_ORDER)
+RESTART_KINDS = (FENCED, FIELDS, HANDOVERS, MEMBER, STOP_ORDER)
 
 
 def record_restart_state(before: ClusterState, state: ClusterState) -> ClusterState:
@@ -47,6 +49,8 @@ def record_restart_state(before: ClusterState, state: ClusterState) -> ClusterSt
         return _record_stop_order(_record_members(stored_fields.record_all_fields(_clear_records(state))))
     if before.services is not state.services:
         state = stored_fields.record_changed_fields(before, state)
+    if before.config is not state.config:
+        state = write_record_if_changed(state, build_handover_record(state))
     if before.removed_edges is not state.removed_edges:
         state = _record_stop_order(state)
     if before.members is not state.members or before.fence.victims is not state.fence.victims:
@@ -60,6 +64,8 @@ def restore_restart_record(state: ClusterState, record: StoredRecord) -> Cluster
         return state
     if record.kind == FIELDS:
         return stored_fields.restore_fields(state, record)
+    if record.kind == HANDOVERS:
+        return restore_addition_versions(state)
     if record.kind == FENCED:
         return restore_fencing(state, record)
     if record.kind == MEMBER:

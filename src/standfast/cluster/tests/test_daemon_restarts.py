@@ -13,7 +13,11 @@ from standfast.cluster.store.durable_store import FIELDS, StoredRecord, select_k
 from standfast.cluster.store.field_lifetimes import LIFETIMES, Stored
 from standfast.cluster.store.store_replication import write_record
 from standfast.cluster.store.store_writing import COLLECT_MS, LARGE_STORE_RECORDS
-from standfast.cluster.store.stored_decisions import record_changes, restore_at_cluster_formation
+from standfast.cluster.store.stored_decisions import (
+    record_changes,
+    restore_at_cluster_formation,
+    restore_decisions,
+)
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.conf.model import FenceDaemon
 from standfast.conf.resource_identity import identify_resource
@@ -328,3 +332,19 @@ def test_stored_field_of_the_cluster_state_comes_back(name):
     )
     formed = restore_at_cluster_formation(empty, [state.store])
     assert getattr(formed, name) == getattr(state, name) != getattr(empty, name)
+
+
+@pytest.mark.parametrize(("edit", "waiting"), [("", ["new"]), (" edited", ["db", "idle", "new"])])
+def test_only_new_resources_wait_for_removed_ones_unless_the_file_was_edited(edit, waiting):
+    kept = make_service("db"), make_service("idle", 'autostart="0"')
+    cluster = Cluster(make_service(), *kept)
+    cluster.tell("ask -d service:db by=1", "ask -Z service:web by=1")
+    cluster.update(*kept, make_service("new", 'autostart="0"'))
+    old = cluster.state
+    founding = {"epoch": 2, "by": 1, "view_id": 1, "present": frozenset({1}), "wall_s": 0}
+    state = create_initial_state(old.config, old.document + edit, ballot=old.ballot, **founding)
+    state = restore_decisions((), replace(state, store=old.store))
+    resources = {"service:web": (identify_resource("script", (("name", "web"), ("file", "/web/a"))),)}
+    inventory = Inventory(incarnation=1, running=("service:web",), broken=(), resources=resources)
+    records = merge_inventory(state, 1, inventory)
+    assert [r.name.removeprefix("service:") for r in records if Handovers(records).must_wait(r)] == waiting
