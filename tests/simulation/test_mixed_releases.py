@@ -18,7 +18,7 @@ from standfast.cluster import participant
 from standfast.cluster.participant_events import ManagerSwitched
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_world import state_of
-from standfast.simulation.chronicle import AgentCalled
+from standfast.simulation.chronicle import AgentCalled, ConditionsChanged
 from standfast.simulation.fault import Crash, Fault, KillDaemon, PowerCut
 from standfast.simulation.run import ScenarioFamily, run_world
 from standfast.simulation.scenario import Scenario, Scheduled
@@ -136,6 +136,8 @@ def test_no_seed_with_mixed_releases_breaks_a_rule(
 ) -> None:
     # A node of protocol 1 that starts late does not offer its newer configuration.
     exempt = ("C1",) if 1 in earlier else ()
+    # Before protocol 3, `depend` does not order stops, so a dependency can also end just before a start.
+    exempt += ("R4", "R5") if min(earlier) in EARLY_RELEASES else ()
     first = 100_000 * sum(earlier) + 10_000 * RELEASED_FAMILIES.index(kind)
     results = [
         run_world(MixedWorld(*draw_mixed(seed, kind, earlier), cores)) for seed in range(first, first + SEEDS)
@@ -216,13 +218,19 @@ def test_rgmanager_stops_and_starts_amid_faults(cores: Cores, is_mixed: bool, se
     installs = [one for one in installs if is_mixed and (one.at_ms == 0 or one.release == CURRENT)]
     world, rng = MixedWorld(scenario, installs, cores), Random(seed)
 
+    def record_switch() -> None:
+        world.chronicle.append(ConditionsChanged(at_ms=world.time.now_ms, nodes=tuple(world.machines)))
+
     def switch(probability: float) -> None:
+        record_switch()
         for machine in world.machines.values():
             if machine.daemon is not None and machine.core is participant:
                 world.deliver_event(
                     machine, machine.daemon.incarnation, ManagerSwitched(stopped=rng.random() < probability)
                 )
 
+    for install in installs:  # a switch takes effect only when the last old node has been upgraded
+        world.time.call_at(install.at_ms, record_switch)
     for _ in range(10):
         world.time.call_at(rng.randrange(scenario.faults_end_ms), lambda: switch(0.5))
     world.time.call_at(scenario.faults_end_ms, lambda: switch(0))
