@@ -79,6 +79,8 @@ class _OutageTracker:
         known = self._now.get(line.subject)
         if line.event == "service.migrating" and isinstance(known, ServiceDown):
             return  # a migration does not prove that the service is running
+        if isinstance(known, ServiceDown) and _is_overtaken_by_failure(known, line):
+            return
         if line.event in UP or (line.event in _LOCAL_UP_EVENTS and isinstance(known, ServiceDown)):
             if isinstance(known, ServiceDown) and known.has_run:
                 self._end_outage(known.begun, line, line.at_ms, line.node)
@@ -458,3 +460,9 @@ def estimate_unreported_uptime_ms(lines: Iterable[ledger.LedgerLine], signs: Las
             end_ms = signs.estimate_stop_time("", start.node, assumed, start.at_ms).at_ms
         found += end_ms - start.at_ms
     return found
+
+
+def _is_overtaken_by_failure(known: ServiceDown, line: ledger.LedgerLine) -> bool:
+    """Return True if a start or an adoption is logged after the node has seen the service fail, and so ends no outage."""
+    last = known.begun.lines[-1]
+    return (line.event, last.event, last.node) == ("service.started", ledger.FAILED_ALONE, line.node)
