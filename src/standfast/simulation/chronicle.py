@@ -532,8 +532,8 @@ class PlanShown(Struct, frozen=True):
     """An operator accepted a plan that stops, demotes or changes the `interrupted` instances, and fences `fenced`."""
 
     at_ms: int
-    interrupted: frozenset[tuple[ServiceName, NodeId]]
-    fenced: frozenset[NodeId] = frozenset()
+    interrupted: tuple[tuple[ServiceName, NodeId], ...]
+    fenced: tuple[NodeId, ...] = ()
 
 
 class BecameIdle(Struct, frozen=True):
@@ -543,9 +543,9 @@ class BecameIdle(Struct, frozen=True):
     """
 
     at_ms: int
-    running: frozenset[tuple[ServiceName, NodeId]] = frozenset()
-    facts: frozenset[str] = frozenset()
-    deferred: frozenset[ServiceName] = frozenset()
+    running: tuple[tuple[ServiceName, NodeId], ...] = ()
+    facts: tuple[str, ...] = ()
+    deferred: tuple[ServiceName, ...] = ()
 
 
 class StateCorrupted(Struct, frozen=True):

@@ -61,16 +61,15 @@ class IdleObserver:
             return None
         state = self._find_settled_state()
         if state is not None and not self._is_recorded:
+            running = ((name, n) for n, machine in self._machines.items() for name in machine.services)
             deferred = (r.name for r in state.services if r.owner and r.definition != r.running_definition)
-            running = frozenset(
-                (name, n) for n, machine in self._machines.items() for name in machine.services
+            idle = steps.BecameIdle(
+                self._time.now_ms,
+                running=tuple(sorted(running)),
+                facts=tuple(sorted(self._iter_facts(state))),
+                deferred=tuple(map(get_configured_name, deferred)),
             )
-            facts = frozenset(self._iter_facts(state))
-            self._chronicle.append(
-                steps.BecameIdle(
-                    self._time.now_ms, running, facts, frozenset(map(get_configured_name, deferred))
-                )
-            )
+            self._chronicle.append(idle)
             self._time.log_line("the cluster is idle")
         self._is_recorded = state is not None
         return state

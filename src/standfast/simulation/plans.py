@@ -66,7 +66,7 @@ class Plans:
     def _record(
         self, interrupted: Iterable[tuple[ServiceName, NodeId]], fenced: Iterable[NodeId] = ()
     ) -> None:
-        plan = steps.PlanShown(self._time.now_ms, frozenset(interrupted), frozenset(fenced))
+        plan = steps.PlanShown(self._time.now_ms, tuple(interrupted), tuple(fenced))
         self._counts["plans"] += 1
         self._time.log_line(
             f"the plan interrupts {sorted(plan.interrupted)} and fences {sorted(plan.fenced)}"

@@ -1,6 +1,7 @@
 """Records what the rules about clones and constraints need besides agent calls, and checks the final placement."""
 
 from collections.abc import Collection
+from itertools import product
 
 from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.entry import Decision
@@ -30,9 +31,11 @@ class PolicyObserver:
         self._time = time
         self._chronicle = chronicle
         self._active: set[Daemon] = set()
+        self._without_manager: set[NodeId] = set()  # an operator has stopped rgmanager there
         self._configs: dict[Daemon, Cluster] = {}
         self._last_decision = (0, "")
         self._failed: set[tuple[ServiceName, NodeId]] = set()
+        self._names: set[ServiceName] = set()  # of the configured services, at the last step seen
         self._seen = 0  # steps of the chronicle that `_failed` covers
 
     def observe_step(self, nodeid: NodeId, daemon: Daemon, effects: tuple[Effect, ...]) -> None:
@@ -51,6 +54,9 @@ class PolicyObserver:
             MemberStatus.ONLINE,
             daemon.incarnation,
         )
+        if member is not None and member.manager_stopped != (nodeid in self._without_manager):
+            self._without_manager ^= {nodeid}
+            self._chronicle.append(steps.ConditionsChanged(now_ms, (nodeid,)))
         is_active = is_member and session.quorate is not False and not session.evicted
         self._record_membership(nodeid, daemon, is_active=is_active)
         for effect in effects:
@@ -91,10 +97,19 @@ class PolicyObserver:
                 if machine.score is not None:
                     attributes[machine.nodeid].setdefault(make_score_name(service), machine.score)
         running = {machine.nodeid: (*machine.services, *machine.roles) for machine in machines}
-        failures = filter(None, map(find_failure, self._chronicle[self._seen :]))
-        self._failed.update((get_configured_name(name), nodeid) for name, nodeid in failures)
-        self._seen = len(self._chronicle)
+        self._collect_failures()
         return FinalPlacement(state, running, attributes, self._failed)
+
+    def _collect_failures(self) -> None:
+        """Add the failures in the new steps of the chronicle. Those of a removed service may follow it to a new name."""
+        for step in self._chronicle[self._seen :]:
+            if key := find_failure(step):
+                self._failed.add((get_configured_name(key[0]), key[1]))
+            elif isinstance(step, steps.PolicyActivated):
+                old, self._names = self._names, {service.name for service in step.config.rm.services}
+                nodes = {nodeid for name, nodeid in self._failed if name in old - self._names}
+                self._failed.update(product(self._names - old, nodes))
+        self._seen = len(self._chronicle)
 
     def _record_decision(self, proposal: Start | Stop | Migrate, state: ClusterState) -> None:
         now_ms, name = self._last_decision = self._time.now_ms, proposal.service

@@ -47,7 +47,7 @@ def list_outcomes(history: Sequence[Step]) -> list[frozenset[str]]:
                 running = {key for key in running if key[1] != step.nodeid}
                 events.add(f"node {step.nodeid} lost power")
             case steps.BecameIdle() if outcomes:
-                outcomes[-1] = step.facts | events
+                outcomes[-1] = frozenset(step.facts) | events
             case steps.OperationsEnded():
                 break
             case _:

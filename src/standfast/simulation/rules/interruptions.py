@@ -110,7 +110,7 @@ class NeedlessInterruption(InstanceRule):
         match step:
             case steps.BecameIdle():
                 self._configs, self._nodes, self._spared = self._configs[-1:], set(), set()
-                self._waiting = {get_configured_name(name) for name, _ in self._failed} | step.deferred
+                self._waiting = {get_configured_name(name) for name, _ in self._failed} | set(step.deferred)
                 self._services = set(self._waiting)
             case steps.StartedByHand() if is_primary(step.service):
                 self._promoted_by_hand.add((step.service, step.nodeid))
@@ -253,8 +253,8 @@ class RestartInPlace(InstanceRule):
                 pass
         yield from ()
 
-    def _list_former_places(self) -> frozenset[Key]:
-        return frozenset() if self._before is None else self._before.running
+    def _list_former_places(self) -> tuple[Key, ...]:
+        return () if self._before is None else self._before.running
 
 
 class NeedlessFencing(InstanceRule):

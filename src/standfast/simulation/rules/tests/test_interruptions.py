@@ -31,7 +31,7 @@ CONFIG = Cluster(
         )
     ),
 )
-RUNNING = frozenset((service.name, A) for service in CONFIG.rm.services)
+RUNNING = tuple((service.name, A) for service in CONFIG.rm.services)
 
 
 def start(name, at_ms=0):
@@ -61,7 +61,7 @@ BEGINNING = (
 )
 CRASH = steps.ServiceStateChanged(2, A, S, ActualState.DEAD)
 MOVE = steps.OperatorRequestSent(2, A, "1", "relocate", S)
-PLAN = steps.PlanShown(2, frozenset({(S, A)}))
+PLAN = steps.PlanShown(2, ((S, A),))
 LATER_IDLE = replace(IDLE, at_ms=9)
 
 
