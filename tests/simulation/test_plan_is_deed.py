@@ -125,4 +125,18 @@ def follows_plan(world: World, old: Cluster, new: Cluster) -> bool:
     advance(world, REST_MS)
     after = known(world)
     assert after.config == new
-    return told(forecast.actions) == told(done(world.chronicle[begun:], before, after))
+    planned, observed = told(forecast.actions), told(done(world.chronicle[begun:], before, after))
+    return planned.keys() == observed.keys() and all(is_as_planned(planned[s], observed[s]) for s in planned)
+
+
+def is_as_planned(planned: list[tuple], observed: list[tuple]) -> bool:
+    """Whether a service's actions agree. The stop for a move cancels a change, at a point that depends on timing."""
+    match planned, observed:
+        case [(node, Action.CHANGE, stops, starts), (_, Action.STOP, _, _), *_], [
+            (same, Action.CHANGE, *calls),
+            *_,
+        ]:
+            made = calls[0] + calls[1]
+            return node == same and made == (stops + starts)[: len(made)] and planned[1:] == observed[1:]
+        case _:
+            return planned == observed

@@ -31,7 +31,6 @@ class PolicyObserver:
         self._time = time
         self._chronicle = chronicle
         self._active: set[Daemon] = set()
-        self._without_manager: set[NodeId] = set()  # an operator has stopped rgmanager there
         self._configs: dict[Daemon, Cluster] = {}
         self._last_decision = (0, "")
         self._failed: set[tuple[ServiceName, NodeId]] = set()
@@ -54,9 +53,6 @@ class PolicyObserver:
             MemberStatus.ONLINE,
             daemon.incarnation,
         )
-        if member is not None and member.manager_stopped != (nodeid in self._without_manager):
-            self._without_manager ^= {nodeid}
-            self._chronicle.append(steps.ConditionsChanged(now_ms, (nodeid,)))
         is_active = is_member and session.quorate is not False and not session.evicted
         self._record_membership(nodeid, daemon, is_active=is_active)
         for effect in effects:
