@@ -138,6 +138,17 @@ def test_leader_must_move_to_a_node_where_its_follower_works() -> None:
             "stop web a",
         ),
         ({"actions": ["start service:app on b", "fence a"]}, "start app b, fence - a"),
+        (
+            {
+                "differences": [
+                    {
+                        "subject": "service:app",
+                        "text": "may run on b although it is disabled; it will be stopped there",
+                    }
+                ]
+            },
+            "stop app b",
+        ),
         ({"changes": ["stop service:app on b", "stop a, b"]}, "stop app b"),
     ],
 )

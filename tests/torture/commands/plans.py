@@ -42,6 +42,9 @@ def _read_document(document: dict[str, Any]) -> Iterator[Planned]:
             yield from _read_move(step["service"], step["after"] * stops, step["after"] * starts)
         elif step["what"] not in ("tell", "release"):
             yield from _read_move(step["service"], step["before"], step["after"])
+    for one in document.get("differences", ()):
+        if match := re.search(r" on ([\w.-]+) .*it will be stopped there", one["text"]):
+            yield Planned(STOP, get_service(one["subject"]), match[1])
     for line in (*document.get("actions", ()), *document.get("changes", ())):
         if match := re.match(r"(start|stop|change) (\w+:\S+) on ([\w.-]+)", line):
             action, instance, node = match.groups()

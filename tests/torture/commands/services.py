@@ -258,7 +258,7 @@ def duplicate_address(trial: CommandTrial, rng: Random) -> None:
     resource = rng.choice(
         (
             f"ip address={ADDRESS}/24",
-            f"ocf.heartbeat.IPaddr name=twin ip={ADDRESS} shared={trial.workload.directory}",
+            f"ocf.heartbeat.IPaddr name=twin ip={ADDRESS} edition=0 shared={trial.workload.directory}",
         )
     )
     text = rng.choice(
