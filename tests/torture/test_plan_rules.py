@@ -143,11 +143,11 @@ def test_leader_must_move_to_a_node_where_its_follower_works() -> None:
                 "differences": [
                     {
                         "subject": "service:app",
-                        "text": "may run on b although it is disabled; it will be stopped there",
+                        "text": "may run on a and b although it is disabled; it will be stopped there",
                     }
                 ]
             },
-            "stop app b",
+            "stop app a, stop app b",
         ),
         ({"changes": ["stop service:app on b", "stop a, b"]}, "stop app b"),
     ],

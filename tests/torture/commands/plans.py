@@ -43,8 +43,8 @@ def _read_document(document: dict[str, Any]) -> Iterator[Planned]:
         elif step["what"] not in ("tell", "release"):
             yield from _read_move(step["service"], step["before"], step["after"])
     for one in document.get("differences", ()):
-        if match := re.search(r" on ([\w.-]+) .*it will be stopped there", one["text"]):
-            yield Planned(STOP, get_service(one["subject"]), match[1])
+        if match := re.search(r" on (.+?)( although .*)?; it will be stopped there", one["text"]):
+            yield from (Planned(STOP, get_service(one["subject"]), node) for node in match[1].split(" and "))
     for line in (*document.get("actions", ()), *document.get("changes", ())):
         if match := re.match(r"(start|stop|change) (\w+:\S+) on ([\w.-]+)", line):
             action, instance, node = match.groups()
