@@ -90,6 +90,9 @@ def main(argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO
         if name in {"-v", "--version"}:
             out.write(f"{release()}\n")
             return 0
+        if name in {"-l", "-u"} and ("--plan", "") in options:
+            err.write(f"{PROGRAM}: --plan cannot be combined with {name}; nothing was done\n")
+            return 1
         if name in {"-l", "-u", "-S"}:
             return _run_lock_command(name, ask, StringIO() if ("-q", "") in options else out, err)
     if rest:

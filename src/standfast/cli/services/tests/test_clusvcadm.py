@@ -351,3 +351,9 @@ def test_answer_that_does_not_belong_to_the_question_is_told(which: str) -> None
     strange = Acknowledged("yes")
     with pytest.raises(UnreachableError, match="unexpected response Acknowledged"):
         Run("-e", "web", status=strange if which == "status" else STATUS, outcome=strange)
+
+
+@pytest.mark.parametrize("option", ["-l", "-u"])
+def test_plan_of_a_lock_changes_nothing(option: str) -> None:
+    run = Run(option, "--plan")
+    assert (run.status, run.asked, "nothing was done" in run.err) == (1, [], True)
