@@ -78,6 +78,8 @@ class Notifications(InstanceRule):
     def __init__(self, instances: Instances) -> None:
         super().__init__(instances)
         self._announced: set[_Notice] = set()
+        self._late: set[Instance] = set()  # copies whose start continues outside its phase
+        self._listed: set[Instance] = set()  # copies that have had the post-start of their own start
         self._owed: dict[
             _Notice, tuple[Instance, int]
         ] = {}  # with the acting instance and the time of its action
@@ -97,6 +99,8 @@ class Notifications(InstanceRule):
 
     def check_step(self, step: Step) -> Iterator[str]:
         """Record notifications, and check those that follow an action."""
+        if isinstance(step, steps.StopDecided | steps.AgentCalled | steps.RoleChanged | steps.PowerOff):
+            self._find_late_starts()
         if isinstance(step, steps.RecoveryPeriodEnded):
             yield from self._find_missing_posts(None)
         if not isinstance(step, steps.Notified) or not (
@@ -108,16 +112,34 @@ class Notifications(InstanceRule):
             self._announced.update(notices)
             yield from self._find_missing_posts(copy)
             return
+        if step.action == AgentOperation.START and step.nodeid in step.nodes:
+            self._listed.add(copy)
         for actor, began_ms in (self._owed.pop(notice) for notice in notices if notice in self._owed):
             is_start = step.action in (AgentOperation.START, AgentOperation.PROMOTE)
             is_unfinished = actor.started_ms == inf if is_start else actor.truth is not None
             if is_unfinished and self._is_undisturbed(copy, actor, began_ms):
                 yield f"{copy} gets post-{step.action} before {actor} has finished"
 
+    def _find_late_starts(self) -> None:
+        """Note the copies that are starting while a primary of their clone has failed, is lost or must leave."""
+        instances = self.instances
+        ending = {
+            one.service
+            for one in (*instances.present.values(), *instances.unfenced)
+            if one.is_primary
+            and (one.stop_goal or one.truth is None or min(one.failed_ms, one.stop_began_ms) < inf)
+        }
+        if ending:
+            starting = (
+                one for one in instances.assigned.values() if one.started_ms == inf and is_copy(one.name)
+            )
+            self._late.update(one for one in starting if one.service in ending)
+
     def _check_action(self, one: Instance, action: str, started_by_ms: float = inf) -> Iterator[str]:
         for copy in _list_serving_copies(self.instances, one.service):
             notice = copy, action, one.nodeid
-            if copy.started_ms <= started_by_ms and self._is_undisturbed(copy, one, inf):
+            is_listed = copy not in self._late or copy in self._listed
+            if is_listed and copy.started_ms <= started_by_ms and self._is_undisturbed(copy, one, inf):
                 if notice not in self._announced:
                     yield f"the {action} of {one} begins before {copy} is notified"
                 self._owed[notice] = one, self.instances.now_ms
@@ -125,6 +147,8 @@ class Notifications(InstanceRule):
 
     def _find_missing_posts(self, only: Instance | None) -> Iterator[str]:
         for notice in [notice for notice in self._owed if only in (None, notice[0])]:
+            if only is not None and notice[1] == AgentOperation.START and self._owed[notice][0] in self._late:
+                continue
             (copy, action, _), (actor, began_ms) = notice, self._owed.pop(notice)
             is_aborted = actor.stop_goal and action in (AgentOperation.START, AgentOperation.PROMOTE)
             if (

@@ -93,8 +93,9 @@ class NeedlessInterruption(InstanceRule):
             return
         times = self._interrupted[key]
         times.append(now_ms)
-        if now_ms - times[0] >= AGAIN_MS or len(times) > REACTIONS_MAX:
-            yield f"{one} is interrupted again, although nothing new has happened since {times[0]} ms"
+        first_ms = min(other[0] for (name, _), other in self._interrupted.items() if name == one.name)
+        if now_ms - first_ms >= AGAIN_MS or len(times) > REACTIONS_MAX:
+            yield f"{one} is interrupted again, although nothing new has happened since {first_ms} ms"
 
     def check_step(self, step: Step) -> Iterator[str]:
         """Collect the causes."""
