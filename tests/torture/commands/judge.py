@@ -28,6 +28,7 @@ class Step:
     disturbed: set[str] = field(
         default_factory=set
     )  # services that the operator has made stop, start or move
+    unforeseen: set[str] = field(default_factory=set)  # services that a dry run cannot predict
     lost: set[str] = field(default_factory=set)  # nodes that have failed or left
     may_fence: set[str] = field(default_factory=set)  # nodes
     healthy: frozenset[Instance] = frozenset()  # at the beginning
@@ -84,7 +85,7 @@ class PlanJudge(CloneJudge):
         A service can start on another node than planned, because it is placed only when its dependencies run.
         """
         step = self.step
-        overtaken = step.failed | list_affected(step.failed, self.policies)
+        overtaken = step.unforeseen | step.failed | list_affected(step.failed, self.policies)
         return [
             f"{one.action} {one.service} on {one.node}"
             for one in sorted(step.planned)
@@ -100,7 +101,7 @@ class PlanJudge(CloneJudge):
         touched |= list_affected(touched, self.policies)
         # A persistent fault also shows itself when a timer repeats a start. That must harm no other service.
         causes = step.failed if step.lost else step.failed - (self.persistent - touched)
-        explained = step.disturbed | list_affected(causes | step.disturbed, self.policies)
+        explained = step.unforeseen | step.disturbed | list_affected(causes | step.disturbed, self.policies)
         retrying = self.persistent | list_affected(self.persistent, self.policies)
         for one in step.seen:
             if one.action == FENCE or one.service in explained:

@@ -1,6 +1,7 @@
 """The random operations on services and on the configuration."""
 
 import re
+from collections.abc import Collection
 from random import Random
 
 from tests.torture.clones.judge import list_nodes
@@ -16,9 +17,17 @@ def choose_service(trial: CommandTrial, rng: Random, among: tuple[str, ...] | li
     return rng.choice([name for name in among if name in trial.configuration.policy.services])
 
 
-def decide(trial: CommandTrial, text: str, decision: Decision, *, prints_plan: bool = True) -> None:
+def decide(
+    trial: CommandTrial,
+    text: str,
+    decision: Decision,
+    *,
+    prints_plan: bool = True,
+    unforeseen: Collection[str] = (),
+) -> None:
     """Run a command that makes a decision, or revokes it if it is in force."""
-    with trial.run_step(text):
+    with trial.run_step(text) as step:
+        step.unforeseen |= set(unforeseen)
         is_set = decision in trial.decisions
         if not trial.run_planned(text, prints_plan=prints_plan):
             if trial.judge.step.planned:  # it was accepted, but a start has failed
@@ -51,7 +60,17 @@ def freeze_service(trial: CommandTrial, rng: Random) -> None:
 def unfreeze_services(trial: CommandTrial, rng: Random) -> None:
     for decision in trial.list_decided(FROZEN):
         text = f"standfast service unfreeze {trial.configuration.get_name(decision.service)}"
-        decide(trial, text, decision, prints_plan=False)
+        decide(trial, text, decision, prints_plan=False, unforeseen=_list_misplaced(trial))
+
+
+def _list_misplaced(trial: CommandTrial) -> set[str]:
+    """Return what a switchover by hand has left on the wrong node. The dry run of an unfreeze does not probe."""
+    recorded = {one.owner for one in trial.status.services if one.name.startswith("primary")}
+    promoted = list_nodes(PRIMARY, trial.judge.up) - recorded
+    barred = {one.node for one in trial.decisions if one.service in ("", "db", PRIMARY, "vip")}
+    if promoted & (barred | list_nodes("vip", trial.broken)):
+        return {"vip", PRIMARY}
+    return {"vip"} if promoted else set()
 
 
 def switch_over_by_hand(trial: CommandTrial, rng: Random) -> None:
