@@ -102,7 +102,10 @@ class NeedlessInterruption(InstanceRule):
         if (key := find_failure(step)) is not None:
             self._add_failure(key, step)
         elif nodes := list_disturbed_nodes(step):
+            known = set(self._known)
             self._add_nodes(nodes)
+            if isinstance(step, steps.DaemonDown | steps.DaemonUp | steps.MembershipChanged):
+                self._known = known  # a restarted daemon remembers where services have failed
         else:
             self._process_other_step(step)
         yield from ()
