@@ -356,12 +356,15 @@ class ServiceRunner:
             self._context.record_event(PARTS_STOP, self.service, ", ".join(delta.stop))
         walked = await self._leave_old_tree(old, root, delta)
         if not walked.ok:
+            self._mark_failed_change()
             return False, walked.text
         if why := self.tree.store(root, TreePhase.CHANGING if delta.start else self.tree.phase):
             return False, why
         self._recovery.update_tree(root, delta.start)
         self._space_wait.update_tree(root, delta.start)
         ok, text = await self._start_resources(root, begin_start_phase(root, delta, self.tree.started))
+        if not ok:
+            self._mark_failed_change()
         was_trimmed, self._is_trimmed = (
             self._is_trimmed,
             bool(stop_only) and (self._is_trimmed or bool(delta.stop)),
@@ -369,6 +372,11 @@ class ServiceRunner:
         if (delta.stop or was_trimmed) and ok and not stop_only and not self._space_wait.keys:
             self._context.record_event(PARTS_RUN, self.service, "all resources are running again")
         return ok, text
+
+    def _mark_failed_change(self) -> None:
+        """Leave a failed change to the recovery policy. The next daemon would stop one that is merely interrupted."""
+        if not self._cancel.done():
+            self.tree.set_phase(TreePhase.FAILED)
 
     async def _leave_old_tree(self, old: ResourceNode, new: ResourceNode, delta: Delta) -> WalkResult:  # noqa: ARG002
         """Do the part of a change that needs the old tree."""
