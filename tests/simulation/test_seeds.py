@@ -123,6 +123,11 @@ def test_no_seed_with_operations_on_an_idle_cluster_breaks_a_rule(first: int) ->
     assert any(r.counts.get("compared") for r in results)
 
 
+@pytest.mark.parametrize("seed", [33, 303], ids=["blocked after a failed change", "stopped before an update"])
+def test_restart_of_all_daemons_changes_no_outcome(seed: int) -> None:
+    assert run_seed(seed, ScenarioFamily.OPERATIONS).violations == ()
+
+
 @pytest.mark.parametrize("seed", [157, 337, 576, 727, 1233])
 def test_start_interrupted_by_a_forced_stop_a_crash_or_an_update_is_repeated(seed: int) -> None:
     assert find_structure_violations(seed) == ()

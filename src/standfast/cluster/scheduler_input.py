@@ -123,6 +123,7 @@ def _index_configuration(config: Cluster) -> PlacementContext:
         checked=frozenset(check.attribute for check in config.rm.checks),
         score_attributes=index_score_attributes(config.rm),
         conflicts=index_conflicts(config.rm),
+        config_version=config.config_version,
     )
 
 

@@ -436,8 +436,7 @@ def _start_automatically(
 ) -> Start | FinishOperation | None:
     if record.parked or record.frozen or record.may_run_on or context.locked:
         return None
-    if record.is_new and context.is_probing:
-        # New services start together, so that placement does not depend on the order in which probes finish.
+    if context.awaits_other_probes(record):
         return None
     is_delayed = record.retry_at_ms is not None and record.retry_at_ms > context.now_ms
     if is_delayed and not (record.failed_on and is_constrained(record.name, context.placement)):

@@ -95,8 +95,11 @@ def can_skip_service(record: ServiceRecord, service: Service | None, context: Sc
     if state is ServiceState.STOPPED:
         if record.retry_at_ms is not None:
             return False
-        waits_for_all_new = record.is_new and context.is_probing
-        if record.parked or waits_for_all_new or not is_dependency_met(service, context.placement):
+        if (
+            record.parked
+            or context.awaits_other_probes(record)
+            or not is_dependency_met(service, context.placement)
+        ):
             return True
         return unit is not None and lacks_requirement(record.name, context.placement)
     return state in (ServiceState.DISABLED, ServiceState.FAILED) and not is_failed_stop_resolved(record)

@@ -69,6 +69,7 @@ class PlacementContext(Struct, frozen=True):
     checked: frozenset[str] = frozenset()  # the attributes that health checks set
     score_attributes: Mapping[ServiceName, tuple[str, ...]] = {}  # the promotion scores of each clone
     conflicts: ConflictIndex = {}
+    config_version: int = 0
     places_units: bool = True  # False while a member's release cannot record failed and awaited nodes
 
 

@@ -7,6 +7,7 @@ from msgspec import Struct
 from standfast.ids import NodeId, ServiceName
 from standfast.services.placement import PlacementContext, PlacementOrder
 from standfast.services.proposal import ServiceRequest
+from standfast.services.record import ServiceRecord
 from standfast.services.requests import RequestRestrictions
 from standfast.wire.reasons import Reason
 
@@ -54,6 +55,16 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     def is_probing(self) -> bool:
         """Whether any new service is still being probed."""
         return self.overview is not None and bool(self.overview.sought)
+
+    def awaits_other_probes(self, record: ServiceRecord) -> bool:
+        """Return True for a service that the active configuration has added, while any new service is being probed.
+
+        These start together, so that placement does not depend on the order in which probes finish. A record from an
+        earlier configuration may be new only because all daemons have restarted.
+        """
+        return (
+            record.is_new and self.is_probing and record.running_definition >= self.placement.config_version
+        )
 
     @property
     def reachable(self) -> frozenset[NodeId]:
