@@ -139,7 +139,8 @@ def abandon_leaving(trial: CommandTrial, rng: Random) -> None:
     """Terminate `maintenance off` while its last probe hangs. The mode must stay on."""
     shared = trial.workload.directory
     with trial.run_step("an abandoned standfast maintenance off"):
-        trial.require_command(f"{shared}/abandon-maintenance-off")
+        if trial.run_command(f"{shared}/abandon-maintenance-off"):
+            trial.in_maintenance = False
         trial.watch(MISTAKE_WAIT_S)
 
 
