@@ -34,6 +34,7 @@ class PolicyObserver:
         self._configs: dict[Daemon, Cluster] = {}
         self._last_decision = (0, "")
         self._failed: set[tuple[ServiceName, NodeId]] = set()
+        self._chosen: dict[ServiceName, NodeId] = {}  # the instances whose node an operator has named
         self._names: set[ServiceName] = set()  # of the configured services, at the last step seen
         self._seen = 0  # steps of the chronicle that `_failed` covers
 
@@ -94,7 +95,13 @@ class PolicyObserver:
                     attributes[machine.nodeid].setdefault(make_score_name(service), machine.score)
         running = {machine.nodeid: (*machine.services, *machine.roles) for machine in machines}
         self._collect_failures()
-        return FinalPlacement(state, running, attributes, self._failed)
+        return FinalPlacement(
+            state,
+            running,
+            attributes,
+            self._failed,
+            {(get_configured_name(name), n) for name, n in self._chosen.items()},
+        )
 
     def _collect_failures(self) -> None:
         """Add the failures in the new steps of the chronicle. Those of a removed service may follow it to a new name."""
@@ -111,6 +118,10 @@ class PolicyObserver:
         now_ms, name = self._last_decision = self._time.now_ms, proposal.service
         if not isinstance(proposal, Stop):
             nodeid = proposal.owner if isinstance(proposal, Start) else proposal.target
+            if proposal.intent.request is not None and proposal.intent.target == nodeid:
+                self._chosen[name] = nodeid
+            elif self._chosen.get(name) != nodeid:
+                self._chosen.pop(name, None)
             attributes, victims = (
                 _read_attributes(state, nodeid),
                 tuple(v.nodeid for v in state.fence.victims),

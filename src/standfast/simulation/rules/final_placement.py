@@ -30,9 +30,13 @@ class FinalPlacement:
         running: Mapping[NodeId, Sequence[ServiceName]],
         attributes: Mapping[NodeId, Mapping[str, str]],
         failed: Container[tuple[ServiceName, NodeId]],
+        chosen: Container[tuple[ServiceName, NodeId]] = (),
     ) -> None:
-        """`failed` has each service with the nodes on which it has ever failed."""
-        self._failed = failed
+        """`failed` has each service with the nodes on which it has ever failed.
+
+        `chosen` has each service with its node, if an operator has named that node for its last start.
+        """
+        self._failed, self._chosen = failed, chosen
         self._state = state
         self._attributes = attributes
         self._nodes = {node.nodeid: node for node in state.config.nodes}
@@ -83,6 +87,8 @@ class FinalPlacement:
         moved = [one for one in self._running if one[:2] in unit]
         if not moved or any((name, nodeid) in self._failed for name, _ in unit):
             return False
+        if any((name, n) in self._chosen and (service.name, n) not in self._failed for name, _, n in moved):
+            return False  # moving back would undo the operator's request
         if any(
             is_defective(make_primary_name(name) if primary else name, nodeid) for name, primary, _ in moved
         ):

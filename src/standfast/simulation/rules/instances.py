@@ -175,6 +175,10 @@ class Instances:
             ):
                 one.failed_ms = min(one.failed_ms, step.at_ms)
                 one.is_stuck |= not step.start
+            case steps.ServiceActionEnded(ok=False, start=True) if one := self.assigned.get(
+                make_key(step.service, step.nodeid)
+            ):
+                one.failed_ms = min(one.failed_ms, step.at_ms)  # its first resource has refused to start
             case steps.StartDecided():
                 self._assign(step)
             case steps.ManagementSwitched(is_suspended=False):
