@@ -20,6 +20,7 @@ from standfast.node.corosync.running_corosync import find_corosync_process, read
 from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.files.store_files import read_store
+from standfast.node.services.trees import TreeStore
 from standfast.node.startstop.daemon_call import fetch_daemon_status, find_lock_holder
 from standfast.node.startstop.systemctl import DAEMON_UNIT
 from standfast.release import release
@@ -66,6 +67,13 @@ def inspect_node(paths: NodePaths, step: Inspect, name_override: str) -> NodeFac
         if not identity.is_example:
             problem = f'corosync is running for the cluster "{identity.cluster}"; stop it there first'
             return replace(facts, problems=(problem,))
+    if not (facts.has_conf or facts.is_running or facts.in_maintenance) and (
+        left := TreeStore(paths.running_trees, BootId(read_boot_id(""))).list_services()
+    ):
+        problem = (
+            f"{', '.join(sorted(left))} of a former cluster may still be running; reboot this machine first"
+        )
+        return replace(facts, problems=(problem,))
     return check_suitability(facts, step, name_override)
 
 

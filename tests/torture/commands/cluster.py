@@ -171,7 +171,8 @@ def _retire_omitted_node(trial: CommandTrial, node: str) -> None:
     trial.watch(MISTAKE_WAIT_S)
     for service in sorted(name for name, place in trial.judge.active if place == node and name != PRIMARY):
         trial.call_agent("stop", service, node)
-    trial.require_command(f"rm -f /run/recorder-{EXTRA}; {WIPE_NODE}", node)
+    # The operator is told to power the node off, which also ends its records of running services.
+    trial.require_command(f"rm -rf /run/recorder-{EXTRA} /run/standfast/running; {WIPE_NODE}", node)
     trial.run_command(f"fence_ack_manual -O {node}")
 
 

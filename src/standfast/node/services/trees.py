@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
+from urllib.parse import unquote
 
 from msgspec import Struct, json, structs
 
@@ -132,6 +133,12 @@ class TreeStore:
                 yield stored
             else:
                 files.remove_file(path)
+
+    def list_services(self) -> set[str]:
+        """Return the services that may be running in this boot, also those with an unreadable file. Raises OSError."""
+        return {str(name) for name, _ in self.load()} | {
+            unquote(path.stem) for path in self.list_corrupt_files()
+        }
 
     def list_corrupt_files(self) -> dict[Path, str]:
         """Return the unreadable tree files with their errors. Their services may be running. Raises OSError."""

@@ -7,7 +7,6 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
-from urllib.parse import unquote
 
 from standfast.cluster.maintenance.requests import read_stored_maintenance
 from standfast.command_line.declaration import YES, Command, Invocation, Option, UsageError
@@ -324,8 +323,7 @@ class _NodeStopSequence:
     def _list_remaining_services(self) -> list[str]:
         store = TreeStore(self._paths.running_trees, self._boot_id)
         before = TreeStore(self._paths.legacy_running_trees, self._boot_id)
-        recorded = {str(name) for kept in (store, before) for name, _ in kept.load()}
-        return sorted(recorded | {unquote(path.stem) for path in store.list_corrupt_files()})
+        return sorted(store.list_services().union(name for name, _ in before.load()))
 
     def _stop_units(self) -> None:
         """Stop the units that systemd would start again, such as a failed daemon or a corosync that awaits its link."""

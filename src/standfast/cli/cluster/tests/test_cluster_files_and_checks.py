@@ -24,6 +24,8 @@ from standfast.cluster.store.durable_store import (
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.edit.node_edits import render_initial_conf
 from standfast.errors import StandfastError
+from standfast.node.files.node_paths import build_node_paths
+from standfast.ricci.node_checks import inspect_node
 from standfast.wire import node_steps as steps
 from standfast.wire.restore_steps import CompareStores, ExportStore, MergeStore
 
@@ -204,6 +206,14 @@ def test_clocks_and_releases_are_compared(
 ) -> None:
     facts = {"a": FACTS, "b": replace(FACTS, release=release)}
     assert tuple(map(len, assess_nodes(facts, {"b": offset_s}, is_new_cluster=is_new))) == counts
+
+
+def test_machine_that_may_still_run_services_of_a_former_cluster_is_unfit(tmp_path: Path) -> None:
+    paths = build_node_paths(str(tmp_path))
+    paths.running_trees.mkdir(parents=True)
+    (paths.running_trees / "service%3Aweb.json").write_text("")
+    (problem,) = inspect_node(paths, steps.Inspect("a", FILES.conf), "").problems
+    assert problem == "service:web of a former cluster may still be running; reboot this machine first"
 
 
 def test_same_name_with_another_key_is_another_cluster() -> None:
