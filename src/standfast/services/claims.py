@@ -12,6 +12,7 @@ from standfast.conf.policy_model import Amounts
 from standfast.ids import NodeId, ServiceName
 from standfast.services.record import Goal, ServiceRecord, ServiceState
 from standfast.services.targets import is_stuck
+from standfast.wire.reasons import ReasonCode
 
 _ACTIVE_STATES = frozenset({ServiceState.STARTING, ServiceState.STARTED})
 _IN_PLACE_GOALS = frozenset({Goal.RECOVER, Goal.RESTART})
@@ -38,7 +39,10 @@ def get_claimed_nodes(record: ServiceRecord) -> tuple[NodeId, ...]:
     elif intent is None or intent.tried:
         return ()
     else:
-        node = intent.origin if intent.goal in _IN_PLACE_GOALS else intent.target
+        is_in_place = (
+            intent.goal in _IN_PLACE_GOALS or record.because.code is ReasonCode.STOPPED_IN_MAINTENANCE
+        )
+        node = intent.origin if is_in_place else intent.target
     return () if node is None else (node,)
 
 

@@ -11,7 +11,9 @@ from standfast.cluster.store.durable_store import FREEZE, get_record
 from standfast.cluster.store.stored_decisions import restore_decisions
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.story_machine import HALF, RUNNING
+from standfast.cluster.tests.test_constraints import CPU, define, list_nodes
 from standfast.cluster.tests.test_roles import Database, start_slowly
+from standfast.services.claims import get_claimed_nodes
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import ServiceState
 from standfast.services.sorted_records import upsert_record
@@ -251,3 +253,11 @@ def test_plan_includes_the_pending_change_of_an_adopted_service():
     )
     cluster.tell("maintenance probe by=1")
     assert plan_maintenance_end(cluster.state).actions == ("change service:mail on node2",)
+
+
+def test_service_that_stopped_during_maintenance_keeps_its_capacity():
+    """Otherwise a less important service starts there first, and is displaced at once."""
+    batch, web = define("batch", CPU, options='priority="-1"'), define("web", CPU)
+    cluster = ConstrainedCluster(batch, web, nodes=list_nodes(1, 0, 0))
+    cluster.tell("maintenance on by=1", "1 loses service:batch", "agents by hand", "maintenance off by=1")
+    assert get_claimed_nodes(cluster.state.service("service:batch")) == (1,)
