@@ -116,11 +116,16 @@ def test_renamed_frozen_service_is_left_alone_and_not_started_twice(cluster):
     one, two = start(cluster, define(cluster, "old", 1, "db"))
     cluster.owner("old").ask(order(Operation.FREEZE, "old"))
     update(cluster, define(cluster, "new", 2, "db"))
-    await_service(two, "new", state="starting", because="service:old is frozen")
-    assert one.runs("db")
+
+    def has_kept_the_freeze():
+        old, new = two.service("old"), two.service("new")
+        return old and new and (old.state, new.state, new.frozen) == ("started", "stopped", True)
+
+    eventually(has_kept_the_freeze)
+    assert (one.runs("db"), two.runs("db")) == (True, False)
     crash(cluster, one, two)
-    await_service(two, "new", state="starting", because="service:old is frozen")
-    assert one.runs("db")
+    eventually(has_kept_the_freeze)
+    assert (one.runs("db"), two.runs("db")) == (True, False)
     one.ask(order(Operation.UNFREEZE, "old"))
     eventually(lambda: two.runs("db"))
 
