@@ -1,6 +1,7 @@
 """A cluster on corosync whose nodes each run an earlier release or the checkout."""
 
 import re
+import subprocess
 import sys
 import sysconfig
 import tempfile
@@ -27,6 +28,11 @@ class Releases:
     def __init__(self, folder: Path) -> None:
         self.are_distinct = has_history()
         self.sources = {one: extract_release(one, folder / str(one), "src") / "src" for one in COMMITS}
+        for (
+            source
+        ) in self.sources.values():  # on a busy machine, compiling would exceed a restart's grace period
+            words = (sys.executable, "-m", "standfast.node.daemon", "--help")
+            subprocess.run(words, cwd=source, capture_output=True, check=True)
         self.sources[CURRENT] = ROOT / "src"
         venv.create(folder / "venv", symlinks=True)
         self.python = folder / "venv/bin/python"
