@@ -1,4 +1,4 @@
-"""What becomes of each field of the replicated state when all daemons restart, and the state is formed anew.
+"""What becomes of each field of the replicated state when all daemons restart, and the state is rebuilt.
 
 Every field is stored, rebuilt or safe to lose. For `ServiceRecord`, this table determines what stored_fields.py
 writes and restores. The configuration model is not listed: it is parsed again from cluster.conf.
