@@ -16,12 +16,12 @@ from typing import Any, NoReturn
 
 from msgspec import Struct
 
-from standfast.cli.client import make_daemon_client
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import ResourceManager, Service
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
+from standfast.operations.daemon_client import make_daemon_client
 from standfast.wire.agent_calls import STOP_PROCESSING
 from standfast.wire.control import GetStatus, OperateService, ServiceOperationResult, ServiceStatus, Status
 from standfast.wire.operations import Code, Operation

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from importlib import metadata
 from typing import TextIO
 
-from standfast.cli.client import DaemonRequestSender
 from standfast.errors import UnreachableError
+from standfast.operations.daemon_client import DaemonRequestSender
 from standfast.wire.control import GetStatus, Status
 from standfast.wire.daemon import DaemonReport, GetDaemon
 

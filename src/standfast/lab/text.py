@@ -1,7 +1,7 @@
 """Formats the output of `standfast lab status`."""
 
-from standfast.boot.commands.tables import align_columns
 from standfast.lab.client_protocol import LabStatus, MachineStatus
+from standfast.text import align_columns
 
 _HEADINGS = ("MACHINE", "ID", "POWER", "DAEMON", "ADDRESSES")
 

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from standfast.conf.service_elements import GROUPS
 from standfast.manual import roff
 from standfast.resources.agent import Action, AgentMetadata, Parameter
+from standfast.text import format_exact_duration
 
 SECTION = 7
 _UNLISTED_ACTIONS = frozenset({"monitor", "meta-data", "validate-all", "reconfig", "recover", "reload"})
-_TIMES = ((3600, "h"), (60, "m"))
 
 
 def get_agent_page_name(agent: AgentMetadata) -> str:
@@ -74,9 +74,9 @@ def _format_child_order(agent: AgentMetadata) -> Iterator[str]:
 
 def _format_action(one: Action) -> str:
     """Describe an action's settings. The timeouts of RHCS agents are enforced only on request."""
-    every = f"Runs every {_format_duration(one.interval_s)}." if one.interval_s else ""
+    every = f"Runs every {format_exact_duration(one.interval_s)}." if one.interval_s else ""
     limit = (
-        f'With __enforce_timeouts="1", it times out after {_format_duration(one.timeout_s)}.'
+        f'With __enforce_timeouts="1", it times out after {format_exact_duration(one.timeout_s)}.'
         if one.timeout_s
         else ""
     )
@@ -84,10 +84,3 @@ def _format_action(one: Action) -> str:
     return roff.format_list_entry(
         roff.format_literal_input(f'<action name="{one.name}"{depth}/>'), f"{every} {limit}".strip()
     )
-
-
-def _format_duration(seconds: int) -> str:
-    for length, unit in _TIMES:
-        if seconds % length == 0:
-            return f"{seconds // length} {unit}"
-    return f"{seconds} s"

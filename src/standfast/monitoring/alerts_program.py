@@ -10,7 +10,6 @@ from typing import TextIO
 from standfast.alerting.alerts import Alert
 from standfast.alerting.mail_message import build_email
 from standfast.alerting.webhook_formats import make_test_notification
-from standfast.cli.client import DaemonRequestSender, make_daemon_client
 from standfast.command_line.declaration import Command, Invocation, Option
 from standfast.command_line.dispatch import run_program
 from standfast.errors import ConfError
@@ -20,6 +19,7 @@ from standfast.monitoring.daemon_poll import PollResult, now_ms, poll_daemon
 from standfast.monitoring.ledger_summary_cache import LedgerSummaryCache
 from standfast.monitoring.node_notifications import EVENTS_BACK_MS, extract_event_alerts
 from standfast.monitoring.service import USAGE_STATUS, run_until_signal
+from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 

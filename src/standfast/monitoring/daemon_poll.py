@@ -6,8 +6,8 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from standfast.cli.client import DaemonRequestSender, extract_status
 from standfast.errors import UnreachableError
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.wire.control import Call, GetStatus, Status
 from standfast.wire.daemon import DaemonReport, GetDaemon
 from standfast.wire.fencing import FenceReport, GetFencing

@@ -9,7 +9,6 @@ import sys
 from collections.abc import Callable
 from functools import partial
 
-from standfast.cli.client import DaemonRequestSender, make_daemon_client
 from standfast.command_line.declaration import Command, Invocation, Option
 from standfast.command_line.dispatch import run_program
 from standfast.errors import StandfastError
@@ -19,6 +18,7 @@ from standfast.monitoring.ledger_summary_cache import LedgerSummaryCache
 from standfast.monitoring.metrics import render_node_metrics
 from standfast.monitoring.page_server import HEAD_BYTES_MAX, PATH, PageServer
 from standfast.monitoring.service import USAGE_STATUS, run_until_signal
+from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.wire.monitoring import PORT
 from standfast.wire.paths import PREFIX_VARIABLE
 

@@ -11,12 +11,12 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping
 from typing import BinaryIO
 
-from standfast.cli.client import make_daemon_client
 from standfast.command_line.declaration import Command, Invocation
 from standfast.command_line.dispatch import run_program
 from standfast.decoding import collapse_to_line
 from standfast.monitoring.daemon_poll import poll_daemon
 from standfast.monitoring.snmp_objects import Oid, Value, build_mib_objects
+from standfast.operations.daemon_client import make_daemon_client
 
 PROGRAM = "standfast snmp"
 

@@ -6,7 +6,6 @@ from typing import TextIO
 
 from msgspec import json
 
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cluster.explanation.decision_text import describe_decision
 from standfast.cluster.forecast import replay_divergence
 from standfast.cluster.proposal import Proposal
@@ -19,6 +18,7 @@ from standfast.errors import ConfError
 from standfast.node.files.files import read_file
 from standfast.replay.player import Player
 from standfast.replay.times import render_time
+from standfast.text import replace_unprintable
 
 
 def read_alternative_config(path: Path) -> Cluster:

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from standfast.resources.agent_call import AgentOperation, find_action, get_action_timeout_s
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.resource import ResourceNode
+from standfast.text import format_exact_duration
 
 _NO = frozenset(("0", "no", "false", "off"))
 _YES = frozenset(("1", "yes", "true", "on"))
@@ -34,7 +35,7 @@ def _describe_stop(node: ResourceNode, overridden_types: Collection[str], failur
     limit_s = get_action_timeout_s(node, AgentOperation.STOP)
     agent = BUILTIN_AGENTS.get(node.type)
     if agent is None or node.type.lower() in overridden_types:
-        return f"is stopped by its own agent, with a timeout of {_format_duration(limit_s)}; {failure}"
+        return f"is stopped by its own agent, with a timeout of {format_exact_duration(limit_s)}; {failure}"
     known = {parameter.name for parameter in agent.parameters}
     if "kill" not in known:
         return ""
@@ -42,8 +43,8 @@ def _describe_stop(node: ResourceNode, overridden_types: Collection[str], failur
     end = failure if is_spared else "then it is killed, and unwritten data is lost"
     if "force_unmount" in known:
         if (node.get("force_unmount") or "").strip().lower() in _YES:
-            return f"gives each process that uses it {_format_duration(limit_s)} to exit; {end}"
-        return f"waits up to {_format_duration(limit_s)} for processes that use it; {failure}"
+            return f"gives each process that uses it {format_exact_duration(limit_s)} to exit; {end}"
+        return f"waits up to {format_exact_duration(limit_s)} for processes that use it; {failure}"
     wait = (node.get("shutdown_wait") or "").strip()
     if (
         wait.isascii()
@@ -53,9 +54,5 @@ def _describe_stop(node: ResourceNode, overridden_types: Collection[str], failur
     ):
         limit_s = min(limit_s, int(wait))
     elif node.type == "systemd" and not is_spared:
-        return f"has {_format_duration(limit_s)} to exit, or the unit's own TimeoutStopSec; {end}"
-    return f"has {_format_duration(limit_s)} to exit; {end}"
-
-
-def _format_duration(seconds: int) -> str:
-    return f"{seconds // 60} min" if seconds >= 120 and not seconds % 60 else f"{seconds} s"
+        return f"has {format_exact_duration(limit_s)} to exit, or the unit's own TimeoutStopSec; {end}"
+    return f"has {format_exact_duration(limit_s)} to exit; {end}"

@@ -9,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import fields
 
 from standfast.simulation.scenario import Scenario
+from standfast.text import format_duration
 
 WIDTH = 100
 LABEL = 16
@@ -46,7 +47,7 @@ def render(summary: Summary) -> str:
     )
     lines = [
         f"{'seeds':<{LABEL}}{summary.first} to {summary.first + summary.asked - 1}, {summary.run:,} run",
-        f"{'simulated time':<{LABEL}}{_format_duration(summary.virtual_ms)} in {summary.real_s:.1f} s: {speed}",
+        f"{'simulated time':<{LABEL}}{format_duration(summary.virtual_ms)} in {summary.real_s:.1f} s: {speed}",
     ]
     for group, kinds in group_counters(summary.counts).items():
         total = f"{sum(kinds.values()):,}"
@@ -117,11 +118,6 @@ def format_progress(done: int, asked: int, breaches: Sequence[object], virtual_m
 
 def _compute_realtime_factor(summary: Summary) -> int:
     return round(summary.virtual_ms / 1000 / summary.real_s) if summary.real_s else 0
-
-
-def _format_duration(ms: int) -> str:
-    minutes = ms // 60_000
-    return f"{minutes // 60:,} h {minutes % 60} min" if minutes >= 60 else f"{ms // 1000:,} s"
 
 
 def _plural_suffix(count: int) -> str:

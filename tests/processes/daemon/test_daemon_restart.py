@@ -10,9 +10,9 @@ from contextlib import suppress
 import pytest
 from tests.processes.daemon.town import eventually, town
 
-from standfast.cli.client import make_daemon_client
 from standfast.command_line.dispatch import dispatch_command
 from standfast.ids import ServiceName
+from standfast.operations.daemon_client import make_daemon_client
 from standfast.wire.control import Acknowledged, OperateService, ServiceOperationResult
 from standfast.wire.daemon import RestartDaemon
 from standfast.wire.operations import Code, Operation

@@ -23,7 +23,7 @@ STATE = (
     "dd if=/dev/shared$n bs=1M skip=$mib count=1 iflag=direct status=none; done; done | cksum"
 )
 PROVE = (
-    f"{sys.executable} -c 'import os; from standfast.cli.client import make_daemon_client;"
+    f"{sys.executable} -c 'import os; from standfast.operations.daemon_client import make_daemon_client;"
     "from standfast.linux.cluster_disks import ClusterDisks;"
     f'ClusterDisks(make_daemon_client(os.environ), ["vapp1", "vapp2"]).prove_disk_is_shared("{DISK}")\''
 )

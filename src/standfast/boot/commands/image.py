@@ -7,7 +7,6 @@ from typing import TextIO
 from msgspec.structs import replace
 
 from standfast.boot.apply_settings import apply_site
-from standfast.boot.commands.tables import align_columns
 from standfast.boot.image.build import build_image, edit_image_in_chroot, import_nfs_root
 from standfast.boot.image.manifest import Manifest, diff_package_versions, make_image_error
 from standfast.boot.image.store import ImageStore, check_bootable, find_damaged_files, remove
@@ -18,6 +17,7 @@ from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import RootMode, Site
 from standfast.command_line.declaration import Argument, Command, Invocation
 from standfast.node.files.files import read_file
+from standfast.text import align_columns
 
 PROGRAM = "standfast boot image"
 _PIN_NONE = "none"

@@ -13,7 +13,6 @@ from standfast.boot.cluster_conf_sync import (
     activate_cluster_conf,
     fetch_active_config_for_edit,
 )
-from standfast.boot.commands.tables import align_columns
 from standfast.boot.identity import admission
 from standfast.boot.image.store import ImageStore, check_bootable
 from standfast.boot.node_console import build_console_command, exec_console
@@ -29,6 +28,7 @@ from standfast.command_line.declaration import Argument, Command, Invocation, Op
 from standfast.conf.load import load
 from standfast.conf.model import ClusterNode
 from standfast.errors import ConfError
+from standfast.text import align_columns
 
 Say = Callable[[str], None]
 _HEADS = ("NAME", "ADDRESS", "CARD", "IMAGE", "ROOT", "GROUP")

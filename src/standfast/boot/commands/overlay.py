@@ -2,7 +2,6 @@
 
 from typing import TextIO
 
-from standfast.boot.commands.tables import align_columns
 from standfast.boot.identity.identities import collect_node_files, read_shared_contents
 from standfast.boot.identity.overlay import REMOVALS, read_overlay_files
 from standfast.boot.identity.sealing import pack_files
@@ -12,6 +11,7 @@ from standfast.boot.site.node_ranges import expand_node_ranges
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site, require_node
 from standfast.command_line.declaration import Argument, Command, Invocation
+from standfast.text import align_columns
 
 _LAY = f"cd / && rm -f {REMOVALS} && tar -xz && {{ test ! -e {REMOVALS} || xargs -a {REMOVALS} -d '\\n' rm -f --; }}"
 

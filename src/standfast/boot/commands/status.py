@@ -4,7 +4,6 @@ import time
 
 from msgspec import json
 
-from standfast.boot.commands.tables import align_columns
 from standfast.boot.server.boot_overview import (
     BootStatus,
     NodeBoot,
@@ -18,6 +17,7 @@ from standfast.boot.settings_store import load_site
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.stages import read_boots
 from standfast.command_line.declaration import JSON, Command, Invocation
+from standfast.text import align_columns
 
 
 @Command("standfast boot status", JSON)

@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from standfast.cli.acceptance.record import Measurement, RunRecord, Step
-from standfast.cli.client import describe_unexpected_response, make_daemon_client
 from standfast.cli.fencing.standfast_fence import fetch_node_fencing, has_rejoined
 from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.ledger.query_context import make_query_context
@@ -19,6 +18,7 @@ from standfast.command_line.declaration import Invocation
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.report import build_report
+from standfast.operations.daemon_client import describe_unexpected_response, make_daemon_client
 from standfast.wire import control
 from standfast.wire.fencing import Fenced, FenceNode, FenceRecord
 from standfast.wire.forecast import Forecasts, GetForecast, ServiceForecast

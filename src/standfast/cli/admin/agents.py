@@ -9,10 +9,10 @@ from standfast.cli.config.installed_agents import (
     query_agent_metadata,
     resolve_agent_name,
 )
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.service_attributes import NO_EFFECT
 from standfast.resources.agent import AgentMetadata, Parameter
+from standfast.text import replace_unprintable
 from standfast.this_machine.agent_descriptions import BLOCKING_RUNNER
 
 PROGRAM = "standfast agent"

@@ -13,7 +13,6 @@ from standfast.cli.admin.change import (
     renumber_config,
     report_change,
 )
-from standfast.cli.client import DaemonRequestSender, make_daemon_client
 from standfast.cli.config.conf_file import read_file
 from standfast.cli.config.plan import (
     ANSWER_S_MAX,
@@ -33,6 +32,7 @@ from standfast.conf.machine import FactCollector
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 

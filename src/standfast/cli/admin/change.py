@@ -14,11 +14,9 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.cli.admin.preferred_move import PreferredMove
-from standfast.cli.client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.cli.config.conf_file import lock_for_edit, read_file, replace_file
 from standfast.cli.config.plan import ANSWER_S_MAX, describe_refusal, render_plan
 from standfast.cli.config.running_config import NotRunningError, read_editable_conf, read_running_conf
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome, print_wait_outcome, wait_until_settled
 from standfast.command_line.declaration import JSON, YES, Invocation, Option, UsageError
 from standfast.conf.document import Document
@@ -36,6 +34,8 @@ from standfast.conf.write import render_canonical_xml
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
+from standfast.text import replace_unprintable
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
 from standfast.wire.config_plan import Plan, ServicePlan

@@ -12,7 +12,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
 
-from standfast.cli.client import make_daemon_client
 from standfast.cli.cluster.maintenance import (
     enter_maintenance,
     fetch_status,
@@ -29,6 +28,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.stack_restart import describe_stack_dependency
 from standfast.errors import RefusedError, StandfastError, UnreachableError
+from standfast.operations.daemon_client import make_daemon_client
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire import node_steps
 from standfast.wire.config import ReconfigureInMaintenance, UpdateRejected

@@ -5,11 +5,15 @@ import time
 from msgspec import Struct, json
 
 from standfast.cli.admin.change import DRY_RUN
-from standfast.cli.client import describe_unexpected_response, extract_status, make_daemon_client
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome, print_wait_outcome, wait_until_settled
 from standfast.command_line.declaration import JSON, YES, Command, Invocation, Option
 from standfast.errors import StandfastError
+from standfast.operations.daemon_client import (
+    describe_unexpected_response,
+    extract_status,
+    make_daemon_client,
+)
+from standfast.text import replace_unprintable
 from standfast.wire.control import Acknowledged, Answer, Failure, GetStatus, Status
 from standfast.wire.maintenance import (
     ChangeMaintenance,

@@ -15,7 +15,6 @@ from standfast.cli.admin.change import (
     render_redacted_diff,
 )
 from standfast.cli.admin.fence_devices import update_fence_device
-from standfast.cli.client import extract_status, make_daemon_client
 from standfast.cli.cluster import preflight, provisioning
 from standfast.cli.cluster.live_change import (
     apply_with_stack_restart,
@@ -36,6 +35,7 @@ from standfast.conf.load import load_cluster
 from standfast.conf.parse import parse
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import NotQuorateError, StandfastError
+from standfast.operations.daemon_client import extract_status, make_daemon_client
 from standfast.resources.data_attributes import is_data_attribute
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.bans import BAN_PREFIX

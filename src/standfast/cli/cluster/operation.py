@@ -7,11 +7,11 @@ from msgspec import Struct, json
 
 from standfast.cli.admin.change import DRY_RUN
 from standfast.cli.cluster.remote import ACCESS_OPTIONS, NodeAccess
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.command_line.declaration import JSON, YES, Invocation
 from standfast.command_line.interruption import interrupt_on_termination
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.text import replace_unprintable
 
 OPERATION_OPTIONS = (DRY_RUN, YES, JSON, *ACCESS_OPTIONS)
 

@@ -11,7 +11,6 @@ from typing import TextIO
 
 from msgspec import Struct
 
-from standfast.cli.client import Ask, extract_status, make_daemon_client
 from standfast.cli.config import conf_file
 from standfast.cli.config.ccs_agents import list_fence_agents, list_resource_agents, render_agents_json
 from standfast.cli.config.ccs_edits import VERBS
@@ -21,7 +20,6 @@ from standfast.cli.config.ccs_usage import OTHER_VERBS, UNSUPPORTED_VERBS
 from standfast.cli.config.edit_warnings import list_edit_warnings, list_removed_attributes
 from standfast.cli.config.running_config import read_editable_conf, read_running_conf
 from standfast.cli.options import OptionError, read_options, render_usage
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.document import Document
 from standfast.conf.edit import amend, ccs_edits, ccs_tool_edits
@@ -35,6 +33,8 @@ from standfast.conf.schema import render_schema
 from standfast.conf.write import render_canonical_xml
 from standfast.errors import ConfError, StandfastError
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.operations.daemon_client import Ask, extract_status, make_daemon_client
+from standfast.text import replace_unprintable
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.control import GetStatus

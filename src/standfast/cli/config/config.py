@@ -8,9 +8,7 @@ from time import localtime, strftime
 
 from msgspec import Struct, json
 
-from standfast.cli.client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.cli.config.plan import StopError, activate_config
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.conf.document import Document
 from standfast.conf.edit.amend import set_config_version
@@ -23,6 +21,8 @@ from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact import redact_document
 from standfast.conf.write import render_canonical_xml
 from standfast.errors import UnreachableError
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
+from standfast.text import replace_unprintable
 from standfast.wire.control import GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, list_config_versions, paths_under
 

@@ -7,13 +7,13 @@ from pathlib import Path
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender, make_daemon_client
 from standfast.cli.version import print_versions
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.load import load
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.policy_build import describe_policy_use
 from standfast.errors import UnreachableError
+from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS, OVERRIDABLE_TYPES
 from standfast.resources.first_release import find_unsupported_settings

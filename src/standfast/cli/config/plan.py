@@ -5,13 +5,13 @@ from typing import TextIO
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender
 from standfast.cli.config.conf_file import read_file
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.command_line.declaration import Argument, Invocation
 from standfast.conf.instances import is_primary
 from standfast.conf.machine import FactCollector
 from standfast.conf.model import Cluster
+from standfast.operations.daemon_client import DaemonRequestSender
+from standfast.text import replace_unprintable
 from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
 from standfast.wire.config_plan import Plan, ServicePlan
 from standfast.wire.control import Answer, Failure

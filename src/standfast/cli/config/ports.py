@@ -6,12 +6,12 @@ from msgspec import json
 
 from standfast.cli.config.ccs_config_validate import NO_FILE, USAGE_FAULT, choose_rhcs_exit_status
 from standfast.cli.config.conf_file import read_file
-from standfast.cli.services.clustat_text import align_columns
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.corosync.ports import Port, Protocol, list_required_ports
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
+from standfast.text import format_table
 from standfast.wire import monitoring
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.ricci import PORT, STATUS_PORT
@@ -92,7 +92,7 @@ def render_table(ports: Sequence[Port]) -> str:
             for port in ports
         ),
     ]
-    return align_columns(rows)
+    return format_table(rows)
 
 
 def render_nftables(cluster: Cluster, ports: Sequence[Port]) -> str:

@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-from standfast.cli.client import Ask, extract_status
 from standfast.cli.config.conf_file import read_file
 from standfast.conf.nodes import read_config_version
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.errors import ConfError, StandfastError
+from standfast.operations.daemon_client import Ask, extract_status
 from standfast.wire.control import GetStatus
 from standfast.wire.paths import VERSION_SUFFIX, Paths
 

@@ -4,12 +4,12 @@ from collections.abc import Sequence
 
 from msgspec import json
 
-from standfast.cli.client import make_daemon_client
 from standfast.cli.doctor.fact_gathering import gather_facts
 from standfast.cli.doctor.findings import Finding
 from standfast.cli.doctor.node_checks import NodeFacts, choose_exit_status, run_node_checks
-from standfast.cli.services.clustat_text import align_columns, replace_unprintable
 from standfast.command_line.declaration import JSON, Command, Invocation
+from standfast.operations.daemon_client import make_daemon_client
+from standfast.text import format_table, replace_unprintable
 
 
 @Command(
@@ -31,4 +31,4 @@ def main(args: Invocation, facts: NodeFacts | None = None) -> int:
 def render_findings(findings: Sequence[Finding]) -> str:
     """Return one line per finding, with its severity, subject, result and remedy."""
     rows = ((one.grade, one.subject, f"{one.what}; {one.cure}" if one.cure else one.what) for one in findings)
-    return align_columns([tuple(map(replace_unprintable, row)) for row in rows])
+    return format_table([tuple(map(replace_unprintable, row)) for row in rows])

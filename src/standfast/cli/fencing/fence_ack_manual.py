@@ -7,11 +7,15 @@ from typing import TextIO
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender, describe_unexpected_response, make_daemon_client
 from standfast.cli.options import OptionError, read_options, render_usage
 from standfast.cli.services.service_state import match_node_name
 from standfast.errors import UnreachableError
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.operations.daemon_client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    make_daemon_client,
+)
 from standfast.release import release
 from standfast.wire.control import Acknowledged, AcknowledgeFencing
 from standfast.wire.fencing import FenceReport, GetFencing

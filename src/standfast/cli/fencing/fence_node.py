@@ -7,12 +7,16 @@ from typing import TextIO
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender, describe_unexpected_response, make_daemon_client
 from standfast.cli.options import OptionError, read_options, render_usage
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.errors import UnreachableError
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.operations.daemon_client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    make_daemon_client,
+)
 from standfast.release import release
+from standfast.text import replace_unprintable
 from standfast.wire.fencing import AgentRun, Fenced, FenceNode
 
 PROGRAM = "fence_node"

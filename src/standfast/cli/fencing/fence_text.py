@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from time import localtime, strftime
 
-from standfast.cli.services.clustat_text import align_columns, join_printable_lines, replace_unprintable
+from standfast.text import format_table, join_printable_lines, replace_unprintable
 from standfast.wire.fencing import AgentRun, FenceRecord, FenceReport, PathReport, Proof, VictimReport
 from standfast.wire.reason_encoding import parse_legacy_text
 from standfast.wire.reasons import ReasonCode
@@ -34,7 +34,7 @@ def render_history(records: Sequence[FenceRecord]) -> str:
         )
         for r in records
     ]
-    return align_columns(rows)
+    return format_table(rows)
 
 
 def explain_fencing(record: FenceRecord) -> str:
@@ -102,7 +102,7 @@ def render_device_check_results(report: FenceReport, victim: str | None, *, with
     if with_times:
         times = dict(sorted((p.by, p.at_s) for p in report.paths))
         notes += [f"{name} last checked at {_format_time(at_s)}" for name, at_s in times.items()]
-    return align_columns(rows) + ("\n" + join_printable_lines(notes) if notes else "")
+    return format_table(rows) + ("\n" + join_printable_lines(notes) if notes else "")
 
 
 def _list_recent_failures(report: FenceReport, victim: str | None) -> list[str]:

@@ -11,10 +11,10 @@ from typing import TextIO
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.cli.options import OptionError, read_options, render_usage
 from standfast.errors import UnreachableError
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.release import release
 from standfast.wire.control import Failure, GetHistory, GetStatus, History, Status
 from standfast.wire.fencing import FenceReport, GetFencing

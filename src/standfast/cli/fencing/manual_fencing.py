@@ -1,9 +1,9 @@
 """standfast fence node and fence confirm: the functions of fence_node and fence_ack_manual."""
 
-from standfast.cli.client import DaemonRequestSender
 from standfast.cli.fencing import fence_ack_manual, fence_node
 from standfast.cli.fencing.standfast_fence import PROGRAM, fetch_node_fencing
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, UsageError
+from standfast.operations.daemon_client import DaemonRequestSender
 
 _PARAMETERS = (Argument("<node>"), YES, JSON)
 

@@ -6,13 +6,17 @@ from typing import TextIO
 
 from msgspec import Struct, json
 
-from standfast.cli.client import DaemonRequestSender, describe_unexpected_response, make_daemon_client
 from standfast.cli.fencing import fence_text
 from standfast.cli.fencing.fence_ack_manual import prompt_for_confirmation
 from standfast.cli.fencing.fence_node import render_result
 from standfast.cli.services.service_state import match_node_name
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
+from standfast.operations.daemon_client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    make_daemon_client,
+)
 from standfast.wire import fencing
 from standfast.wire.control import Acknowledged, Call
 

@@ -6,14 +6,18 @@ from time import localtime, strftime
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender, describe_unexpected_response, make_daemon_client
 from standfast.cli.ledger.ledger_files import read_back_until_enough
 from standfast.cli.ledger.query_context import QueryContext, list_recent_caveats, make_query_context
-from standfast.cli.services.clustat_text import align_columns, join_printable_lines, replace_unprintable
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Command, Invocation, Option
 from standfast.conf.instances import get_configured_name
 from standfast.errors import UnreachableError
+from standfast.operations.daemon_client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    make_daemon_client,
+)
+from standfast.text import format_table, join_printable_lines, replace_unprintable
 from standfast.wire.control import GetHistory, History, HistoryLine
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.paths import AGENT_OUTPUT, make_failure_output_name, paths_under
@@ -128,7 +132,7 @@ def _merge_histories(own: Sequence[HistoryLine], shared: Sequence[HistoryLine]) 
 def render_history(history: History) -> str:
     """Return one line for each thing that happened: local time in milliseconds, event, subject and text."""
     rows = ((_format_time(line.at_ms), line.event, line.subject, line.text) for line in history.lines)
-    return align_columns([tuple(map(replace_unprintable, row)) for row in rows])
+    return format_table([tuple(map(replace_unprintable, row)) for row in rows])
 
 
 def _format_time(at_ms: int) -> str:

@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from standfast.cli.client import DaemonRequestSender, extract_status
 from standfast.cli.ledger import ledger_files
 from standfast.cli.ledger.report_text import describe_event_log_gap
 from standfast.cli.services.service_state import match_node_name
@@ -15,6 +14,7 @@ from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.service_location import list_known_nodes, list_known_services, locate_service
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.wire.control import GetStatus, Status
 from standfast.wire.ledger import DAY_MS, Gap, LedgerLine
 from standfast.wire.paths import PREFIX_VARIABLE

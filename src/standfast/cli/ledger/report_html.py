@@ -9,6 +9,7 @@ from standfast.ledger.incidents import merge_repeated_outages
 from standfast.ledger.report import Outage, QuorumLoss, Report, Step
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.timeline_rows import TimelineRow, TimelineSegment, build_node_rows, build_service_rows
+from standfast.text import format_duration
 from standfast.wire.ledger import LedgerLine
 
 HUES = (210, 150, 275, 35, 180, 320, 95, 245)  # node colours, in name order; red is for outages
@@ -69,7 +70,7 @@ def render_html(
                 (
                     at(one.from_ms),
                     escape(one.service.removeprefix("service:")),
-                    report_text.format_duration(one.ms),
+                    format_duration(one.ms),
                     escape(one.why),
                 )
                 for one in report.unknown
@@ -155,7 +156,7 @@ def _render_outage_labels(broken: Sequence[TimelineSegment], percent: Callable[[
             groups.append([one])
     found = []
     for group in groups:
-        total = report_text.format_duration(sum(one.until_ms - one.from_ms for one in group))
+        total = format_duration(sum(one.until_ms - one.from_ms for one in group))
         word = group[0].label or "down"
         text = f"{word} {total}" if len(group) == 1 else f"{word} {len(group)} times, {total}"
         left = percent(group[0].from_ms)
@@ -198,7 +199,7 @@ def _build_outage_rows(report: Report, at: report_text.TimeFormatter) -> list[tu
 
 
 def _render_downtime(one: Outage, at: report_text.TimeFormatter) -> str:
-    text = report_text.format_duration(one.ms) + report_text.describe_duration_uncertainty(one)
+    text = format_duration(one.ms) + report_text.describe_duration_uncertainty(one)
     if one.restored_ms is not None:
         return f"{text}; it lasted until {at(one.restored_ms)}"
     return f"<span class=bad>{text}, ongoing</span>" if one.until_ms is None else text
@@ -211,7 +212,7 @@ def _build_fencing_rows(report: Report, at: report_text.TimeFormatter) -> list[t
             escape(one.node),
             "<span class=bad>pending</span>"
             if one.ended_ms is None
-            else report_text.format_duration(one.ended_ms - one.from_ms),
+            else format_duration(one.ended_ms - one.from_ms),
             escape("; ".join(filter(None, (one.why, one.how)))) + _render_steps(one.attempts, at),
         )
         for one in report.fencings
@@ -227,7 +228,7 @@ def _build_period_rows(
             escape(one.node),
             "<span class=bad>ongoing</span>"
             if one.until_ms is None
-            else report_text.format_duration(one.until_ms - one.from_ms),
+            else format_duration(one.until_ms - one.from_ms),
             escape(one.text),
         )
         for one in periods

@@ -4,12 +4,12 @@ from collections.abc import Iterable, Sequence
 from textwrap import wrap
 from time import localtime, strftime
 
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.ledger.absences import UNWATCHED_MS, Absence
 from standfast.ledger.incidents import merge_repeated_outages
 from standfast.ledger.report import Fencing, Outage, QuorumLoss, Report, Step
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod
+from standfast.text import format_duration, replace_unprintable
 from standfast.wire.ledger import Gap
 
 DAY_MS = 24 * 3600 * 1000
@@ -27,19 +27,6 @@ class TimeFormatter:
         """Return the local time."""
         is_short = self._is_short and self._day_before_ms <= at_ms <= self._day_after_ms
         return strftime("%H:%M:%S" if is_short else "%d %b %H:%M:%S", localtime(at_ms // 1000))
-
-
-def format_duration(ms: int) -> str:
-    """Format milliseconds as a human-readable duration."""
-    if ms < 10_000:
-        return f"{ms / 1000:.1f} s"
-    seconds = round(ms / 1000)
-    for unit, name, part in ((86400, "d", "h"), (3600, "h", "min"), (60, "min", "s")):
-        if seconds >= unit:
-            count, rest = divmod(seconds, unit)
-            rest //= {"h": 3600, "min": 60, "s": 1}[part]
-            return f"{count} {name} {rest} {part}" if rest else f"{count} {name}"
-    return f"{seconds} s"
 
 
 def describe_duration_uncertainty(one: Outage) -> str:

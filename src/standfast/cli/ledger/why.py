@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from msgspec import Struct, json
 from msgspec.structs import replace
 
-from standfast.cli.client import DaemonRequestSender, make_daemon_client
 from standfast.cli.ledger.history import render_history
 from standfast.cli.ledger.query_context import (
     ANSWER_S_MAX,
@@ -19,7 +18,6 @@ from standfast.cli.ledger.query_context import (
     resolve_instances,
     resolve_node_name,
 )
-from standfast.cli.services.clustat_text import join_printable_lines, replace_unprintable
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.times import TimeError, format_local_time, index_local_times
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
@@ -36,6 +34,8 @@ from standfast.ledger.service_location import (
     list_known_nodes,
     locate_service,
 )
+from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
+from standfast.text import join_printable_lines, replace_unprintable
 from standfast.wire import control
 from standfast.wire.ledger import LedgerLine, split_operator
 from standfast.wire.why_not_elsewhere import AlternativeNode, AlternativeNodes, GetAlternativeNodes

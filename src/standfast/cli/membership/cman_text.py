@@ -6,7 +6,7 @@ Trailing spaces are part of the formats.
 import time
 from collections.abc import Callable, Sequence
 
-from standfast.cli.services.clustat_text import replace_unprintable
+from standfast.text import replace_unprintable
 from standfast.wire.control import Election, NodeState, NodeStatus, Status
 
 VERSION = "6.2.0"  # of cman's protocol, as scripts expect it

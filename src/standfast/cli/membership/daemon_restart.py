@@ -4,9 +4,9 @@ import time
 from collections.abc import Callable
 from typing import TextIO
 
-from standfast.cli import client
 from standfast.command_line.declaration import Command, Invocation
 from standfast.errors import UnreachableError
+from standfast.operations import daemon_client
 from standfast.wire.control import Acknowledged, Answer, Failure, GetStatus, Status
 from standfast.wire.daemon import DaemonReport, GetDaemon, RestartDaemon
 
@@ -24,9 +24,9 @@ Command(PROGRAM, getopt=True)
 
 
 @Command(f"{PROGRAM} restart", description='To stop the services as well, use "standfast leave".')
-def main(args: Invocation, ask: client.DaemonRequestSender | None = None) -> int:
+def main(args: Invocation, ask: daemon_client.DaemonRequestSender | None = None) -> int:
     """Restart the daemon and wait until it is an active member again."""
-    ask = ask or client.make_daemon_client(args.environ)
+    ask = ask or daemon_client.make_daemon_client(args.environ)
     try:
         before = _fetch_incarnation(ask)
         refusal = _request_restart_when_idle(ask, args.out)
@@ -37,7 +37,7 @@ def main(args: Invocation, ask: client.DaemonRequestSender | None = None) -> int
             lambda: _has_restarted(ask, before),
             "the restarted daemon has not joined the cluster; check its log",
         )
-        status = client.extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+        status = daemon_client.extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
     except (UnreachableError, _RestartTimeoutError) as error:
         args.print_error(error)
         return 1
@@ -47,7 +47,7 @@ def main(args: Invocation, ask: client.DaemonRequestSender | None = None) -> int
     return 0
 
 
-def _request_restart_when_idle(ask: client.DaemonRequestSender, out: TextIO) -> str:
+def _request_restart_when_idle(ask: daemon_client.DaemonRequestSender, out: TextIO) -> str:
     """Request the restart once no resource agent is running. Return the reason for a refusal, or ""."""
     answers: list[Answer] = []
 
@@ -62,10 +62,14 @@ def _request_restart_when_idle(ask: client.DaemonRequestSender, out: TextIO) -> 
         return True
 
     _wait_until(is_answered, "services are still being started or stopped here; try again later")
-    return "" if isinstance(answers[-1], Acknowledged) else client.describe_unexpected_response(answers[-1])
+    return (
+        ""
+        if isinstance(answers[-1], Acknowledged)
+        else daemon_client.describe_unexpected_response(answers[-1])
+    )
 
 
-def _has_restarted(ask: client.DaemonRequestSender, before: str) -> bool:
+def _has_restarted(ask: daemon_client.DaemonRequestSender, before: str) -> bool:
     try:
         status = ask(GetStatus(), timeout_s=ANSWER_S_MAX)
         return (
@@ -78,7 +82,7 @@ def _has_restarted(ask: client.DaemonRequestSender, before: str) -> bool:
         return False
 
 
-def _fetch_incarnation(ask: client.DaemonRequestSender) -> str:
+def _fetch_incarnation(ask: daemon_client.DaemonRequestSender) -> str:
     report = ask(GetDaemon(), timeout_s=ANSWER_S_MAX)
     return report.incarnation if isinstance(report, DaemonReport) else ""
 

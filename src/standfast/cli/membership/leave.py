@@ -2,14 +2,14 @@
 
 from msgspec import json
 
-from standfast.cli.client import (
+from standfast.command_line.declaration import JSON, YES, Command, Invocation
+from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.operations.daemon_client import (
     DaemonRequestSender,
     describe_unexpected_response,
     extract_status,
     make_daemon_client,
 )
-from standfast.command_line.declaration import JSON, YES, Command, Invocation
-from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.wire.control import Acknowledged, GetStatus, LeaveCluster
 from standfast.wire.quorum_loss import describe_quorum_loss
 

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from typing import TextIO
 
 from standfast.cli.options import OptionError, read_options, render_usage
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.errors import StandfastError
 from standfast.linux import quorum_disk_device
 from standfast.linux.block_device import DirectDisk
 from standfast.linux.child_call import call_in_child
 from standfast.linux.command_wrapper import run_cli_main
 from standfast.release import release
+from standfast.text import replace_unprintable
 from standfast.wire.quorum_disk import HEADER_MAGIC, NODE_IDS
 
 PROGRAM = "mkqdisk"

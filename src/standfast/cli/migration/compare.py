@@ -11,12 +11,12 @@ from typing import TextIO
 from msgspec import Struct
 
 from standfast.cli.migration.source import Imported
-from standfast.cli.services.clustat_text import align_columns
 from standfast.command_line.interruption import interrupt_on_termination
 from standfast.pacemaker.cib import PacemakerInputError
 from standfast.pacemaker.comparison import Comparison, Result, Row, Scenario
 from standfast.pacemaker.report import escape_control_characters
 from standfast.pacemaker.simulation_input import disable_validation
+from standfast.text import format_table
 from standfast.this_machine.facts import build_search_path
 
 SIMULATION_S_MAX = 300  # for one run of crm_simulate
@@ -200,7 +200,7 @@ def _render_scenario(scenario: Scenario) -> str:
     return "".join(
         (
             _describe_scenario(scenario) + (":\n" if scenario.has_quorum else " (no quorum):\n"),
-            align_columns([tuple(map(escape_control_characters, line)) for line in cells]),
+            format_table([tuple(map(escape_control_characters, line)) for line in cells]),
             f"  {unaffected} unaffected\n" if unaffected else "",
         )
     )

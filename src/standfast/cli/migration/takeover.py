@@ -3,7 +3,6 @@
 from msgspec.structs import replace
 
 from standfast.cli.admin.change import DRY_RUN
-from standfast.cli.client import describe_unexpected_response, make_daemon_client
 from standfast.cli.cluster import maintenance
 from standfast.cli.cluster.operation import Operation, run_operation
 from standfast.cli.cluster.provisioning import wait_for_members
@@ -22,6 +21,7 @@ from standfast.cli.migration.takeover_session import (
 from standfast.cli.services.wait import TIMEOUT
 from standfast.command_line.declaration import YES, Invocation, Option, UsageError
 from standfast.errors import StandfastError
+from standfast.operations.daemon_client import describe_unexpected_response, make_daemon_client
 from standfast.pacemaker import handover
 from standfast.wire.attributes import AttributeKind, SetAttribute
 from standfast.wire.control import Acknowledged

@@ -9,10 +9,10 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from standfast.cli.client import make_daemon_client
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.operator_command import open_log
 from standfast.cli.rollout.turn import NodeRolloutRunner
+from standfast.operations.daemon_client import make_daemon_client
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import TextIO
 
 from standfast.cli.rollout.cluster_client import ClusterClient
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.errors import UnreachableError
+from standfast.text import replace_unprintable
 from standfast.wire.rollout import RESUME_HINT, Rollout, RolloutOrder, RolloutPhase, resolve_rollout_state
 
 PAUSE_S = 0.3  # polling interval

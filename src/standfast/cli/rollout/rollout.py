@@ -11,17 +11,17 @@ from typing import TextIO
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.cli.client import make_daemon_client
 from standfast.cli.rollout import machine, unit_turn
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.follow import follow_rollout, render_outcome, render_rollout_plan
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.drain import render_plan
 from standfast.cli.services.objections import render_warnings
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.operations.daemon_client import make_daemon_client
+from standfast.text import replace_unprintable
 from standfast.wire.control import Status
 from standfast.wire.rollout import (
     SETTLE_S,

@@ -3,11 +3,15 @@
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.cli.client import describe_unexpected_response, extract_status, make_daemon_client
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.conf.attribute_syntax import describe_invalid_attribute
 from standfast.errors import StandfastError
+from standfast.operations.daemon_client import (
+    describe_unexpected_response,
+    extract_status,
+    make_daemon_client,
+)
+from standfast.text import replace_unprintable
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute, SetAttribute
 from standfast.wire.control import Acknowledged, GetStatus
 

@@ -4,9 +4,7 @@ from collections.abc import Sequence
 
 from msgspec import json
 
-from standfast.cli.client import describe_unexpected_response, extract_status, make_daemon_client
 from standfast.cli.services.attribute import ANSWER_S_MAX, write_attribute
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.operation_plan import render_moves
 from standfast.cli.services.service import DRY_RUN, PROGRAM
 from standfast.cli.services.service_state import qualify_service_name, resolve_node_name
@@ -17,6 +15,12 @@ from standfast.command_line.declaration import JSON, YES, Argument, Command, Inv
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, make_primary_name
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
+from standfast.operations.daemon_client import (
+    describe_unexpected_response,
+    extract_status,
+    make_daemon_client,
+)
+from standfast.text import replace_unprintable
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import Ban, build_ban_write, list_bans
 from standfast.wire.control import GetStatus, Moves, PlanAttributes, Status

@@ -19,7 +19,6 @@ from standfast.cli.services.clustat_text import (
     render_service_blocks,
     render_services,
     render_status_header,
-    replace_unprintable,
 )
 from standfast.cli.services.clustat_xml import (
     Ages,
@@ -39,6 +38,7 @@ from standfast.linux.control_client import (
     stream_answer_lines,
 )
 from standfast.release import release
+from standfast.text import replace_unprintable
 from standfast.wire.control import (
     LINE_BYTES_MAX,
     GetStatus,

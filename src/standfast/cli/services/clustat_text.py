@@ -1,10 +1,11 @@
 """The text output of clustat, in the column layout of RHCS. Pure."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from time import ctime
 
 from standfast.cli.services import service_state
 from standfast.ids import NodeId
+from standfast.text import replace_unprintable
 from standfast.wire.control import Membership, NodeState, NodeStatus, ServiceStatus, Status
 
 WIDTH_MAX = 64  # of a column of names
@@ -101,28 +102,9 @@ def format_ctime(unix_s: float) -> str:
         return str(unix_s)
 
 
-def replace_unprintable(text: str) -> str:
-    """Return `text` with everything that would move the cursor replaced by "?"."""
-    return text if text.isprintable() else "".join(c if c.isprintable() else "?" for c in text)
-
-
-def join_printable_lines(lines: Iterable[str]) -> str:
-    """Join lines for a terminal, replacing unprintable characters."""
-    return "".join(f"{replace_unprintable(line)}\n" for line in lines)
-
-
 def fit_to_width(text: str, width: int) -> str:
     """Return `text` cut and filled to exactly `width` characters."""
     return f"{replace_unprintable(text):<{width}.{width}}"
-
-
-def align_columns(rows: Sequence[tuple[str, ...]]) -> str:
-    """Format rows as left-aligned columns, without trailing spaces."""
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "".join(
-        "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() + "\n"
-        for row in rows
-    )
 
 
 def _format_owner(service: ServiceStatus, width: int) -> str:

@@ -8,12 +8,12 @@ from typing import TextIO
 
 from msgspec import Struct, json
 
-from standfast.cli.client import DaemonRequestSender, make_daemon_client
 from standfast.cli.options import Option, OptionError, read_options, render_usage
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED, run_cli_main
+from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.release import release
 from standfast.wire import control
 from standfast.wire.operations import Code, Operation

@@ -2,8 +2,6 @@
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender, extract_status, make_daemon_client
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.clusvcadm import STATUS_S_MAX
 from standfast.cli.services.service import describe_failure
 from standfast.cli.services.service_state import resolve_node_name
@@ -11,6 +9,8 @@ from standfast.cli.services.wait import require_services, select_services
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
+from standfast.text import replace_unprintable
 from standfast.wire.control import Failure, GetStatus, OperateService, ServiceOperationResult, Status
 from standfast.wire.operations import CONFIRMATION_SINCE, Code, Operation
 

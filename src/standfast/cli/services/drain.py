@@ -10,16 +10,16 @@ from typing import TextIO
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.cli.client import (
+from standfast.cli.services.objections import fetch_shutdown_blockers, render_warnings
+from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
+from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.operations.daemon_client import (
     DaemonRequestSender,
     describe_unexpected_response,
     extract_status,
     make_daemon_client,
 )
-from standfast.cli.services.clustat_text import replace_unprintable
-from standfast.cli.services.objections import fetch_shutdown_blockers, render_warnings
-from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
-from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.text import replace_unprintable
 from standfast.wire.control import (
     Answer,
     DrainNode,

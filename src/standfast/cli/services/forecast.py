@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender, make_daemon_client
-from standfast.cli.services.clustat_text import join_printable_lines
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation
+from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
+from standfast.text import join_printable_lines
 from standfast.wire.control import Failure
 from standfast.wire.forecast import FailureForecast, FailureKind, Forecasts, GetForecast, ServiceForecast
 

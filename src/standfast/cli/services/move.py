@@ -5,7 +5,6 @@ A virtual machine is live-migrated, as with clusvcadm -M. The move leaves no loc
 
 from msgspec import json
 
-from standfast.cli.client import DaemonRequestSender, make_daemon_client
 from standfast.cli.services import clusvcadm
 from standfast.cli.services.drain import NEVER_ASKS
 from standfast.cli.services.operation_plan import fetch_planned_moves, render_moves, show_plan
@@ -13,6 +12,7 @@ from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.services.wait import WAIT_OPTIONS, wait_if_requested
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.ids import ServiceName
+from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.wire.control import GetStatus, Moves, PlanOperation, ServiceOperationResult, Status
 from standfast.wire.operations import Code, Operation
 

@@ -1,7 +1,7 @@
 """Asks the daemon whether a node can be spared."""
 
-from standfast.cli.client import DaemonRequestSender
-from standfast.cli.services.clustat_text import replace_unprintable
+from standfast.operations.daemon_client import DaemonRequestSender
+from standfast.text import replace_unprintable
 from standfast.wire.objections import CALL_S_MAX, GetObjections, Objection, Objections
 
 

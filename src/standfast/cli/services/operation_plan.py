@@ -5,10 +5,10 @@ from typing import TextIO
 
 from msgspec import json, to_builtins
 
-from standfast.cli.client import DaemonRequestSender, describe_unexpected_response
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.drain import describe_move
 from standfast.errors import UnreachableError
+from standfast.operations.daemon_client import DaemonRequestSender, describe_unexpected_response
+from standfast.text import replace_unprintable
 from standfast.wire.control import Move, Moves, PlanOperation
 
 PLAN_S_MAX = 10.0  # longest wait for a plan

@@ -1,17 +1,21 @@
 """standfast replica: shows replicated clones and their history, forces a promotion, and reseeds a copy."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from msgspec import json
 
-from standfast.cli.client import describe_unexpected_response, extract_status, make_daemon_client
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
+from standfast.operations.daemon_client import (
+    describe_unexpected_response,
+    extract_status,
+    make_daemon_client,
+)
+from standfast.text import align_columns, replace_unprintable
 from standfast.wire.control import Acknowledged, GetStatus
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.replica_agent import ReplicaReport
@@ -93,7 +97,7 @@ def format_replica_status(clone: ReplicaStatus) -> str:
         )
     lines = (
         f"{clone.service}: policy {clone.policy}, term {clone.term}",
-        *_align_columns(rows),
+        *align_columns(rows),
         f"Failover {clone.failover}: {clone.text}" if clone.primary else f"No primary: {clone.text}",
     )
     return "\n".join(map(replace_unprintable, lines))
@@ -106,17 +110,12 @@ def format_promotions(clone: ReplicaStatus) -> str:
         when = format_local_time(one.time_s * 1000)
         notes = "forced" if one.is_forced else ""
         rows.append((str(one.term), when, one.node, one.timeline, _format_position(one.position), notes))
-    lines = _align_columns(rows) if clone.promotions else ["No promotion is recorded."]
+    lines = align_columns(rows) if clone.promotions else ["No promotion is recorded."]
     return "\n".join(map(replace_unprintable, (f"{clone.service}:", *lines)))
 
 
 def _format_position(position: int) -> str:
     return f"{position >> 32:X}/{position & 0xFFFFFFFF:X}" if position else "-"
-
-
-def _align_columns(rows: Sequence[Sequence[str]]) -> list[str]:
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
 
 
 def _list_notes(clone: ReplicaStatus, report: ReplicaReport) -> Iterator[str]:

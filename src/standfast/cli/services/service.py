@@ -2,8 +2,6 @@
 
 from msgspec import json, to_builtins
 
-from standfast.cli.client import extract_status, make_daemon_client
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.clusvcadm import OPERATIONS, RESULTS, STATUS_S_MAX
 from standfast.cli.services.drain import NEVER_ASKS
 from standfast.cli.services.operation_plan import show_plan
@@ -15,6 +13,8 @@ from standfast.conf.spelling import did_you_mean
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.operations.daemon_client import extract_status, make_daemon_client
+from standfast.text import replace_unprintable
 from standfast.wire.control import (
     PERMANENT,
     Failure,

@@ -6,11 +6,11 @@ from shlex import quote
 from typing import TextIO
 
 from standfast.cli.services import clustat
-from standfast.cli.services.clustat_text import join_printable_lines
 from standfast.cli.services.status_watch import colour_states, watch_status
 from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError, load_command
 from standfast.linux.control_client import parse_status
+from standfast.text import join_printable_lines
 from standfast.wire.bans import Ban, list_bans
 from standfast.wire.capacity import describe_capacity
 from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status

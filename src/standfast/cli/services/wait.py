@@ -5,14 +5,14 @@ from time import monotonic, sleep
 
 from msgspec import Struct, json
 
-from standfast.cli.client import DaemonRequestSender, extract_status, make_daemon_client
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.services.drain import ANSWER_S_MAX, PAUSE_S, SETTLED
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.instances import get_configured_name
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import StandfastError, UnreachableError
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
+from standfast.text import replace_unprintable
 from standfast.wire.control import GetStatus, ServiceStatus, Status
 from standfast.wire.maintenance import MAINTENANCE_NOTE
 

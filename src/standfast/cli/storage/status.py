@@ -5,10 +5,10 @@ from contextlib import suppress
 
 from msgspec import json
 
-from standfast.cli.client import extract_status, make_daemon_client
-from standfast.cli.services.clustat_text import align_columns, join_printable_lines, replace_unprintable
 from standfast.command_line.declaration import JSON, Command, Invocation
 from standfast.errors import UnreachableError
+from standfast.operations.daemon_client import extract_status, make_daemon_client
+from standfast.text import format_table, join_printable_lines, replace_unprintable
 from standfast.wire.control import GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.storage import NodeStorage, describe_kind
@@ -68,7 +68,7 @@ def render_overview(overview: StorageOverview) -> str:
         notes.append(f"application locks: {describe_locks(overview.locks)}; see: standfast locks")
     if not overview.items:
         return join_printable_lines(["no node reports shared storage; see: standfast storage --help", *notes])
-    table = align_columns([tuple(map(replace_unprintable, row)) for row in rows])
+    table = format_table([tuple(map(replace_unprintable, row)) for row in rows])
     return f"{table}\n{join_printable_lines(notes)}" if notes else table
 
 

@@ -10,12 +10,10 @@ from threading import Thread
 
 from msgspec import Struct
 
-from standfast.cli.client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.cli.config.conf_file import read_file
 from standfast.cli.ledger import report
 from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.services import clustat
-from standfast.cli.services.clustat_text import align_columns
 from standfast.cli.support import node_diagnostics
 from standfast.cli.support.archive import ArchiveEntry
 from standfast.cli.support.passwords import Passwords
@@ -26,6 +24,8 @@ from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact_output import Redactor, make_redactor, redact_json_line
 from standfast.decoding import UnreadableError
 from standfast.errors import UnreachableError
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
+from standfast.text import format_table
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.control import LINE_BYTES_MAX, Failure, GetStatus, Status, decode_answer
 from standfast.wire.ledger import DAY_MS, Gap, LedgerLine, encode_line, make_log_file_name, read_lines
@@ -174,7 +174,7 @@ def collect_bundle(
         since=format_local_time(span.since_ms),
         now=format_local_time(span.now_ms),
         zone=_format_time_zone(span.now_ms),
-        nodes=align_columns([("", *row) for row in nodes]).rstrip(),
+        nodes=format_table([("", *row) for row in nodes]).rstrip(),
     )
     if remarks:
         readme += "\nLeft out\n" + "".join(f"  {remark}\n" for remark in remarks)

@@ -6,9 +6,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from textwrap import wrap
 
-from standfast.cli.client import make_daemon_client
 from standfast.cli.ledger.query_context import QueryContext, make_query_context
-from standfast.cli.services.clustat_text import replace_unprintable
 from standfast.cli.support.archive import ArchiveEntry, build_archive, check_destination, write_new_file
 from standfast.cli.support.gathering import BundleContents, TimeWindow, collect_bundle, identify_local_node
 from standfast.cli.support.passwords import Passwords, collect_local_passwords
@@ -16,6 +14,8 @@ from standfast.cli.times import TimeError, format_local_time, parse_past_time
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
 from standfast.command_line.interruption import interrupt_on_termination
 from standfast.errors import StandfastError
+from standfast.operations.daemon_client import make_daemon_client
+from standfast.text import replace_unprintable
 from standfast.wire.ledger import DAY_MS
 from standfast.wire.paths import PREFIX_VARIABLE
 

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.client import make_daemon_client
 from standfast.cli.tests.daemon_double import STATUS, Reply, listening, serving
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.linux import control_client
 from standfast.linux.control_client import get_os_error_text, send_daemon_request, stream_answer_lines
 from standfast.node.files.lock import take_lock
+from standfast.operations.daemon_client import make_daemon_client
 from standfast.wire import control
 from standfast.wire.config import UpdateConfig
 from standfast.wire.control import (

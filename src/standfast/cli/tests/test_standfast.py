@@ -11,13 +11,13 @@ import pytest
 from msgspec import structs
 
 from standfast.cli import standfast, version
-from standfast.cli.client import DaemonRequestSender
 from standfast.cli.ledger import history
 from standfast.cli.ledger.query_context import QueryContext
 from standfast.cli.services import clustat, status
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
+from standfast.operations.daemon_client import DaemonRequestSender
 from standfast.wire.control import (
     Acknowledged,
     Answer,

@@ -9,8 +9,8 @@ from msgspec import Struct
 
 from standfast.cli.fencing.fence_text import HOW
 from standfast.console.pages.badges import shorten_service_name
-from standfast.console.pages.timeline import format_duration
 from standfast.ledger.fencing_timeline import Attempt, FencingTimeline
+from standfast.text import format_duration
 from standfast.wire.fencing import FenceRecord, VictimReport
 
 ATTEMPTS_MAX = 10  # the first and the latest ones

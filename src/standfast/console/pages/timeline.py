@@ -24,6 +24,7 @@ from standfast.ledger.report import (
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.timeline_rows import TimelineRow
 from standfast.ledger.unknown_time import UnknownPeriod
+from standfast.text import format_duration
 
 HUES = 8  # of nodes, by their names; the style sheet has as many
 SPANS = (("6h", "6 hours"), ("24h", "24 hours"), ("7d", "7 days"), ("30d", "30 days"))
@@ -291,15 +292,3 @@ def _describe_planned_outage(outage: Outage, lasted: str) -> str:
 def _omit_single_step(steps: Sequence[Step]) -> tuple[Step, ...]:
     """Return the steps only if there are several, since a single step adds nothing to its event."""
     return tuple(steps) if len(steps) > 1 else ()
-
-
-def format_duration(ms: int) -> str:
-    """Return a length of time for people."""
-    seconds = ms / 1000
-    if seconds < 10:
-        return f"{max(0.1, seconds):.1f} s"
-    for length, word, less, lesser in ((86400, "d", 3600, "h"), (3600, "h", 60, "min"), (60, "min", 1, "s")):
-        if seconds >= length:
-            rest = int(seconds % length) // less
-            return f"{int(seconds // length)} {word}{f' {rest} {lesser}' if rest else ''}"
-    return f"{seconds:.0f} s"

@@ -1,0 +1,43 @@
+"""What every operation has in common: a request, its plan and its result.
+
+The command line parses its arguments into an operation and renders the plan and the result. The console, the REST API and
+Ansible run those commands on a node. Nothing in this package prints or knows a command's options.
+"""
+
+from collections.abc import Mapping
+from typing import Protocol, TypeVar
+
+from msgspec import Struct
+
+from standfast.operations.daemon_client import DaemonRequestSender
+
+Plan = TypeVar("Plan")
+Result_co = TypeVar("Result_co", covariant=True)
+
+
+class Reporter(Protocol):
+    """Receives what an operation has to say while it runs."""
+
+    def report(self, text: str) -> None:
+        """Show progress."""
+
+    def warn(self, text: str) -> None:
+        """Show a problem that does not stop the operation."""
+
+
+class Context(Struct, frozen=True, kw_only=True):
+    """What an operation works with. `environ` selects the local node's files, and `ask` reaches its daemon."""
+
+    ask: DaemonRequestSender
+    environ: Mapping[str, str]
+    reporter: Reporter
+
+
+class Operation(Protocol[Plan, Result_co]):
+    """A request of an administrator. A dry run is `plan` alone, so a preview cannot differ from the action."""
+
+    def plan(self, context: Context) -> Plan:
+        """Return what `execute` would do, and change nothing. Raises StandfastError if the request is refused."""
+
+    def execute(self, context: Context, plan: Plan) -> Result_co:
+        """Carry out a plan of this request that the administrator has accepted. Raises StandfastError."""
