@@ -128,6 +128,26 @@ def test_service_beside_a_standby_waits_until_a_new_copy_has_caught_up():
         assert state.service("service:s1").owner is None or get_copy_state(state, 2) == "streaming"
 
 
+def test_service_beside_a_standby_stays_stopped_while_the_database_has_never_had_a_primary():
+    scenario = Scenario(
+        seed=100,
+        nodes=3,
+        post_join_delay_s=0,
+        boot_ms=(500, 7_000),
+        replication=Replication(policy=ReplicationPolicy.DEGRADE),
+        reader=True,
+        schedule=(Scheduled(9_546, Defect(service=0, nodeids=(2, 3), action="start")),),
+    )
+    world, states = World(scenario), []
+    world.time.call_at(50_000, lambda: states.append(world.machines[1].daemon.participant.session.state))
+    assert run_world(world).violations == ()
+    assert [states[0].service(name).owner for name in ("copy:s0@node1", "primary:s0", "service:s1")] == [
+        1,
+        None,
+        None,
+    ]
+
+
 def test_service_beside_a_standby_changes_places_with_the_primary():
     states = sample_states(2, (0, Ask(1, Operation.RELOCATE, 0, 2)))
     assert [node for node in list_reader_nodes(states) if node] == [2, 1]

@@ -155,7 +155,7 @@ class FinalPlacement:
             if not (
                 passes_test(rule, attributes)
                 if isinstance(rule, AttributeRule)
-                else self._holds(rule, node.nodeid)
+                else self._holds(rule, node.nodeid) and not (is_new and self._lacks_standbys(rule))
             ):
                 yield str(rule)
         for domain in self._state.config.rm.domains:
@@ -185,6 +185,17 @@ class FinalPlacement:
                 dict(node.capacity)
             ):
                 yield "the node's capacity"
+
+    def _lacks_standbys(self, rule: Constraint) -> bool:
+        """Return True for a colocation with the standby of a replicated database that has no primary to catch up with."""
+        leader = self._services.get(rule.service)
+        return (
+            (rule.relation, rule.role) == (Relation.COLOCATE, Role.SECONDARY)
+            and leader is not None
+            and leader.clone is not None
+            and leader.clone.replication is not None
+            and not self._find_nodes(rule.service, Role.PRIMARY)
+        )
 
     def _holds(self, rule: Constraint, nodeid: NodeId) -> bool:
         nodes = self._find_nodes(rule.service, rule.role)
