@@ -150,6 +150,8 @@ def test_leader_must_move_to_a_node_where_its_follower_works() -> None:
             "stop app a, stop app b",
         ),
         ({"changes": ["stop service:app on b", "stop a, b"]}, "stop app b"),
+        ({"actions": ["change service:app on b: stop x:extra; start x:extra, x:app"]}, "start app b"),
+        ({"actions": ["change service:app on b: stop x:app"]}, "stop app b"),
     ],
 )
 def test_plans_are_read_from_each_kind_of_output(document: object, plan: str) -> None:

@@ -3,11 +3,13 @@
 from collections.abc import Iterator
 
 from standfast.cluster.forecast.dry_run import DryRunCluster
-from standfast.cluster.forecast.planned_actions import PlannedAction, confirms_definition
+from standfast.cluster.forecast.planned_actions import Action, PlannedAction, confirms_definition
 from standfast.cluster.maintenance.differences import SurveyComparison
 from standfast.cluster.maintenance.requests import end_maintenance
-from standfast.cluster.node_work import record_check_failure
+from standfast.cluster.node_work import put_service_work, record_check_failure
 from standfast.cluster.state import ClusterState, Member
+from standfast.services.record import ServiceState
+from standfast.services.work import Phase, ServiceWork
 from standfast.wire.maintenance import MaintenancePlan
 from standfast.wire.reasons import ReasonCode
 
@@ -15,7 +17,7 @@ from standfast.wire.reasons import ReasonCode
 def plan_maintenance_end(state: ClusterState) -> MaintenancePlan:
     """Return the differences in the members' last surveys, and the actions of a dry run from there.
 
-    The status check of a service that runs partly is assumed to fail, unless it lacks only independent resources.
+    If a probe has timed out, the status check that repeats it is assumed to fail.
     """
     if state.maintenance is None:
         return MaintenancePlan()
@@ -24,8 +26,16 @@ def plan_maintenance_end(state: ClusterState) -> MaintenancePlan:
     for member in state.members:
         if member.survey is not None and member.nodeid in dry_run.works:
             for name in sorted(set(member.survey.partial).difference(member.survey.tolerated)):
-                work = record_check_failure(dry_run.works[member.nodeid], name, "it runs partly")
-                dry_run.works[member.nodeid] = work
+                work = dry_run.works[member.nodeid]
+                record, resumed = state.service(name), dry_run.state.service(name)
+                if (
+                    record
+                    and resumed
+                    and (resumed.owner, resumed.state) == (member.nodeid, ServiceState.RECOVERABLE)
+                ):
+                    rest = ServiceWork(name=name, phase=Phase.RUNNING, generation=record.generation)
+                    work = put_service_work(work, rest)
+                dry_run.works[member.nodeid] = record_check_failure(work, name, "it runs partly")
     actions = (*_run_with_fencing(dry_run, state), *_list_blocks(state, dry_run.state))
     return MaintenancePlan(id=comparison.id, differences=comparison.differences, actions=actions)
 
@@ -37,8 +47,7 @@ def _run_with_fencing(dry_run: DryRunCluster, surveyed: ClusterState) -> Iterato
         shown = len(dry_run.actions)
         dry_run.run()
         for action in dry_run.actions[shown:]:
-            if _calls_agents(action, resumed, surveyed):
-                yield f"{action.action} {action.service} on {surveyed.name_of(action.nodeid)}"
+            yield from _describe_action(action, resumed, surveyed)
         expelled = next((m for m in dry_run.state.members if m.killed and m.nodeid in dry_run.works), None)
         if expelled is None:
             return
@@ -46,11 +55,16 @@ def _run_with_fencing(dry_run: DryRunCluster, surveyed: ClusterState) -> Iterato
         dry_run.fail_nodes(expelled.nodeid)
 
 
-def _calls_agents(action: PlannedAction, resumed: ClusterState, surveyed: ClusterState) -> bool:
-    """Return False for a change that the survey shows to be without effect."""
+def _describe_action(action: PlannedAction, resumed: ClusterState, surveyed: ClusterState) -> Iterator[str]:
+    """Yield the plan's line for an action, unless it is a change that the survey shows to be without effect."""
+    line = f"{action.action} {action.service} on {surveyed.name_of(action.nodeid)}"
     member = surveyed.member(action.nodeid)
-    is_outdated = bool(member and member.survey and action.service in member.survey.outdated)
-    return is_outdated or not confirms_definition(action, resumed.service(action.service))
+    changes = member.survey.changes if member and member.survey and action.action is Action.CHANGE else ()
+    if change := next((one for one in changes if one.service == action.service), None):
+        steps = (("stop", change.stops), ("start", change.starts))
+        yield f"{line}: " + "; ".join(f"{verb} {', '.join(names)}" for verb, names in steps if names)
+    elif not confirms_definition(action, resumed.service(action.service)):
+        yield line
 
 
 def _describe_fencing(state: ClusterState, member: Member) -> Iterator[str]:

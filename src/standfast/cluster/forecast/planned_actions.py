@@ -94,13 +94,13 @@ def build_change_action(
         service=service,
         action=Action.CHANGE,
         because=RESOURCES_CHANGED,
-        stops=_format_resource_names(old, delta.stop),
-        starts=_format_resource_names(new, delta.start),
-        reconfigures=_format_resource_names(new, delta.reconfig),
+        stops=format_resource_names(old, delta.stop),
+        starts=format_resource_names(new, delta.start),
+        reconfigures=format_resource_names(new, delta.reconfig),
     )
 
 
-def _format_resource_names(root: ResourceNode | None, keys: tuple[ResourceKey, ...]) -> tuple[str, ...]:
+def format_resource_names(root: ResourceNode | None, keys: tuple[ResourceKey, ...]) -> tuple[str, ...]:
     """Return display names such as ip:10.1.4.150. The root resource gets the service name that clustat shows."""
     nodes = {} if root is None else {node.key: node for node in iter_subtree(root)}
     return tuple(f"{nodes[key].type}:{nodes[key].name}" for key in keys)

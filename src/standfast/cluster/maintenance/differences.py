@@ -16,9 +16,14 @@ from standfast.conf.model import Cluster
 from standfast.conf.policy_model import OnFail
 from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import index_instances
-from standfast.services.proposal import Stop
+from standfast.services.on_fail import apply_on_fail
+from standfast.services.proposal import StatusCheckFailed, Stop
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState, add_possible_host
-from standfast.services.transitions import apply_service_proposal
+from standfast.services.transitions import (
+    apply_service_proposal,
+    apply_service_report,
+    update_state_dependent_fields,
+)
 from standfast.wire.maintenance import Difference, DifferenceKind, describe_omitted_node
 from standfast.wire.reasons import ReasonCode
 
@@ -35,6 +40,7 @@ class SurveyComparison:
         self._found: list[Difference] = []
         self._running: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
         self._partial: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
+        self._failures: dict[tuple[ServiceName, NodeId], str] = {}
         promoted: defaultdict[ServiceName, list[NodeId]] = defaultdict(list)
         for member in state.members:
             if (survey := member.survey) is not None:
@@ -42,6 +48,7 @@ class SurveyComparison:
                     self._running[name].append(member.nodeid)
                 for name in survey.partial:
                     self._partial[name].append(member.nodeid)
+                self._failures.update(((name, member.nodeid), text) for name, text in survey.failures)
                 for name in survey.promoted:
                     promoted[get_configured_name(name)].append(member.nodeid)
         for clone, nodes in promoted.items():
@@ -128,9 +135,7 @@ class SurveyComparison:
             return record
         keeper = owner if owner in running or not running else running[0]
         for nodeid in partial:
-            action = (
-                "its status checks decide on recovery" if nodeid == keeper else "it will be stopped there"
-            )
+            action = self._describe_partial_outcome(record, nodeid, keeper)
             self._report(
                 DifferenceKind.PARTIAL, name, f"runs partly on {self._state.name_of(nodeid)}; {action}"
             )
@@ -143,6 +148,9 @@ class SurveyComparison:
         if keeper != owner:
             return self._adopt(record, keeper)
         is_checked = keeper in partial and not self._would_fence_unannounced(name, keeper)
+        if is_checked and (failure := self._find_failure(record, keeper)):
+            # Left to the node's next status check, the failure would race with the scheduler's decisions.
+            return self._apply_failure(record, keeper, failure)
         if running or is_checked or self._state.member(keeper) is None:
             return record
         self._report(DifferenceKind.STOPPED, name, f"no longer runs on {node}")
@@ -160,6 +168,23 @@ class SurveyComparison:
             because=ReasonCode.STOPPED_IN_MAINTENANCE(),
         )
         return apply_service_proposal(record, stop, self._state.wall_s) or record
+
+    def _find_failure(self, record: ServiceRecord, nodeid: NodeId) -> str:
+        """Return the probe result that counts as a failed status check of a started service, or ""."""
+        is_monitored = record.state is ServiceState.STARTED and not record.frozen
+        return self._failures.get((record.name, nodeid), "") if is_monitored else ""
+
+    def _apply_failure(self, record: ServiceRecord, owner: NodeId, text: str) -> ServiceRecord:
+        report = StatusCheckFailed(service=record.name, generation=record.generation, text=text)
+        failed = apply_service_report(record, report, owner, self._state.wall_s)
+        return apply_on_fail(update_state_dependent_fields(record, failed), self._state.config, text)
+
+    def _describe_partial_outcome(self, record: ServiceRecord, nodeid: NodeId, keeper: NodeId | None) -> str:
+        if nodeid != keeper:
+            return "it will be stopped there"
+        if failure := self._find_failure(record, nodeid):
+            return f"it counts as failed: {failure}"
+        return "its status checks decide on recovery"
 
     def _would_fence_unannounced(self, name: ServiceName, nodeid: NodeId) -> bool:
         """Return True if a partial stop would get the node fenced after an unfreeze, which has no plan to confirm."""

@@ -139,7 +139,8 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         **_declare(_REPORT, "kind name condition detail remedy waits_for devices identity size_bytes"),
         **_declare(_REPORT, "lockspace volume_group journals votes is_master timeout_ms"),
     },
-    "Survey": _declare(_REQUEST, "key running partial promoted scope tolerated outdated unanswered"),
+    "Survey": _declare(_REQUEST, "key running partial promoted scope tolerated failures changes unanswered"),
+    "PendingChange": _declare(_REQUEST, "service stops starts"),
     "Ballot": {**_declare(_CONFIG, "table present quorum"), **_declare(_VOTES, "expects leaving")},
     "VoteTable": {
         **_declare(_CONFIG, "votes expected_votes two_node arbiter quorum_min"),

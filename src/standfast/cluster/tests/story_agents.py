@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import assert_never
 
-from standfast.cluster.maintenance.survey import Survey
+from standfast.cluster.maintenance.survey import PendingChange, Survey
 from standfast.cluster.participant_effects import MaintenanceTask, SurveyServices
 from standfast.cluster.participant_events import InventoryCompleted, NotifyEnded, WorkEnded
 from standfast.cluster.tests.story_machine import BROKEN, HALF, RUNNING, Machine
@@ -88,7 +88,12 @@ class StoryAgents:
             running=tuple(name for name in names if machine.truth[name] == RUNNING),
             partial=tuple(name for name in names if machine.truth[name] != RUNNING),
             promoted=tuple(name for name in names if is_copy(name) and get_configured_name(name) in clones),
-            outdated=tuple(name for name in names if name in self.outdated),
+            failures=tuple((name, "a part is missing") for name in names if machine.truth[name] != RUNNING),
+            changes=tuple(
+                PendingChange(service=n, stops=("ip:old",), starts=("ip:new",))
+                for n in names
+                if n in self.outdated
+            ),
         )
         if machine.nodeid not in self.slow_survey:
             machine.waiting.append(survey)

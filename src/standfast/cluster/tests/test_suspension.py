@@ -5,6 +5,8 @@ from msgspec.structs import replace
 
 from standfast.cluster.forecast.maintenance_plan import plan_maintenance_end
 from standfast.cluster.forecast.move_plan import forecast_moves
+from standfast.cluster.maintenance.differences import SurveyComparison
+from standfast.cluster.maintenance.requests import end_maintenance
 from standfast.cluster.participant_events import RequestAbandoned
 from standfast.cluster.roles.role_state import updates_roles
 from standfast.cluster.store.durable_store import FREEZE, get_record
@@ -18,6 +20,7 @@ from standfast.services.proposal import ServiceRequest
 from standfast.services.record import ServiceState
 from standfast.services.sorted_records import upsert_record
 from standfast.wire.operations import Operation
+from standfast.wire.reasons import ReasonCode
 
 FREEZING = ("ask -Z service:db by=2", "ask -U service:db by=2")
 MAINTENANCE = ("maintenance on by=2", "maintenance off by=2")
@@ -238,6 +241,19 @@ def test_plan_includes_the_consequences_of_a_partial_stop(on_fail, actions):
     assert [action.partition(": ")[0] for action in plan_maintenance_end(cluster.state).actions] == actions
 
 
+def test_failure_of_a_partly_running_service_comes_before_its_eviction():
+    cluster = ConstrainedCluster(
+        define("mail"), define("app", '<separate service="mail"/>', options='on_fail="fence"')
+    )
+    (home, other) = cluster.placed["app"], cluster.placed["mail"]
+    cluster.tell("maintenance on by=1", f"{other} loses service:mail")
+    cluster.world.machines[home].truth.update({"service:mail": RUNNING, "service:app": HALF})
+    cluster.tell("maintenance probe by=1")
+    assert plan_maintenance_end(cluster.state).actions[0].startswith(f"fence node{home}: ")
+    resumed = end_maintenance(cluster.state, SurveyComparison(cluster.state))
+    assert resumed.service("service:app").because.code is ReasonCode.ON_FAIL_FENCE
+
+
 def test_unfreeze_restarts_a_partly_running_service_instead_of_fencing_its_node():
     cluster = stop_partly("fence", "ask -Z service:app by=1")
     story = cluster.tell("ask -U service:app by=1")
@@ -252,7 +268,9 @@ def test_plan_includes_the_pending_change_of_an_adopted_service():
         "maintenance on by=1", *(f"daemon {n} {event}" for event in ("dies", "starts") for n in "123")
     )
     cluster.tell("maintenance probe by=1")
-    assert plan_maintenance_end(cluster.state).actions == ("change service:mail on node2",)
+    assert plan_maintenance_end(cluster.state).actions == (
+        "change service:mail on node2: stop ip:old; start ip:new",
+    )
 
 
 def test_service_that_stopped_during_maintenance_keeps_its_capacity():

@@ -7,7 +7,8 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 
-from standfast.cluster.maintenance.survey import Survey
+from standfast.cluster.forecast.planned_actions import format_resource_names
+from standfast.cluster.maintenance.survey import PendingChange, Survey
 from standfast.cluster.participant_effects import ResumeServices
 from standfast.cluster.participant_events import Event, InventoryCompleted
 from standfast.cluster.reconcile import INITIALIZE_BATCH_SIZE
@@ -215,20 +216,22 @@ class LocalServiceManager:
                 scope=scope,
                 unanswered=tuple(name for name in names if found[name].is_role_unknown),
                 tolerated=tuple(name for name in names if found[name].is_tolerated),
-                outdated=tuple(filter(self._has_pending_change, names)),
+                failures=tuple((name, found[name].failure) for name in names if found[name].failure),
+                changes=tuple(filter(None, map(self._find_pending_change, names))),
             )
         )
 
-    def _has_pending_change(self, service: ServiceName) -> bool:
-        """Return True if applying the current definition to the running service stops or starts a resource."""
+    def _find_pending_change(self, service: ServiceName) -> PendingChange | None:
+        """Return what applying the current definition to the running service stops and starts; None if nothing."""
         old, (new, _) = (
             self.get_runner(service).tree.root,
             get_startable_root(self.definitions.get_tree(service)),
         )
         if old is None or new is None:
-            return False
+            return None
         delta = compare_trees(old, new)
-        return bool(delta.stop or delta.start)
+        stops, starts = format_resource_names(old, delta.stop), format_resource_names(new, delta.start)
+        return PendingChange(service=service, stops=stops, starts=starts) if stops or starts else None
 
     def resume(self, task: ResumeServices) -> None:
         """Adopt what the survey found running, and check the local services that the task covers."""

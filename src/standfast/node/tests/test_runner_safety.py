@@ -190,8 +190,11 @@ def test_node_is_unfenced_only_after_stale_resources_have_stopped(tmp_path, tuni
     run_on_host(tmp_path, scenario)
 
 
-@pytest.mark.parametrize(("missing", "tolerated"), [("db", ()), ("cache", (A,))])
-def test_survey_reports_what_resuming_would_do(tmp_path, missing, tolerated):
+@pytest.mark.parametrize(
+    ("missing", "tolerated", "failures"),
+    [("db", (), ((A, 'status on part "db" returned 1 (generic error)'),)), ("cache", (A,), ())],
+)
+def test_survey_reports_what_resuming_would_do(tmp_path, missing, tolerated, failures):
     async def scenario(host):
         parts = '<part name="db"/><part name="cache" __independent_subtree="1"/>'
         host.configure(parts, '<part name="web"/>')
@@ -202,6 +205,9 @@ def test_survey_reports_what_resuming_would_do(tmp_path, missing, tolerated):
         (tmp_path / f"{missing}.status.fails").touch()
         await host.services.survey("key")
         survey = await host.events.get()
-        assert (survey.partial, survey.tolerated, survey.outdated) == ((A,), tolerated, (B,))
+        assert (survey.partial, survey.tolerated, survey.failures) == ((A,), tolerated, failures)
+        assert [(one.service, one.stops, one.starts) for one in survey.changes] == [
+            (B, ("part:web",), ("part:web",))
+        ]
 
     run_on_host(tmp_path, scenario)
