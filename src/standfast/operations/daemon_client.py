@@ -10,6 +10,8 @@ from standfast.wire.control import Answer, Call, Failure, Status
 from standfast.wire.health import split_remedy
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
+ANSWER_S_MAX = 60.0  # longest wait for a status or a plan
+
 Ask = Callable[[Call], Answer]  # an AskDaemon whose caller sets no timeout
 
 

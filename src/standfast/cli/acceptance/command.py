@@ -13,7 +13,6 @@ from standfast.cli.acceptance.report import describe_result, render_report
 from standfast.cli.acceptance.steps import StepRunner
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, OperationResult, run_operation
 from standfast.cli.cluster.remote import NodeAccess
-from standfast.cli.config.conf_file import replace_file
 from standfast.cli.fencing.standfast_fence import REJOIN_S_MAX, FenceRefusedError
 from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.ledger.query_context import make_query_context
@@ -24,6 +23,7 @@ from standfast.cli.services.clustat import fetch_raw_status
 from standfast.cli.services.wait import TIMEOUT
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.errors import StandfastError
+from standfast.this_machine.conf_file import replace_file
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.paths import paths_under
 

@@ -4,25 +4,8 @@ from functools import partial
 
 from msgspec import json
 
-from standfast.cli.admin.change import (
-    DRY_RUN,
-    ChangeResult,
-    change_config,
-    get_config_version,
-    has_same_content,
-    renumber_config,
-    report_change,
-)
-from standfast.cli.config.conf_file import read_file
-from standfast.cli.config.plan import (
-    ANSWER_S_MAX,
-    NEW_FILE,
-    StopError,
-    activate_config,
-    print_plan,
-    read_valid_conf,
-)
-from standfast.cli.config.running_config import read_running_conf
+from standfast.cli.admin.change import DRY_RUN, ChangeResult, change_config, report_change
+from standfast.cli.config.plan import NEW_FILE, StopError, activate_config, print_plan, read_valid_conf
 from standfast.cli.services.wait import WAIT_OPTIONS, print_wait_outcome, wait_until_settled
 from standfast.command_line.declaration import JSON, YES, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
@@ -32,7 +15,10 @@ from standfast.conf.machine import FactCollector
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
-from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
+from standfast.operations.configuration.active import read_running_conf
+from standfast.operations.configuration.documents import get_config_version, has_same_content, renumber_config
+from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender, make_daemon_client
+from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 

@@ -9,13 +9,13 @@ from msgspec import json
 
 from standfast.cli.admin.change import CHANGE_OPTIONS, FILE_OPTION, FORCE, change_config
 from standfast.cli.admin.preferred_move import PreferredMove
-from standfast.cli.config.conf_file import read_file
 from standfast.command_line.declaration import JSON, Argument, Invocation, UsageError
 from standfast.conf.document import Document
 from standfast.conf.edit.ccs_tool_edits import check_xml_characters, make_edit_error
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.service_attributes import parse_dependency
 from standfast.text import replace_unprintable
+from standfast.this_machine.conf_file import read_file
 
 VALUE_BYTES_MAX = 4096  # of a value that is read from a file
 SETTING_HELP = (

@@ -6,7 +6,6 @@ from standfast.cli.admin.arguments import EDIT_OPTIONS, MISTAKE_CODES, parse_set
 from standfast.cli.admin.change import change_config
 from standfast.cli.admin.fence_devices import resolve_fence_agent
 from standfast.cli.admin.resources import parse_resource
-from standfast.cli.config.conf_file import read_file
 from standfast.command_line.declaration import Argument, Command, Invocation
 from standfast.conf.document import Document, Element
 from standfast.conf.edit import cluster_edits, constraint_edits, domain_edits, fence_edits, service_edits
@@ -25,6 +24,7 @@ from standfast.conf.edit.splice import apply_splices, remove_child
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.service_elements import CLONE, GROUPS
 from standfast.decoding import UnreadableError
+from standfast.this_machine.conf_file import read_file
 
 
 @Command(

@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 
-from standfast.cli.config.plan import ANSWER_S_MAX
 from standfast.cli.services.clusvcadm import RESULTS
 from standfast.cli.services.operation_plan import fetch_planned_moves
 from standfast.cli.services.service_state import match_node_name, qualify_service_name
 from standfast.command_line.declaration import Invocation
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import (
+    ANSWER_S_MAX,
     describe_unexpected_response,
     extract_status,
     make_daemon_client,

@@ -18,7 +18,6 @@ from standfast.cli.admin.arguments import (
 )
 from standfast.cli.admin.change import read_config
 from standfast.cli.admin.resources import parse_resource
-from standfast.cli.config.plan import ANSWER_S_MAX
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
 from standfast.conf.edit import service_edits
@@ -27,7 +26,7 @@ from standfast.conf.edit.resource_edits import find_definition, format_resource_
 from standfast.conf.instances import get_configured_name
 from standfast.conf.redact import redact_document
 from standfast.conf.service_elements import CLONE
-from standfast.operations.daemon_client import extract_status, make_daemon_client
+from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.wire.control import GetStatus, ServiceStatus
 
 PROGRAM = "standfast service"

@@ -6,17 +6,18 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from standfast.cli.admin.change import DRY_RUN, render_redacted_diff, renumber_config
+from standfast.cli.admin.change import DRY_RUN
 from standfast.cli.cluster import preflight, provisioning, restored_state
 from standfast.cli.cluster.backup_archive import BYTES_MAX, decode_backup, encode_backup
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, describe_action, run_operation
 from standfast.cli.cluster.start_stop import WITHOUT, inspect_cluster
-from standfast.cli.config.conf_file import read_file
 from standfast.cli.support.archive import check_destination, write_new_file
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation
 from standfast.conf.load import load_cluster
 from standfast.conf.parse import parse
 from standfast.errors import StandfastError
+from standfast.operations.configuration.documents import render_redacted_diff, renumber_config
+from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.node_steps import NodeFiles
 

@@ -20,15 +20,15 @@ from standfast.cli.cluster.maintenance import (
     probe_services,
 )
 from standfast.cli.cluster.remote import NodeAccess
-from standfast.cli.config.conf_file import read_file
-from standfast.cli.config.plan import describe_refusal
 from standfast.command_line.declaration import Invocation
 from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.stack_restart import describe_stack_dependency
 from standfast.errors import RefusedError, StandfastError, UnreachableError
+from standfast.operations.configuration.submission import describe_refusal
 from standfast.operations.daemon_client import make_daemon_client
+from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire import node_steps
 from standfast.wire.config import ReconfigureInMaintenance, UpdateRejected

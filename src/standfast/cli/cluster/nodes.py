@@ -6,14 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cli.admin.arguments import parse_settings
-from standfast.cli.admin.change import (
-    FILE_OPTION,
-    Edit,
-    change_config,
-    make_change,
-    read_config,
-    render_redacted_diff,
-)
+from standfast.cli.admin.change import FILE_OPTION, change_config, make_change, read_config
 from standfast.cli.admin.fence_devices import update_fence_device
 from standfast.cli.cluster import preflight, provisioning
 from standfast.cli.cluster.live_change import (
@@ -23,7 +16,6 @@ from standfast.cli.cluster.live_change import (
 )
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, describe_action, run_operation
 from standfast.cli.cluster.remote import parse_node_name
-from standfast.cli.config.plan import ANSWER_S_MAX, describe_refusal
 from standfast.cli.services.attribute import write_attribute
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
@@ -35,7 +27,10 @@ from standfast.conf.load import load_cluster
 from standfast.conf.parse import parse
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import NotQuorateError, StandfastError
-from standfast.operations.daemon_client import extract_status, make_daemon_client
+from standfast.operations.configuration.change import Edit
+from standfast.operations.configuration.documents import render_redacted_diff
+from standfast.operations.configuration.submission import describe_refusal
+from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.resources.data_attributes import is_data_attribute
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.bans import BAN_PREFIX

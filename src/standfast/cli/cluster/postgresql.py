@@ -7,17 +7,17 @@ import socket
 from collections.abc import Sequence
 from contextlib import suppress
 
-from standfast.cli.admin.change import Edit, make_change, prepare_change, read_config
+from standfast.cli.admin.change import make_change, prepare_change, read_config
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, describe_action, run_operation
 from standfast.cli.cluster.replica_progress import fetch_status, wait_for_standbys
-from standfast.cli.config.plan import ANSWER_S_MAX
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
 from standfast.conf.edit import postgresql_edits
 from standfast.conf.edit.resource_edits import list_resources, set_resource
 from standfast.conf.edit.service_edits import clone_service, list_services
 from standfast.errors import StandfastError
-from standfast.operations.daemon_client import make_daemon_client
+from standfast.operations.configuration.change import Edit
+from standfast.operations.daemon_client import ANSWER_S_MAX, make_daemon_client
 from standfast.wire.config import GetPlan
 from standfast.wire.config_plan import Plan
 from standfast.wire.postgresql_steps import (

@@ -6,12 +6,12 @@ from contextlib import contextmanager
 
 from standfast.cli.cluster.operation import Operation
 from standfast.cli.cluster.preflight import Facts, find_node_status, inspect_nodes
-from standfast.cli.config.conf_file import read_file
 from standfast.cli.services.wait import QUIET_S, assess_status
 from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
 from standfast.errors import ConfError, StandfastError
+from standfast.this_machine.conf_file import read_file
 from standfast.wire.node_steps import ExportFiles, InstallFiles, NodeFiles, RevertFiles, compute_key_digest
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 

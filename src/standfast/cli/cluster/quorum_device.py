@@ -4,7 +4,6 @@ from msgspec.structs import replace
 
 from standfast.cli.admin.change import (
     CHANGE_OPTIONS,
-    Edit,
     change_config,
     prepare_change,
     read_config,
@@ -20,6 +19,7 @@ from standfast.conf.edit.quorum_device_edits import add_quorum_device, remove_qu
 from standfast.conf.load import load_cluster
 from standfast.conf.messaging import QuorumDevice, Tls
 from standfast.conf.model import Cluster
+from standfast.operations.configuration.change import Edit
 from standfast.wire import node_steps
 from standfast.wire.control import Status
 

@@ -4,10 +4,9 @@ import time
 from collections.abc import Sequence
 
 from standfast.cli.cluster.operation import Operation
-from standfast.cli.config.plan import ANSWER_S_MAX
 from standfast.command_line.declaration import Invocation
 from standfast.errors import StandfastError
-from standfast.operations.daemon_client import extract_status, make_daemon_client
+from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.wire.control import GetStatus, Status
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replicas import CopyStatus, FailoverRisk

@@ -11,14 +11,12 @@ from typing import TextIO
 
 from msgspec import Struct
 
-from standfast.cli.config import conf_file
 from standfast.cli.config.ccs_agents import list_fence_agents, list_resource_agents, render_agents_json
 from standfast.cli.config.ccs_edits import VERBS
 from standfast.cli.config.ccs_lists import LISTINGS
 from standfast.cli.config.ccs_tool_update import list_edit_refusals, update_cluster_config
 from standfast.cli.config.ccs_usage import OTHER_VERBS, UNSUPPORTED_VERBS
 from standfast.cli.config.edit_warnings import list_edit_warnings, list_removed_attributes
-from standfast.cli.config.running_config import read_editable_conf, read_running_conf
 from standfast.cli.options import OptionError, read_options, render_usage
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.document import Document
@@ -33,8 +31,10 @@ from standfast.conf.schema import render_schema
 from standfast.conf.write import render_canonical_xml
 from standfast.errors import ConfError, StandfastError
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.operations.configuration.active import read_editable_conf, read_running_conf
 from standfast.operations.daemon_client import Ask, extract_status, make_daemon_client
 from standfast.text import replace_unprintable
+from standfast.this_machine import conf_file
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.control import GetStatus

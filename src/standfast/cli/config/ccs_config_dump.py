@@ -8,15 +8,15 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import TextIO
 
-from standfast.cli.config.conf_file import read_file
-from standfast.cli.config.running_config import read_running_conf
 from standfast.cli.options import OptionError, read_options, render_usage
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.conf.redact import redact_document
 from standfast.conf.write import render_canonical_xml
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.operations.configuration.active import read_running_conf
 from standfast.operations.daemon_client import Ask, make_daemon_client
+from standfast.this_machine.conf_file import read_file
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "ccs_config_dump"

@@ -9,15 +9,15 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import TextIO
 
-from standfast.cli.config.conf_file import read_file
-from standfast.cli.config.running_config import NotRunningError, read_running_conf
 from standfast.cli.options import Option, OptionError, read_options, render_usage
 from standfast.conf.findings import Level, render_finding
 from standfast.conf.load import LoadedConfig
 from standfast.conf.parse import BYTES_MAX, validate_against_schema
 from standfast.conf.schema import render_schema
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.operations.configuration.active import NotRunningError, read_running_conf
 from standfast.operations.daemon_client import Ask, make_daemon_client
+from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.facts import collect_machine_facts, load_with_machine_facts
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 

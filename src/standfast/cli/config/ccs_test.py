@@ -11,15 +11,15 @@ from typing import TextIO
 
 from msgspec import Struct
 
-from standfast.cli.config.conf_file import read_file
-from standfast.cli.config.running_config import NotRunningError, read_running_conf
 from standfast.cli.options import render_usage
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.conf.query import query
 from standfast.conf.redact import redact_document
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.operations.configuration.active import NotRunningError, read_running_conf
 from standfast.operations.daemon_client import Ask, make_daemon_client
+from standfast.this_machine.conf_file import read_file
 from standfast.wire.control import GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
 

@@ -8,7 +8,6 @@ from typing import TextIO
 
 from msgspec import Struct
 
-from standfast.cli.config import conf_file
 from standfast.cli.config.ccs_lists import render_fence_devices, render_nodes
 from standfast.cli.config.ccs_tool_update import PROGRAM, list_edit_refusals, update_cluster_config
 from standfast.cli.config.edit_warnings import list_edit_warnings
@@ -28,6 +27,7 @@ from standfast.errors import ConfError, StandfastError
 from standfast.linux.command_wrapper import run_cli_main
 from standfast.linux.control_client import send_daemon_request
 from standfast.operations.daemon_client import Ask
+from standfast.this_machine import conf_file
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.wire.control import Answer, Call, GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under

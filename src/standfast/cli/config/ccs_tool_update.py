@@ -8,7 +8,6 @@ from typing import TextIO
 
 from msgspec import Struct
 
-from standfast.cli.config.conf_file import read_file, restrict_permissions
 from standfast.cli.config.plan import StopError
 from standfast.conf.document import BLANKS, Document
 from standfast.conf.findings import NOWHERE, Finding, error, fatal, render_finding
@@ -21,6 +20,7 @@ from standfast.conf.update import check_update, format_stale_version_error
 from standfast.errors import UnreachableError
 from standfast.linux.control_client import get_os_error_text
 from standfast.operations.daemon_client import Ask
+from standfast.this_machine.conf_file import read_file, restrict_permissions
 from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
 from standfast.wire.config_plan import Plan
 from standfast.wire.control import Failure, GetStatus, Status

@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from msgspec import Struct, json
 from msgspec.structs import replace
 
-from standfast.cli.config.conf_file import read_file
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.findings import render_finding
 from standfast.conf.load import LoadedConfig
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.remedies import REMEDIES
+from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.facts import load_with_machine_facts
 from standfast.this_machine.node_settings import find_node_name
 from standfast.this_machine.required_programs import check_configured_programs

@@ -5,18 +5,16 @@ from typing import TextIO
 
 from msgspec import json
 
-from standfast.cli.config.conf_file import read_file
 from standfast.command_line.declaration import Argument, Invocation
 from standfast.conf.instances import is_primary
 from standfast.conf.machine import FactCollector
 from standfast.conf.model import Cluster
-from standfast.operations.daemon_client import DaemonRequestSender
+from standfast.operations.configuration.submission import describe_refusal
+from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender
 from standfast.text import replace_unprintable
-from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
+from standfast.this_machine.conf_file import read_file
+from standfast.wire.config import GetPlan, UpdateConfig, Updated
 from standfast.wire.config_plan import Plan, ServicePlan
-from standfast.wire.control import Answer, Failure
-
-ANSWER_S_MAX = 60.0  # longest wait for a plan
 
 
 class StopError(Exception):
@@ -152,18 +150,3 @@ def _fetch_config_plan(file: str, document: str, ask: DaemonRequestSender) -> Pl
     if isinstance(answer, Plan):
         return answer
     raise StopError(*describe_refusal(file, answer))
-
-
-def describe_refusal(where: str, answer: Answer) -> Iterator[str]:
-    """Yield the lines that explain why the daemon did not plan or activate a configuration."""
-    match answer:
-        case UpdateRejected(findings=findings, reason=reason):
-            yield from findings
-            if reason == "not-newer":
-                yield f"{where}: raise config_version to {answer.current + 1} or more"
-            elif not findings:
-                yield f"{where}: refused ({reason}); nothing was changed"
-        case Failure(text=text):
-            yield f"{where}: {text}"
-        case _:
-            yield f"{where}: unexpected response from the daemon; restart it"

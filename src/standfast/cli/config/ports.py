@@ -5,13 +5,13 @@ from collections.abc import Sequence
 from msgspec import json
 
 from standfast.cli.config.ccs_config_validate import NO_FILE, USAGE_FAULT, choose_rhcs_exit_status
-from standfast.cli.config.conf_file import read_file
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.corosync.ports import Port, Protocol, list_required_ports
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
 from standfast.text import format_table
+from standfast.this_machine.conf_file import read_file
 from standfast.wire import monitoring
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.ricci import PORT, STATUS_PORT

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from standfast.cli.config.conf_file import read_file
 from standfast.cli.doctor import node_checks
 from standfast.cli.doctor.boot_server import fetch_boot_server_status
 from standfast.cli.doctor.findings import Finding, Grade
@@ -34,6 +33,7 @@ from standfast.linux.disk_space import list_required_writable_dirs, measure_disk
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.release import release
 from standfast.resources.agent_call import AGENT_DIRECTORY
+from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.facts import build_search_path, find_fence_agent, load_with_machine_facts
 from standfast.this_machine.node_settings import (
     find_name_override,

@@ -106,9 +106,9 @@ def show_or_update_config_version(
 
 def read_validated_conf(options: Options, conf: str, err: TextIO, refusal: str) -> tuple[str, int]:
     """Validate the file as -D specifies and return its text and version. Raises StopError with `refusal`."""
-    from standfast.cli.config.conf_file import read_file
     from standfast.conf.load import load
     from standfast.conf.parse import BYTES_MAX
+    from standfast.this_machine.conf_file import read_file
 
     try:
         data = read_file(conf, BYTES_MAX)

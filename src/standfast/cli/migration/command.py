@@ -2,7 +2,6 @@
 
 from msgspec import Struct, json
 
-from standfast.cli.config.conf_file import FileError, create_file, replace_file
 from standfast.cli.migration import takeover
 from standfast.cli.migration.compare import build_json_comparison, render_comparison, run_comparison
 from standfast.cli.migration.source import Imported, load_import
@@ -14,6 +13,7 @@ from standfast.conf.write import render_canonical_xml
 from standfast.pacemaker.cib import PacemakerInputError
 from standfast.pacemaker.findings import Verdict
 from standfast.pacemaker.report import escape_control_characters, render_report
+from standfast.this_machine.conf_file import FileError, create_file, replace_file
 
 UNREADABLE = 2
 

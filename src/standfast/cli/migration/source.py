@@ -8,12 +8,12 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.cli.config.conf_file import read_file
 from standfast.conf.parse import BYTES_MAX
 from standfast.pacemaker import corosync as corosync_conf
 from standfast.pacemaker.cib import Cib, PacemakerInputError
 from standfast.pacemaker.parse import EXPORT_ADVICE, parse_cib
 from standfast.pacemaker.translate import Translation, translate
+from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.facts import build_search_path
 
 COROSYNC_CONF = "/etc/corosync/corosync.conf"

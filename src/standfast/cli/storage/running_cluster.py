@@ -4,8 +4,6 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from standfast.cli.config.plan import ANSWER_S_MAX, describe_refusal
-from standfast.cli.config.running_config import read_editable_conf
 from standfast.client import Client, ClientError
 from standfast.command_line.declaration import Invocation, Option
 from standfast.conf.edit.amend import set_config_version
@@ -14,7 +12,9 @@ from standfast.conf.model import StorageFeature
 from standfast.conf.parse import parse
 from standfast.errors import StandfastError
 from standfast.linux.cluster_disks import ClusterDisks, raise_node_problems
-from standfast.operations.daemon_client import extract_status, make_daemon_client
+from standfast.operations.configuration.active import read_editable_conf
+from standfast.operations.configuration.submission import describe_refusal
+from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.wire.config import GetPlan, UpdateConfig, Updated
 from standfast.wire.config_plan import Plan
 from standfast.wire.control import GetStatus, Status

@@ -74,9 +74,9 @@ def render_overview(overview: StorageOverview) -> str:
 
 def _inspect_local_kernel(environ: Mapping[str, str]) -> StorageOverview:
     # Imported here, because only this rare case needs the configuration parser.
-    from standfast.cli.config.conf_file import read_file
     from standfast.conf.load import load
     from standfast.conf.parse import BYTES_MAX
+    from standfast.this_machine.conf_file import read_file
     from standfast.this_machine.lockspaces import LockspaceCollector
     from standfast.this_machine.node_settings import find_node_name
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.cli.config.conf_file import link_to_final_name
 from standfast.errors import StandfastError
+from standfast.this_machine.conf_file import link_to_final_name
 
 MODE = 0o600
 _NO_SPACE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})

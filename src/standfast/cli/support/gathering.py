@@ -10,7 +10,6 @@ from threading import Thread
 
 from msgspec import Struct
 
-from standfast.cli.config.conf_file import read_file
 from standfast.cli.ledger import report
 from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.services import clustat
@@ -26,6 +25,7 @@ from standfast.decoding import UnreadableError
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.text import format_table
+from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.control import LINE_BYTES_MAX, Failure, GetStatus, Status, decode_answer
 from standfast.wire.ledger import DAY_MS, Gap, LedgerLine, encode_line, make_log_file_name, read_lines

@@ -14,7 +14,6 @@ from threading import Thread
 
 from msgspec import DecodeError
 
-from standfast.cli.config.conf_file import read_file
 from standfast.cli.doctor import doctor, fact_gathering
 from standfast.cli.doctor.node_checks import run_node_checks
 from standfast.cli.services import clustat, status
@@ -28,6 +27,7 @@ from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact_output import Redactor, may_have_secret, redact_conf_text, redact_json_line
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import make_daemon_client
+from standfast.this_machine.conf_file import read_file
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.storage import StorageKind
 from standfast.wire.support import SupportFile, take_last_lines

@@ -5,7 +5,6 @@ from contextlib import suppress
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
-from standfast.cli.admin.change import get_config_version
 from standfast.cluster.replication.feature_level import Requirement, find_config_feature_level
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.conf.document import Document
@@ -24,6 +23,7 @@ from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.store.records import pin_released_name
 from standfast.console.work.commands import CommandRunner, Requester
 from standfast.decoding import UnreadableError, from_json
+from standfast.operations.configuration.documents import get_config_version
 from standfast.wire.config_plan import Plan
 from standfast.wire.ricci import ClusterFiles, ReadFiles
 

@@ -6,7 +6,6 @@ from binascii import Error as Base64Error
 
 from starlette.responses import Response
 
-from standfast.cli.admin.change import get_config_version
 from standfast.conf.document import Document
 from standfast.conf.edit.ccs_tool_edits import NODES_MAX
 from standfast.conf.edit.node_edits import render_initial_conf
@@ -29,6 +28,7 @@ from standfast.console.pages.editing import (
 from standfast.console.pages.page_rendering import render_page
 from standfast.console.web.request_context import RequestContext
 from standfast.errors import ConfError
+from standfast.operations.configuration.documents import get_config_version
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.this_machine.facts import derive_agent_facts
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.config.conf_file import FileError, create_file, lock_for_edit, read_file, replace_file
+from standfast.this_machine.conf_file import FileError, create_file, lock_for_edit, read_file, replace_file
 
 OLD, NEW = b"<old/>\n" * 1000, b"<new/>\n" * 1000
 
@@ -134,7 +134,7 @@ def test_old_file_that_cannot_be_kept_stops_the_edit(folder: Path) -> None:
 
 LIMITED = """
 import resource, sys
-from standfast.cli.config.conf_file import FileError, replace_file
+from standfast.this_machine.conf_file import FileError, replace_file
 resource.setrlimit(resource.RLIMIT_FSIZE, (4096, 4096))
 try:
     replace_file(sys.argv[1], b"x" * 7000)
@@ -157,7 +157,7 @@ def test_full_disk_leaves_the_old_file_and_nothing_else(folder: Path) -> None:
 
 WRITER = """
 import sys
-from standfast.cli.config.conf_file import replace_file
+from standfast.this_machine.conf_file import replace_file
 texts = (b"<old/>\\n" * 1000, b"<new/>\\n" * 1000)
 for number in range(100_000):
     replace_file(sys.argv[1], texts[number % 2])

@@ -1,18 +1,46 @@
 """Reads this node's stored copy of the configuration version that the daemon reports as active."""
 
+from functools import partial
 from pathlib import Path
+from time import monotonic, sleep
 
-from standfast.cli.config.conf_file import read_file
+from standfast.conf.document import Document
+from standfast.conf.edit.ccs_tool_edits import make_edit_error
 from standfast.conf.nodes import read_config_version
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.errors import ConfError, StandfastError
-from standfast.operations.daemon_client import Ask, extract_status
+from standfast.operations.configuration.documents import CONF_NAME
+from standfast.operations.daemon_client import ANSWER_S_MAX, Ask, extract_status
+from standfast.operations.operation import Context
+from standfast.this_machine.conf_file import read_file
 from standfast.wire.control import GetStatus
-from standfast.wire.paths import VERSION_SUFFIX, Paths
+from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, Paths, paths_under
+
+STORE_S_MAX = 5.0  # how long a node may take to store a version that has just become active
 
 
 class NotRunningError(StandfastError):
     """The active configuration cannot be read or edited. Follow the message, or specify a file."""
+
+
+def read_config(context: Context, file: str | None = None, *, for_edit: bool = False) -> Document:
+    """Return a file, or by default the active configuration. Raises StandfastError.
+
+    `for_edit` refuses the active configuration if the local cluster.conf has edits that an update would overwrite.
+    """
+    try:
+        data = (
+            _await_stored_config(context, for_edit=for_edit) if file is None else read_file(file, BYTES_MAX)
+        )
+    except OSError as error:
+        remedy = "; run this command as root" if isinstance(error, PermissionError) else ""
+        raise make_edit_error(f"cannot read {error.filename}: {error.strerror}{remedy}") from error
+    return parse(file or CONF_NAME, data)
+
+
+def get_node_paths(context: Context) -> Paths:
+    """Return the files of the local node."""
+    return paths_under(context.environ.get(PREFIX_VARIABLE, ""))
 
 
 def read_running_conf(ask: Ask, paths: Paths) -> bytes:
@@ -29,6 +57,19 @@ def read_editable_conf(ask: Ask, paths: Paths) -> bytes:
         )
         raise _make_not_running_error(f"{text}; activate it with: ccs --sync --activate")
     return data
+
+
+def _await_stored_config(context: Context, *, for_edit: bool) -> bytes:
+    ask, paths = partial(context.ask, timeout_s=ANSWER_S_MAX), get_node_paths(context)
+    extract_status(ask(GetStatus()))
+    deadline = monotonic() + STORE_S_MAX
+    while True:
+        try:
+            return (read_editable_conf if for_edit else read_running_conf)(ask, paths)
+        except NotRunningError:
+            if monotonic() > deadline:
+                raise
+        sleep(0.1)
 
 
 def _read_active_version(ask: Ask, paths: Paths) -> tuple[bytes, int]:

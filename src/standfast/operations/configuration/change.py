@@ -1,0 +1,242 @@
+"""The operation behind every configuration command: read, edit, validate, plan and activate.
+
+An edit of version N is proposed as version N + 1, which the cluster accepts only once. The command that loses
+a race repeats its edit on the winner's version, so that neither change is lost.
+"""
+
+from collections.abc import Callable, Collection
+from random import uniform
+from time import monotonic, sleep
+from typing import Protocol
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.conf.document import Document
+from standfast.conf.edit.ccs_tool_edits import Draft, increment_config_version, make_edit_error
+from standfast.conf.edit.diff import diff_configurations
+from standfast.conf.findings import Finding, Level, strip_line_citations
+from standfast.conf.load import load_document
+from standfast.conf.parse import parse
+from standfast.conf.update import REFUSED_IN_EDITS
+from standfast.errors import UnreachableError
+from standfast.operations.configuration.active import read_config
+from standfast.operations.configuration.documents import (
+    CONF_NAME,
+    get_config_version,
+    has_same_content,
+    render_redacted_diff,
+    renumber_config,
+)
+from standfast.operations.configuration.submission import describe_refusal
+from standfast.operations.daemon_client import ANSWER_S_MAX
+from standfast.operations.operation import Context
+from standfast.this_machine.conf_file import lock_for_edit, replace_file
+from standfast.this_machine.facts import collect_machine_facts
+from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
+from standfast.wire.config_plan import Plan, ServicePlan
+from standfast.wire.control import Answer
+from standfast.wire.reasons import ReasonCode
+
+RETRY_S_MAX = 300.0  # how long to repeat an edit that loses against other changes
+UNKNOWN_OUTCOME = "the change is applied completely or not at all; it is safe to repeat the command"
+
+Edit = Callable[[Document], str]
+"""Returns the edited text, whose config_version is ignored. It is called again after a concurrent change."""
+
+_RETRIED_REASONS = frozenset({"not-newer", "lost-race", "moved", "not-synced"})
+
+
+class FollowUp(Protocol):
+    """Service actions that belong to a change, and that run after its activation."""
+
+    def plan(self) -> tuple[ServicePlan, ...]:
+        """Return the actions, which are added to the plan of the change."""
+
+    def run(self) -> str:
+        """Carry out the planned actions. Return a warning if they failed, otherwise ""."""
+
+
+class ConfigChange(Struct, frozen=True, kw_only=True):
+    """A validated edit of version `old`, which is planned or done. Only `base` and `text` contain secrets."""
+
+    base: str  # the text of version `old`
+    text: str  # the text of version `new`
+    old: int
+    new: int  # equals `old` if the edit changes nothing
+    diff: str = ""  # in unified format
+    changes: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    plan: Plan | None = None  # None for a file
+
+    @property
+    def changed(self) -> bool:
+        """Whether the edit makes a new version."""
+        return self.new != self.old
+
+    def list_interruptions(self) -> list[tuple[str, str]]:
+        """Return the services that the plan stops wholly or partly, each with its action."""
+        return [
+            (step.service, step.what)
+            for step in (self.plan.services if self.plan else ())
+            if step.stops or step.what in {"stop", "restart", "relocate"}
+        ]
+
+    def has_same_effects(self, other: "ConfigChange") -> bool:
+        """Return True if whoever accepted the other change need not be asked about this one."""
+        mine, theirs = (
+            (one.changes, one.list_interruptions(), one.plan.decisions if one.plan else ())
+            for one in (self, other)
+        )
+        return mine == theirs
+
+
+def refuse_other_effects(_: ConfigChange) -> None:
+    """Raise ConfError, because the accepted plan no longer holds. This is the default of `ChangeConfig.review`."""
+    raise make_edit_error(
+        "a concurrent change has altered the plan, so nothing was changed; repeat the command"
+    )
+
+
+class ChangeConfig(Struct, frozen=True, kw_only=True):
+    """Apply an edit to the running cluster, or to `file`.
+
+    New validation warnings with one of `refused_codes` are errors. If a concurrent change gives the edit other effects
+    than the accepted ones, `review` receives the new plan, and raises StandfastError to reject it.
+    """
+
+    edit: Edit
+    file: str | None = None
+    refused_codes: Collection[str] = ()
+    force: bool = False  # accept the warnings of `refused_codes`
+    overwrites_local_edits: bool = False  # go on if this node's cluster.conf differs from the active version
+    follow_up: FollowUp | None = None
+    review: Callable[[ConfigChange], None] = refuse_other_effects
+
+    def validate(self, context: Context, old: Document) -> ConfigChange:
+        """Return the edit of `old` without a plan, so the daemon is not asked. Raises StandfastError."""
+        increment_config_version(Draft(self.file or CONF_NAME, old))  # rejects uneditable files
+        version, edited = get_config_version(old), parse(CONF_NAME, self.edit(old).encode())
+        if has_same_content(old, edited):
+            return ConfigChange(base=old.text, text=old.text, old=version, new=version)
+        new = renumber_config(edited, version + 1)
+        findings = {f"{one.text} [{one.code}]": one for one in _list_new_findings(context, old, new)}
+        mistakes = [line for line, one in findings.items() if one.code in self.refused_codes]
+        errors = [
+            line
+            for line, one in findings.items()
+            if one.level is not Level.WARNING or one.code in REFUSED_IN_EDITS
+        ]
+        if errors:
+            raise make_edit_error("\n".join((*dict.fromkeys(errors + mistakes), "nothing was changed")))
+        if mistakes and not self.force:
+            raise make_edit_error(
+                "\n".join((*mistakes, "nothing was changed; if this is intended, add --force"))
+            )
+        return ConfigChange(
+            base=old.text,
+            text=new.text,
+            old=version,
+            new=version + 1,
+            diff=render_redacted_diff(old, new),
+            changes=diff_configurations(old, new),
+            warnings=tuple(findings),
+        )
+
+    def plan(self, context: Context) -> ConfigChange:
+        """Return the validated edit, with its effects on the running cluster. Raises StandfastError."""
+        if self.file is not None:
+            return self.validate(context, read_config(context, self.file))
+        return self._plan_on_cluster(context, monotonic() + RETRY_S_MAX)
+
+    def execute(self, context: Context, plan: ConfigChange) -> ConfigChange:
+        """Activate or save a planned change, and return the change that was made. Raises StandfastError."""
+        if self.file is not None:
+            return self._save(context, self.file, plan)
+        deadline = monotonic() + RETRY_S_MAX
+        while plan.plan is not None:
+            answer = _propose_config(context, plan.text, plan.plan)
+            if isinstance(answer, Updated):
+                warnings = answer.warning.splitlines() + (
+                    self.follow_up.run().splitlines() if self.follow_up else []
+                )
+                for warning in warnings:
+                    context.reporter.warn(warning)
+                return replace(plan, warnings=(*plan.warnings, *warnings))
+            _pause_before_retry(answer, deadline)
+            accepted, plan = plan, self._plan_on_cluster(context, deadline)
+            if plan.changed and not plan.has_same_effects(accepted):
+                asked_at = monotonic()
+                self.review(plan)
+                deadline += monotonic() - asked_at
+        return plan
+
+    def _save(self, context: Context, file: str, change: ConfigChange) -> ConfigChange:
+        with lock_for_edit(file):
+            current = read_config(context, file)
+            if current.text != change.base:
+                change = self.validate(context, current)
+            if change.changed:
+                replace_file(file, change.text.encode())
+        return change
+
+    def _plan_on_cluster(self, context: Context, deadline: float) -> ConfigChange:
+        while True:
+            change = self.validate(context, read_config(context, for_edit=not self.overwrites_local_edits))
+            if not change.changed:
+                return change
+            answer = context.ask(GetPlan(change.text), timeout_s=ANSWER_S_MAX)
+            if isinstance(answer, Plan) and not _is_overtaken(context, answer, change.old):
+                if answer.refusals:
+                    raise make_edit_error("\n".join((*answer.refusals, "nothing was changed")))
+                return replace(
+                    change, plan=_add_steps(answer, self.follow_up.plan() if self.follow_up else ())
+                )
+            _pause_before_retry(answer, deadline)
+
+
+def _pause_before_retry(answer: Answer, deadline: float) -> None:
+    """Wait briefly after a lost race. Raises ConfError for any other refusal, and after the deadline."""
+    is_outdated = isinstance(answer, UpdateRejected) and answer.reason in _RETRIED_REASONS
+    if not is_outdated and not isinstance(answer, Plan):
+        raise make_edit_error("\n".join(describe_refusal(CONF_NAME, answer)))
+    if monotonic() > deadline:
+        raise make_edit_error(
+            "the cluster keeps changing, so nothing was changed; retry after: standfast wait"
+        )
+    sleep(uniform(0.05, 0.5))
+
+
+def _list_new_findings(context: Context, old: Document, new: Document) -> list[Finding]:
+    """Return the findings that the edit introduced, so that an invalid file can be fixed one step at a time."""
+    machine = collect_machine_facts(context.environ, new)
+    findings = load_document(CONF_NAME, new, machine=machine).findings
+    if not findings:
+        return []
+    before = load_document(CONF_NAME, old, machine=collect_machine_facts(context.environ, old)).findings
+    known = {strip_line_citations(one.text) for one in before}
+    return [one for one in findings if strip_line_citations(one.text) not in known]
+
+
+def _is_overtaken(context: Context, plan: Plan, base: int) -> bool:
+    """Return True if another update has replaced version `base`, or is queued ahead of this one."""
+    not_newer = str(ReasonCode.CONFIG_NOT_NEWER(version=plan.new, current=0)).removesuffix("0")
+    if plan.old != base or any(text.startswith(not_newer) for text in plan.refusals):
+        return True
+    return bool(plan.refusals) and get_config_version(read_config(context)) != base
+
+
+def _add_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
+    names = {step.service for step in steps}
+    return replace(
+        plan,
+        services=plan.services + steps,
+        untouched=tuple(name for name in plan.untouched if name not in names),
+    )
+
+
+def _propose_config(context: Context, text: str, plan: Plan) -> Answer:
+    try:
+        return context.ask(UpdateConfig(text, plan.id))
+    except UnreachableError as error:
+        raise UnreachableError(str(error), remedy=UNKNOWN_OUTCOME, code=error.code) from error
