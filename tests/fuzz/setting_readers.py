@@ -8,8 +8,8 @@ from tests.fuzz.reading import plain
 
 from standfast.cli.admin.arguments import parse_settings
 from standfast.command_line.declaration import Invocation, UsageError, load_command
-from standfast.conf.edit.named_edits import parse_edited
 from standfast.conf.edit.service_edits import set_service
+from standfast.conf.parse import parse
 from standfast.errors import ConfError
 
 ARGUMENT_BYTES_MAX = 128 * 1024  # Linux's limit for one argument
@@ -19,7 +19,7 @@ CONF = '<cluster><rm><service name="a"/></rm></cluster>'
 def _apply_settings(data):
     args = Invocation(load_command("standfast service set"), io.StringIO(), io.StringIO(), None, {})
     words = data.decode(errors="surrogateescape").replace("@", "=").split(" ")  # never open a random file
-    return set_service(parse_edited(CONF), "a", parse_settings(args, words))
+    return set_service(parse("cluster.conf", CONF.encode()), "a", parse_settings(args, words))
 
 
 SETTING_READERS = (

@@ -7,14 +7,14 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from standfast.boot.site.paths import BootPaths
-from standfast.conf.edit import ccs_tool_edits
+from standfast.conf.edit.ccs_tool_edits import AddNodeOptions, add_node
+from standfast.conf.edit.node_edits import find_lowest_free_id, find_node, remove_node_entry, render_skeleton
+from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.findings import render_finding
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
-from standfast.conf.nodes import NODEID_MAX
 from standfast.conf.parse import parse
 from standfast.conf.single_failures import check_quorum_after_node_failure
-from standfast.conf.values import read_integer
 from standfast.errors import ConfError
 from standfast.node.corosync.corosync_process import get_key_path, make_key
 from standfast.node.files.files import read_file, replace_file_durably
@@ -30,20 +30,16 @@ def add_nodes_to_conf(text: str, names: Sequence[str], fence: str | None, argume
     """
     if fence is not None:
         _check_fence_device_exists(text, fence)
+    document = parse(FILE, text.encode())
     for name in names:
-        draft = ccs_tool_edits.Draft(FILE, parse(FILE, text.encode()))
-        section = draft.root.find_child("clusternodes")
-        nodes = () if section is None else tuple(section.elements("clusternode"))
-        if section is not None and ccs_tool_edits.find_named_child(section, "clusternode", name) is not None:
-            continue
-        used = {read_integer(node.get("nodeid") or "") for node in nodes}
-        nodeid = next(number for number in range(1, NODEID_MAX) if number not in used)
-        words = tuple(word.replace("{node}", name) for word in arguments)
-        text = ccs_tool_edits.add_node(
-            draft, ccs_tool_edits.AddNodeOptions(name=name, nodeid=nodeid, fence=fence, arguments=words)
-        )
-    _load_valid_cluster(text)
-    return text
+        if find_node(document, name) is None:
+            words = tuple(word.replace("{node}", name) for word in arguments)
+            node = AddNodeOptions(
+                name=name, nodeid=find_lowest_free_id(document), fence=fence, arguments=words
+            )
+            document = increment_config_version(add_node(document, node))
+    _load_valid_cluster(document.text)
+    return document.text
 
 
 def remove_nodes_from_conf(text: str, names: Sequence[str]) -> str:
@@ -53,13 +49,12 @@ def remove_nodes_from_conf(text: str, names: Sequence[str]) -> str:
     if loaded is not None and gone.issuperset(node.name.lower() for node in loaded.nodes):
         last = f"{FILE} would have no node left; add a replacement first"
         raise ConfError(last, code="conf-invalid")
+    document = parse(FILE, text.encode())
     for name in names:
-        draft = ccs_tool_edits.Draft(FILE, parse(FILE, text.encode()))
-        section = draft.root.find_child("clusternodes")
-        if section is not None and ccs_tool_edits.find_named_child(section, "clusternode", name) is not None:
-            text = ccs_tool_edits.remove_node(draft, name)
-    _load_valid_cluster(text)
-    return text
+        if find_node(document, name) is not None:
+            document = increment_config_version(remove_node_entry(document, name))
+    _load_valid_cluster(document.text)
+    return document.text
 
 
 def find_single_points_of_failure(text: str) -> tuple[str, ...]:
@@ -74,7 +69,7 @@ def find_single_points_of_failure(text: str) -> tuple[str, ...]:
 
 def build_initial_cluster_conf(cluster: str) -> str:
     """Return the first cluster.conf of a boot server. Raises ConfError."""
-    return ccs_tool_edits.render_new_cluster(cluster)
+    return render_skeleton(cluster)
 
 
 def read_configuration(paths: BootPaths) -> str:

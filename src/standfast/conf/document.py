@@ -149,12 +149,16 @@ Node = Element | Comment | Instruction | Text
 
 
 class Document(Struct, frozen=True, kw_only=True, gc=False):
-    """A whole file: its root, and the comments and instructions around the root. `text` is what it was read from."""
+    """A whole file: its root, and the comments and instructions around the root.
+
+    `text` is what it was read from, and `file` is its name in messages.
+    """
 
     root: Element
     before: tuple[Comment | Instruction, ...] = ()
     after: tuple[Comment | Instruction, ...] = ()
     text: str = ""
+    file: str = "cluster.conf"
 
 
 def walk(element: Element) -> list[Element]:

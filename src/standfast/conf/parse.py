@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import cast
 
 from lxml import etree
+from msgspec.structs import replace
 
 from standfast.conf import source_positions
 from standfast.conf.document import BLANKS, Comment, Document, Element, Instruction, Node, Text
@@ -43,7 +44,7 @@ def parse(name: str, data: bytes) -> Document:
     document = parse_or_report(data)
     if isinstance(document, Finding):
         raise ConfError(render_finding(name, document), code="conf-unreadable")
-    return document
+    return replace(document, file=name)
 
 
 def parse_or_report(data: bytes) -> Document | Finding:

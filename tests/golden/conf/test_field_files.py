@@ -4,8 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.conf.edit.amend import splice_and_increment_version
-from standfast.conf.edit.ccs_tool_edits import Draft
+from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.load import load
 from standfast.conf.parse import parse, validate_against_schema
 from standfast.conf.redact import collect_secrets, redact_document
@@ -53,7 +52,7 @@ def test_edit_of_a_file_from_the_field_changes_nothing_else(file: Path) -> None:
     document = parse(file.name, file.read_bytes())
     version = document.root.get("config_version") or ""
     raised = document.text.replace(f'config_version="{version}"', f'config_version="{int(version) + 1}"', 1)
-    assert splice_and_increment_version(Draft(file.name, document)) == raised
+    assert increment_config_version(document).text == raised
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)

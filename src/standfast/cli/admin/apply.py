@@ -9,14 +9,15 @@ from standfast.cli.config.plan import NEW_FILE, StopError, activate_config, prin
 from standfast.cli.services.wait import WAIT_OPTIONS, print_wait_outcome, wait_until_settled
 from standfast.command_line.declaration import JSON, YES, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
-from standfast.conf.edit.ccs_tool_edits import make_edit_error
+from standfast.conf.edit.refusals import make_edit_error
+from standfast.conf.edit.versions import set_config_version
 from standfast.conf.load import load_document
 from standfast.conf.machine import FactCollector
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.configuration.active import read_running_conf
-from standfast.operations.configuration.documents import get_config_version, has_same_content, renumber_config
+from standfast.operations.configuration.documents import get_config_version, has_same_content
 from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender, make_daemon_client
 from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.facts import collect_machine_facts
@@ -99,7 +100,7 @@ def _wait_if_requested(args: Invocation) -> int:
 
 def _apply_template(args: Invocation, see: FactCollector) -> int:
     try:
-        template = renumber_config(parse(args.file, read_file(args.file, BYTES_MAX)), 1)
+        template = set_config_version(parse(args.file, read_file(args.file, BYTES_MAX)), 1)
     except OSError as error:
         raise make_edit_error(f"cannot read {args.file}: {error.strerror}") from error
     loaded = load_document(args.file, template, machine=see(template))
@@ -107,12 +108,12 @@ def _apply_template(args: Invocation, see: FactCollector) -> int:
         raise make_edit_error("\n".join((*loaded.lines, "nothing was changed")))
     versions_seen: set[int] = set()
 
-    def replace_config(active: Document) -> str:
+    def replace_config(active: Document) -> Document:
         versions_seen.add(get_config_version(active))
         if len(versions_seen) > 1 and not has_same_content(active, template):
             raise make_edit_error(
                 "the file would undo a concurrent change, so nothing was changed; see: standfast config history"
             )
-        return template.text
+        return template
 
     return change_config(args, replace_config, services=None)

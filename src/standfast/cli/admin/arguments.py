@@ -11,8 +11,8 @@ from standfast.cli.admin.change import CHANGE_OPTIONS, FILE_OPTION, FORCE, chang
 from standfast.cli.admin.preferred_move import PreferredMove
 from standfast.command_line.declaration import JSON, Argument, Invocation, UsageError
 from standfast.conf.document import Document
-from standfast.conf.edit.ccs_tool_edits import check_xml_characters, make_edit_error
 from standfast.conf.edit.named_edits import MissingElementError, Settings
+from standfast.conf.edit.refusals import check_xml_characters, make_edit_error
 from standfast.conf.service_attributes import parse_dependency
 from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import read_file
@@ -46,7 +46,7 @@ def run_edit(
     service = parse_dependency(args.values.get("service", ""))
     return change_config(
         args,
-        lambda document: edit(document).text,
+        edit,
         services=[service] if service else [],
         refused_codes=MISTAKE_CODES,
         move=move,

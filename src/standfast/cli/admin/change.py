@@ -13,7 +13,7 @@ from standfast.cli.config.plan import render_plan
 from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome, print_wait_outcome, wait_until_settled
 from standfast.command_line.declaration import JSON, YES, Invocation, Option, UsageError
 from standfast.conf.document import Document
-from standfast.conf.edit.ccs_tool_edits import make_edit_error
+from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import ServiceName

@@ -10,7 +10,6 @@ from standfast.command_line.declaration import Argument, Command, Invocation
 from standfast.conf.document import Document, Element
 from standfast.conf.edit import cluster_edits, constraint_edits, domain_edits, fence_edits, service_edits
 from standfast.conf.edit import named_edits as named
-from standfast.conf.edit.ccs_tool_edits import make_edit_error
 from standfast.conf.edit.definition import (
     Definition,
     FenceDevice,
@@ -19,8 +18,9 @@ from standfast.conf.edit.definition import (
     decode_definition,
     format_values,
 )
+from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.resource_edits import add_resource
-from standfast.conf.edit.splice import apply_splices, remove_child
+from standfast.conf.edit.splice import edit_document, remove_child
 from standfast.conf.parse import BYTES_MAX
 from standfast.conf.service_elements import CLONE, GROUPS
 from standfast.decoding import UnreadableError
@@ -37,7 +37,7 @@ from standfast.this_machine.conf_file import read_file
 def _declare_config(args: Invocation, *_: object) -> int:
     definition = _read_definition(args)
 
-    def edit(original: Document) -> str:
+    def edit(original: Document) -> Document:
         conf = cluster_edits.set_cluster_settings(original, _parse_values(args, definition.settings))
         if definition.links is not None:
             conf = _replace_links(args, conf, definition.links)
@@ -45,7 +45,7 @@ def _declare_config(args: Invocation, *_: object) -> int:
             conf = _replace_fence_devices(args, conf, definition.fence_devices)
         if definition.services is not None:
             conf = _replace_services(args, conf, definition)
-        return (original if _normalize_element(conf.root) == _normalize_element(original.root) else conf).text
+        return original if _normalize_element(conf.root) == _normalize_element(original.root) else conf
 
     return change_config(args, edit, services=None, refused_codes=MISTAKE_CODES)
 
@@ -77,7 +77,7 @@ def _delete_all(conf: Document, *path: str) -> Document:
     """Remove the elements at a path even if they are in use. Validation finds references that are not restored."""
     while found := named.list_located(conf, "", *path):
         splice = remove_child(conf, found[-1].parent, found[-1].element)
-        conf = named.parse_edited(apply_splices(conf.text, (splice,)))
+        conf = edit_document(conf, splice)
     return conf
 
 

@@ -13,10 +13,11 @@ from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, descri
 from standfast.cli.cluster.start_stop import WITHOUT, inspect_cluster
 from standfast.cli.support.archive import check_destination, write_new_file
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation
+from standfast.conf.edit.versions import set_config_version
 from standfast.conf.load import load_cluster
 from standfast.conf.parse import parse
 from standfast.errors import StandfastError
-from standfast.operations.configuration.documents import render_redacted_diff, renumber_config
+from standfast.operations.configuration.documents import render_redacted_diff
 from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.node_steps import NodeFiles
@@ -78,11 +79,11 @@ def _restore_cluster(operation: Operation) -> str:
 
     # The highest version wins when nodes meet, so an older configuration needs a new number.
     version = max(cluster.config_version, *(found.last_version for found in facts.values()))
-    document = renumber_config(parse(name, files.conf.encode()), version)
+    document = set_config_version(parse(name, files.conf.encode()), version)
     newest = {current[node].conf for node, found in valid.items() if found.config_version == version}
     if newest - {document.text} or (not newest and version > cluster.config_version):
         version += 1
-        document = renumber_config(document, version)
+        document = set_config_version(document, version)
     files = replace(files, conf=document.text)
     if newest:
         operation.result.diff = render_redacted_diff(parse(name, min(newest).encode()), document)

@@ -107,8 +107,8 @@ def _mirror(operation: Operation) -> str:
     mirror = _build_mirror(operation, facts, fstype)
     nodes = [host.node for host in mirror.hosts]
 
-    def edit(document: Document) -> str:
-        return _add_services(document, mirror, args.mount).text
+    def edit(document: Document) -> Document:
+        return _add_services(document, mirror, args.mount)
 
     operation.result.diff = prepare_change(args, config, edit, ())[1].diff
     ends = " and ".join(f"{host.node} ({host.address} port {mirror.port})" for host in mirror.hosts)

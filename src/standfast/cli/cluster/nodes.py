@@ -20,11 +20,11 @@ from standfast.cli.services.attribute import write_attribute
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
-from standfast.conf.edit.ccs_tool_edits import make_edit_error
 from standfast.conf.edit.fence_edits import FenceDeviceSpec
 from standfast.conf.edit.node_edits import append_node, delete_node, find_node
+from standfast.conf.edit.refusals import make_edit_error
+from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.load import load_cluster
-from standfast.conf.parse import parse
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import NotQuorateError, StandfastError
 from standfast.operations.configuration.change import Edit
@@ -70,9 +70,9 @@ def add_node(args: Invocation) -> int:
         raise UsageError("add one node at a time; fence parameters require --fence")
     settings = parse_settings(args, args.parameters)
 
-    def edit(document: Document) -> str:
+    def edit(document: Document) -> Document:
         if find_node(document, args.node) is not None:
-            return document.text
+            return document
         links = max(
             (len(one.elements("altname")) for one in document.root.find_all("clusternodes", "clusternode")),
             default=0,
@@ -81,11 +81,11 @@ def add_node(args: Invocation) -> int:
             raise make_edit_error(
                 f"the cluster has {links} additional link(s); give one --link ADDRESS for each"
             )
-        text = append_node(document, args.node, links=args.link or ())
+        edited = append_node(document, args.node, links=args.link or ())
         if not args.fence:
-            return text
+            return edited
         spec = FenceDeviceSpec(name=args.fence, settings={}, nodes={args.node: settings})
-        return update_fence_device(args, parse(_FILE, text.encode()), spec).text
+        return update_fence_device(args, edited, spec)
 
     if args.conf_file is not None:
         return change_config(args, edit)
@@ -103,11 +103,11 @@ def add_node(args: Invocation) -> int:
 def replace_node(args: Invocation) -> int:
     """Install the cluster's files on a machine that takes the place of a node."""
 
-    def require_node(document: Document) -> str:
+    def require_node(document: Document) -> Document:
         if find_node(document, args.node) is None:
             hint = _suggest_node(document, args.node) or f"; add it with: standfast node add {args.node}"
             raise make_edit_error(f'there is no node "{args.node}"{hint}')
-        return document.text
+        return document
 
     return run_operation(args, lambda operation: _join_node(operation, require_node))
 
@@ -268,9 +268,8 @@ def _remove_node(operation: Operation) -> str:
             operation.report("".join(describe_action("Stopping", facts)))
             provisioning.stop_nodes(operation, facts)
             if change is not None and change.needs_restart:
-                apply_with_stack_restart(
-                    args, access, _make_removal(name)(read_config(args, for_edit=True)), f"removing {name}"
-                )
+                removed = increment_config_version(_make_removal(name)(read_config(args, for_edit=True)))
+                apply_with_stack_restart(args, access, removed.text, f"removing {name}")
             else:
                 make_change(args, _make_removal(name))
         access.map(facts, lambda one: access.run_step(one, RemoveFiles()))
@@ -319,23 +318,23 @@ def _read_cluster(operation: Operation) -> tuple[Status, Document, NodeFiles]:
 def _plan_change(
     operation: Operation, status: Status, document: Document, edit: Edit
 ) -> _NodeListChange | None:
-    text = edit(document)
-    if text == document.text:
+    edited = edit(document)
+    if edited.text == document.text:
         return None
+    edited = increment_config_version(edited)
+    text = edited.text
     cluster = load_cluster(_FILE, text.encode())
     answer = make_daemon_client(operation.args.environ)(GetChanges(text), timeout_s=ANSWER_S_MAX)
     if not isinstance(answer, Changes):
         raise make_edit_error("\n".join(describe_refusal(_FILE, answer)))
     if answer.stop:
         check_stack_restart(status, cluster)
-    operation.result.diff = render_redacted_diff(document, parse(_FILE, text.encode()))
+    operation.result.diff = render_redacted_diff(document, edited)
     return _NodeListChange(text, bool(answer.stop))
 
 
 def _make_removal(name: str) -> Edit:
-    return lambda document: (
-        document.text if find_node(document, name) is None else delete_node(document, name)
-    )
+    return lambda document: document if find_node(document, name) is None else delete_node(document, name)
 
 
 def _is_configured(operation: Operation, name: str) -> bool:

@@ -76,7 +76,7 @@ def _adopt(operation: Operation) -> str:
         )
     wait_for_standbys(operation, args.name, list(_list_addresses(args)))
     if args.replication == "strict":  # any earlier, it would block all writes during the seeds
-        _apply_edit(args, lambda document: clone_service(document, args.name, {"replication": "strict"}).text)
+        _apply_edit(args, lambda document: clone_service(document, args.name, {"replication": "strict"}))
         wait_for_standbys(operation, args.name, ())  # an asynchronous standby has yet to become synchronous
     (outcome,) = (one.text for one in fetch_status(args).replicas if one.service == f"service:{args.name}")
     return f"{args.name} is replicated on {', '.join(nodes)}; {outcome}"
@@ -120,8 +120,8 @@ def _hand_over_server(operation: Operation, nodes: Sequence[str]) -> bool:
     assert server is not None
     password = secrets.token_hex(16)
 
-    def edit(document: Document) -> str:
-        return _apply_options(args, _add_clone(document, args.name, server, nodes, password)).text
+    def edit(document: Document) -> Document:
+        return _apply_options(args, _add_clone(document, args.name, server, nodes, password))
 
     _validate_edit(operation, edit)
     targets = access.map(replicas, lambda node: access.run_step(node, CheckPostgresqlTarget(server)))
@@ -168,11 +168,11 @@ def _update_services(operation: Operation, nodes: Sequence[str]) -> bool:
         text = f'service "{args.name}" already exists on {", ".join(holders)}; this command cannot change its nodes'
         raise StandfastError(text, code="request-failed")
 
-    def edit(document: Document) -> str:
-        return _apply_options(args, document).text
+    def edit(document: Document) -> Document:
+        return _apply_options(args, document)
 
-    def edit_with_policy(document: Document) -> str:
-        return clone_service(_apply_options(args, document), args.name, {"replication": "strict"}).text
+    def edit_with_policy(document: Document) -> Document:
+        return clone_service(_apply_options(args, document), args.name, {"replication": "strict"})
 
     changes = _validate_edit(operation, edit_with_policy if args.replication == "strict" else edit)
     if args.health_port and not any(one.element.get("health_port") == args.health_port for one in resources):

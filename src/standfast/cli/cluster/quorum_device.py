@@ -14,7 +14,6 @@ from standfast.cli.cluster.maintenance import fetch_status, print_progress
 from standfast.cli.cluster.quorum_certificates import issue_certificate, start_quorum_server
 from standfast.cli.cluster.remote import ACCESS_OPTIONS, NodeAccess, parse_node_name
 from standfast.command_line.declaration import Argument, Command, Invocation, Option
-from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.edit.quorum_device_edits import add_quorum_device, remove_quorum_device
 from standfast.conf.load import load_cluster
 from standfast.conf.messaging import QuorumDevice, Tls
@@ -56,12 +55,12 @@ Command(
 )
 def _add_device(args: Invocation) -> int:
     attributes = {"host": args.host} | {name: args.values[name] for name in _SETTINGS if args.values[name]}
-    return _change_device(args, lambda old: add_quorum_device(Draft("cluster.conf", old), attributes))
+    return _change_device(args, lambda old: add_quorum_device(old, attributes))
 
 
 @Command("standfast quorum device remove")
 def _remove_device(args: Invocation) -> int:
-    return _change_device(args, lambda old: remove_quorum_device(Draft("cluster.conf", old)))
+    return _change_device(args, remove_quorum_device)
 
 
 def _change_device(args: Invocation, edit: Edit) -> int:

@@ -20,9 +20,10 @@ from standfast.cli.config.edit_warnings import list_edit_warnings, list_removed_
 from standfast.cli.options import OptionError, read_options, render_usage
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.document import Document
-from standfast.conf.edit import amend, ccs_edits, ccs_tool_edits
+from standfast.conf.edit import ccs_edits
+from standfast.conf.edit.versions import compute_next_version, increment_config_version, set_config_version
 from standfast.conf.findings import Level
-from standfast.conf.load import load
+from standfast.conf.load import load_document
 from standfast.conf.machine import FactCollector
 from standfast.conf.nodes import read_config_version
 from standfast.conf.parse import BYTES_MAX, parse
@@ -61,10 +62,10 @@ class CcsContext(Struct, frozen=True, kw_only=True):
     file: str | None
     options: Mapping[str, str]
 
-    def read(self, read_active: Callable[[Ask, Paths], bytes] = read_running_conf) -> ccs_tool_edits.Draft:
+    def read(self, read_active: Callable[[Ask, Paths], bytes] = read_running_conf) -> Document:
         """Read the given file, or the active configuration."""
         data = conf_file.read_file(self.path, BYTES_MAX) if self.file else read_active(self.ask, self.paths)
-        return ccs_tool_edits.Draft(self.path, parse(self.path, data))
+        return parse(self.path, data)
 
     @property
     def paths(self) -> Paths:
@@ -146,20 +147,20 @@ def _run_verb(session: CcsContext, verb: str, words: Sequence[str]) -> int:
         if not rule.min_arguments <= len(words) <= rule.max_arguments:
             raise ccs_edits.make_bad_value_error(f"--{verb} takes {rule.synopsis or 'no arguments'}")
         if verb == "addfenceinst":
-            return _edit_and_activate(session, lambda draft: _add_fence_instance(session, draft, words))
-        return _edit_and_activate(session, lambda draft: rule.edit(draft, words), verb)
+            return _edit_and_activate(session, lambda document: _add_fence_instance(session, document, words))
+        return _edit_and_activate(session, lambda document: rule.edit(document, words), verb)
     if verb in LISTINGS:
-        root = session.read().document
+        root = session.read()
         shown = root if _should_show_secrets(session) else redact_document(root)
         session.out.writelines(f"{line}\n" for line in LISTINGS[verb](shown.root))
         return 0
     return _run_special_verb(session, verb, words)
 
 
-def _add_fence_instance(session: CcsContext, draft: ccs_tool_edits.Draft, words: Sequence[str]) -> str:
+def _add_fence_instance(session: CcsContext, document: Document, words: Sequence[str]) -> Document:
     if "--nounfence" in session.options:
-        return ccs_edits.add_instance_without_unfencing(draft, words)
-    return ccs_edits.add_fence_instance(draft, words, session.see(draft.document.text.encode()))
+        return ccs_edits.add_instance_without_unfencing(document, words)
+    return ccs_edits.add_fence_instance(document, words, session.see(document.text.encode()))
 
 
 def _run_special_verb(session: CcsContext, verb: str, words: Sequence[str]) -> int:
@@ -173,13 +174,14 @@ def _run_special_verb(session: CcsContext, verb: str, words: Sequence[str]) -> i
         case "addnode":
             nodeid, votes = session.options.get("--nodeid"), session.options.get("--votes")
             return _edit_and_activate(
-                session, lambda draft: ccs_edits.add_cluster_node(draft, words, nodeid=nodeid, votes=votes)
+                session,
+                lambda document: ccs_edits.add_cluster_node(document, words, nodeid=nodeid, votes=votes),
             )
         case "incversion":
-            return _edit_and_activate(session, amend.splice_and_increment_version)
+            return _edit_and_activate(session, lambda document: document)
         case "setversion":
             version = ccs_edits.parse_version_argument(words[0])
-            return _edit_and_activate(session, lambda draft: amend.set_config_version(draft, version))
+            return _edit_and_activate(session, lambda document: document, version=version)
         case "createcluster":
             return _create_cluster(session, words[0])
         case "setconf":
@@ -200,7 +202,7 @@ def _run_query_verb(session: CcsContext, verb: str, word: str | None) -> int:
         case "checkconf":
             lines = list(_compare_with_active(session))
         case "getconf":
-            document = session.read().document
+            document = session.read()
             if _should_show_secrets(session):
                 lines = [document.text.rstrip("\n")]
             else:
@@ -218,32 +220,36 @@ def _run_query_verb(session: CcsContext, verb: str, word: str | None) -> int:
 
 
 def _edit_and_activate(
-    session: CcsContext, change: Callable[[ccs_tool_edits.Draft], str], verb: str = ""
+    session: CcsContext, change: Callable[[Document], Document], verb: str = "", version: int | None = None
 ) -> int:
-    """Edit the configuration and activate it, unless a separate file was given. Concurrent edits wait."""
+    """Edit the configuration and activate it, unless a separate file was given. Concurrent edits wait.
+
+    The result has the config_version `version`, by default the next one.
+    """
     with conf_file.lock_for_edit(session.path):
         if not session.file:
             _check_quorate(session)
-        draft = session.read(read_editable_conf)
-        text = change(draft)
-        permission_note = conf_file.restrict_permissions(session.path, draft.document.text)
+        document = session.read(read_editable_conf)
+        edited = set_config_version(change(document), version or compute_next_version(document))
+        text = edited.text
+        permission_note = conf_file.restrict_permissions(session.path, document.text)
         session.err.write(f"{PROGRAM}: {permission_note}\n" if permission_note else "")
         if "-i" not in session.options and "--ignore" not in session.options:
-            _validate_edit(session, draft, text, verb)
+            _validate_edit(session, document, edited, verb)
         conf_file.replace_file(session.path, text.encode())
-        _report_dropped_attributes(session, draft.document, text, verb)
+        _report_dropped_attributes(session, document, edited, verb)
         if session.file:
             is_complete = verb.startswith(("set", "rm"))  # an addition is often one step of several
             session.err.writelines(
-                list_edit_warnings(session.path, draft.document, text, session.see, all_codes=is_complete)
+                list_edit_warnings(session.path, document, text, session.see, all_codes=is_complete)
             )
         return 0 if session.file else _activate(session)
 
 
-def _report_dropped_attributes(session: CcsContext, before: Document, text: str, verb: str) -> None:
+def _report_dropped_attributes(session: CcsContext, before: Document, edited: Document, verb: str) -> None:
     """Print the attributes that a verb has dropped by replacing an element."""
     path = VERBS[verb].replaces if verb else ()
-    if path and (removed := list_removed_attributes(before, parse(session.path, text.encode()), path)):
+    if path and (removed := list_removed_attributes(before, edited, path)):
         listed = replace_unprintable(" ".join(removed))
         session.err.write(f"{PROGRAM}: --{verb} replaces all attributes of <{path[-1]}>; removed: {listed}\n")
 
@@ -254,10 +260,10 @@ def _check_quorate(session: CcsContext) -> None:
         raise ConfError(text, code="edit-refused")
 
 
-def _validate_edit(session: CcsContext, before: ccs_tool_edits.Draft, text: str, verb: str) -> None:
+def _validate_edit(session: CcsContext, before: Document, edited: Document, verb: str) -> None:
     """Refuse an edit that introduces a validation error."""
-    known = {finding.text for finding in load(session.path, before.document.text.encode()).findings}
-    loaded = load(session.path, text.encode())
+    known = {finding.text for finding in load_document(session.path, before).findings}
+    loaded = load_document(session.path, edited)
     new = [
         line
         for line, finding in zip(loaded.lines, loaded.findings, strict=True)
@@ -270,7 +276,7 @@ def _validate_edit(session: CcsContext, before: ccs_tool_edits.Draft, text: str,
         raise ConfError("nothing was changed; fix the errors, or use -i to ignore them", code="edit-refused")
     if not session.file and loaded.cluster is not None:
         hint = f"run: cp {session.path} FILE; then repeat this command with the option: -f FILE"
-        refused = list_edit_refusals(before.document.text, text, loaded.cluster, session.ask, save_hint=hint)
+        refused = list_edit_refusals(before.text, edited.text, loaded.cluster, session.ask, save_hint=hint)
         if refused:
             session.err.writelines(f"{line}\n" for line in refused)
             raise ConfError("nothing was changed; follow the instructions above", code="edit-refused")
@@ -303,15 +309,13 @@ def _sync_config_to_nodes(session: CcsContext) -> int:
     if "--activate" not in session.options:
         return _activate(session)
     with conf_file.lock_for_edit(session.path):
-        draft = ccs_tool_edits.Draft(
-            session.path, parse(session.path, conf_file.read_file(session.path, BYTES_MAX))
-        )
-        version = read_config_version(draft.root.get("config_version") or "")
+        document = parse(session.path, conf_file.read_file(session.path, BYTES_MAX))
+        version = read_config_version(document.root.get("config_version") or "")
         if version == extract_status(session.ask(GetStatus())).config_version:
-            if draft.document.text.encode() == read_running_conf(session.ask, session.paths):
+            if document.text.encode() == read_running_conf(session.ask, session.paths):
                 session.out.write(f"Version {version} is already active on all nodes\n")
                 return 0
-            conf_file.replace_file(session.path, amend.splice_and_increment_version(draft).encode())
+            conf_file.replace_file(session.path, increment_config_version(document).text.encode())
         return _activate(session)
 
 

@@ -32,8 +32,8 @@ VERBS: dict[str, EditCommand] = {
     "rmnode": EditCommand(ccs_edits.remove_node, "NODE", 1, 1),
     "addalt": EditCommand(ccs_edits.add_altname, "NODE ALTNAME [NODE ALTNAME]... [KEY=VALUE]...", 2),
     "rmalt": EditCommand(ccs_edits.remove_altname, "NODE...", 1),
-    "addfencedev": EditCommand(ccs_edits.add_fence_device, "DEVICE agent=AGENT [KEY=VALUE]...", 2),
-    "rmfencedev": EditCommand(ccs_edits.remove_fence_device, "DEVICE", 1, 1),
+    "addfencedev": EditCommand(ccs_edits.apply_addfencedev, "DEVICE agent=AGENT [KEY=VALUE]...", 2),
+    "rmfencedev": EditCommand(ccs_edits.apply_rmfencedev, "DEVICE", 1, 1),
     "addmethod": EditCommand(ccs_edits.add_method, "METHOD NODE", 2, 2),
     "rmmethod": EditCommand(ccs_edits.remove_method, "METHOD NODE", 2, 2),
     "addfenceinst": EditCommand(

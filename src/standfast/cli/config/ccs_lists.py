@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterator
 
 from standfast.conf.document import Element
-from standfast.conf.edit.amend import find_elements
 from standfast.conf.edit.ccs_tool_edits import get_multicast_address
 from standfast.conf.messaging_build import list_fence_device_elements, list_node_elements
 from standfast.conf.model import Arguments
@@ -14,32 +13,32 @@ Listing = Callable[[Element], Iterator[str]]
 
 def list_nodes(root: Element) -> Iterator[str]:
     """Each node with its votes, where it gives them, and its id."""
-    for node in find_elements(root, "clusternodes", "clusternode"):
+    for node in root.find_all("clusternodes", "clusternode"):
         facts = [f"{name}={node.get(name)}" for name in ("votes", "nodeid") if node.get(name)]
         yield f"{node.get('name')}: {', '.join(facts)}"
 
 
 def list_fence_devices(root: Element) -> Iterator[str]:
     """Each fence device with its arguments."""
-    for device in find_elements(root, "fencedevices", "fencedevice"):
+    for device in root.find_all("fencedevices", "fencedevice"):
         yield _format_named_element(device)
 
 
 def list_fence_instances(root: Element) -> Iterator[str]:
     """Each node with its fence methods and their devices."""
-    for node in find_elements(root, "clusternodes", "clusternode"):
+    for node in root.find_all("clusternodes", "clusternode"):
         yield f"{node.get('name')}"
-        for method in find_elements(node, "fence", "method"):
+        for method in node.find_all("fence", "method"):
             yield f"  {method.get('name')}"
             yield from (f"    {_format_named_element(device)}" for device in method.elements("device"))
-        devices = find_elements(node, "unfence", "device")
+        devices = node.find_all("unfence", "device")
         yield from ("  (unfence)",) if devices else ()
         yield from (f"    {_format_named_element(device)}" for device in devices)
 
 
 def list_domains(root: Element) -> Iterator[str]:
     """Each failover domain with its flags and its nodes."""
-    for domain in find_elements(root, "rm", "failoverdomains", "failoverdomain"):
+    for domain in root.find_all("rm", "failoverdomains", "failoverdomain"):
         flags = (f"{name}={domain.get(name) or 0}" for name in ("restricted", "ordered", "nofailback"))
         yield f"{domain.get('name')}: {', '.join(flags)}"
         for member in domain.elements("failoverdomainnode"):
@@ -52,9 +51,7 @@ def list_services(root: Element) -> Iterator[str]:
     """Yield the resource trees of services and virtual machines, then the global resources."""
     for group in (group for rm in root.elements("rm") for group in rm.elements("service", "vm", "clone")):
         yield from _render_tree(group, 0)
-    children = tuple(
-        child for shared in find_elements(root, "rm", "resources") for child in shared.elements()
-    )
+    children = tuple(child for shared in root.find_all("rm", "resources") for child in shared.elements())
     yield from ("resources:",) if children else ()
     for child in children:
         yield from _render_tree(child, 1)

@@ -13,10 +13,12 @@ from standfast.cli.config.ccs_tool_update import PROGRAM, list_edit_refusals, up
 from standfast.cli.config.edit_warnings import list_edit_warnings
 from standfast.cli.options import Option, OptionError, read_options, render_usage
 from standfast.cli.version import render_version
-from standfast.conf.document import Element
+from standfast.conf.document import Document, Element
 from standfast.conf.edit import ccs_tool_edits
+from standfast.conf.edit.node_edits import remove_node_entry
+from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.findings import NOWHERE, Level, fatal, render_finding
-from standfast.conf.load import load
+from standfast.conf.load import load_document
 from standfast.conf.machine import NO_MACHINE_FACTS, FactCollector
 from standfast.conf.nodes import is_multicast
 from standfast.conf.parse import BYTES_MAX, parse
@@ -215,23 +217,23 @@ def _add_node(session: CcsToolContext, words: ParsedArguments) -> int:
     )
     if node.arguments and node.fence is None:
         raise UsageError("arguments for a fence device need -f DEVICE")
-    return _edit_and_activate(session, words, lambda draft: ccs_tool_edits.add_node(draft, node))
+    return _edit_and_activate(session, words, lambda document: ccs_tool_edits.add_node(document, node))
 
 
 def _remove_node(session: CcsToolContext, words: ParsedArguments) -> int:
-    return _edit_and_activate(session, words, lambda draft: ccs_tool_edits.remove_node(draft, words.rest[0]))
+    return _edit_and_activate(session, words, lambda document: remove_node_entry(document, words.rest[0]))
 
 
 def _add_fence(session: CcsToolContext, words: ParsedArguments) -> int:
     name, agent, *arguments = words.rest
     return _edit_and_activate(
-        session, words, lambda draft: ccs_tool_edits.add_fence_device(draft, name, agent, arguments)
+        session, words, lambda document: ccs_tool_edits.apply_addfence(document, name, agent, arguments)
     )
 
 
 def _remove_fence(session: CcsToolContext, words: ParsedArguments) -> int:
     return _edit_and_activate(
-        session, words, lambda draft: ccs_tool_edits.remove_fence_device(draft, words.rest[0])
+        session, words, lambda document: ccs_tool_edits.apply_delfence(document, words.rest[0])
     )
 
 
@@ -242,11 +244,11 @@ def _add_nodeids(session: CcsToolContext, words: ParsedArguments) -> int:
     if address is not None and not is_multicast(address):
         raise ConfError(f"{address} is not a valid multicast address", code="edit-refused")
     with conf_file.lock_for_edit(path):
-        draft = _read_draft(path, session)
-        text, given = ccs_tool_edits.add_nodeids(
-            draft, start=1 if start is None else start, multicast=address
+        document = _read_document(path, session)
+        edited, given = ccs_tool_edits.add_nodeids(
+            document, start=1 if start is None else start, multicast=address
         )
-        _write_output(session, words, path, text)
+        _write_output(session, words, path, increment_config_version(edited).text)
     if words.has("-v", "--verbose") or session.verbose:
         session.err.writelines(f"Node {name} now has id {nodeid}\n" for name, nodeid in given)
     return 0
@@ -280,7 +282,7 @@ def _run_update_command(session: CcsToolContext, words: ParsedArguments) -> int:
 
 
 def _run_xpath_query(session: CcsToolContext, words: ParsedArguments) -> int:
-    document = _read_draft(_get_conf_path(session, words), session).document
+    document = _read_document(_get_conf_path(session, words), session)
     try:
         found = query(document if should_show_secrets(words) else redact_document(document), words.rest[0])
     except ConfError as error:
@@ -298,7 +300,7 @@ def _reject_upgrade_command(_session: CcsToolContext, _words: ParsedArguments) -
 
 
 def _edit_and_activate(
-    session: CcsToolContext, words: ParsedArguments, change: Callable[[ccs_tool_edits.Draft], str]
+    session: CcsToolContext, words: ParsedArguments, change: Callable[[Document], Document]
 ) -> int:
     """Edit the file. Unless -C is given, activate it after an in-place edit or with -F."""
     path = _get_conf_path(session, words)
@@ -308,21 +310,22 @@ def _edit_and_activate(
         "-C", "--no_ccs"
     )
     with conf_file.lock_for_edit(path):
-        draft = _read_draft(path, session)
-        text = change(draft)
-        permission_note = conf_file.restrict_permissions(path, draft.document.text)
+        document = _read_document(path, session)
+        edited = increment_config_version(change(document))
+        text = edited.text
+        permission_note = conf_file.restrict_permissions(path, document.text)
         session.err.write(f"{PROGRAM}: {permission_note}\n" if permission_note else "")
-        if activates and not _validate_edit(session, output, draft.document.text, text):
+        if activates and not _validate_edit(session, output, document.text, edited):
             return 1
         _write_output(session, words, path, text)
         if not activates:
-            session.err.writelines(list_edit_warnings(output, draft.document, text, session.see))
+            session.err.writelines(list_edit_warnings(output, document, text, session.see))
     return _activate_edited_conf(session, output) if activates else 0
 
 
-def _validate_edit(session: CcsToolContext, path: str, before: str, text: str) -> bool:
+def _validate_edit(session: CcsToolContext, path: str, before: str, edited: Document) -> bool:
     """Report the errors that would prevent activation, before the text is written."""
-    loaded = load(path, text.encode(), machine=session.see(b""))
+    loaded = load_document(path, edited, machine=session.see(b""))
     if loaded.cluster is None:
         for line, finding in zip(loaded.lines, loaded.findings, strict=True):
             session.err.write("" if finding.level is Level.WARNING else f"{line}\n")
@@ -332,7 +335,7 @@ def _validate_edit(session: CcsToolContext, path: str, before: str, text: str) -
         )
         return False
     hint = "repeat this command with the options: -C -o FILE"
-    refused = list_edit_refusals(before, text, loaded.cluster, session.ask, save_hint=hint)
+    refused = list_edit_refusals(before, edited.text, loaded.cluster, session.ask, save_hint=hint)
     if refused:
         session.err.writelines(f"{line}\n" for line in refused)
         session.err.write(f"{PROGRAM}: nothing was changed; follow the instructions above\n")
@@ -356,11 +359,11 @@ def _get_conf_path(session: CcsToolContext, words: ParsedArguments) -> str:
     return words.value("-c", "--configfile") or session.paths.cluster_conf
 
 
-def _read_draft(path: str, session: CcsToolContext) -> ccs_tool_edits.Draft:
+def _read_document(path: str, session: CcsToolContext) -> Document:
     """Read and parse a file. On failure, print the details and raise ConfError."""
     problem = ConfError("Error: unable to parse cluster.conf file", code="conf-unreadable")
     try:
-        return ccs_tool_edits.Draft(path, parse(path, conf_file.read_file(path, BYTES_MAX)))
+        return parse(path, conf_file.read_file(path, BYTES_MAX))
     except OSError as error:
         session.err.write(
             render_finding(path, fatal(NOWHERE, "I03", f"cannot read: {error.strerror}")) + "\n"
@@ -385,7 +388,7 @@ def _write_output(session: CcsToolContext, words: ParsedArguments, path: str, te
 
 def _read_root_with_section(session: CcsToolContext, words: ParsedArguments, section: str) -> Element:
     path = _get_conf_path(session, words)
-    root = _read_draft(path, session).root
+    root = _read_document(path, session).root
     if root.find_child(section) is None:
         raise ConfError(f'Can\'t find "{section}" in {path}', code="edit-refused")
     return root

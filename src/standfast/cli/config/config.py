@@ -11,9 +11,8 @@ from msgspec import Struct, json
 from standfast.cli.config.plan import StopError, activate_config
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.conf.document import Document
-from standfast.conf.edit.amend import set_config_version
-from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.edit.diff import diff_configurations
+from standfast.conf.edit.versions import set_config_version
 from standfast.conf.example import EXAMPLE
 from standfast.conf.findings import render_finding
 from standfast.conf.nodes import read_config_version
@@ -180,8 +179,7 @@ def _list_hidden_differences(old: Document, new: Document) -> list[str]:
 
 def _renumber_version(files: ConfigPaths, version: int, ask: DaemonRequestSender) -> str:
     """Return an old version's text, numbered one above the active version so that it can be proposed."""
-    draft = Draft(str(_get_version_path(files, version)), _read_stored_version(files, version))
-    return set_config_version(draft, _fetch_active_version(ask) + 1)
+    return set_config_version(_read_stored_version(files, version), _fetch_active_version(ask) + 1).text
 
 
 def _fetch_active_version(ask: DaemonRequestSender) -> int:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 
 from standfast.conf.document import Document, walk
-from standfast.conf.edit.amend import find_element
+from standfast.conf.edit.element_paths import find_element
 from standfast.conf.findings import Level
 from standfast.conf.load import load
 from standfast.conf.machine import MachineFacts

@@ -13,9 +13,8 @@ from standfast.cli.storage.running_cluster import (
     parse_text,
 )
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option, UsageError
-from standfast.conf.document import Element, list_rm_elements
+from standfast.conf.document import Document, Element, list_rm_elements
 from standfast.conf.edit import storage_edits
-from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.model import StorageFeature
 from standfast.conf.storage_features import SECTIONS, list_enabled_features
 from standfast.linux.block_device import Signature
@@ -53,20 +52,22 @@ def enable(args: Invocation) -> int:
     if (args.label or args.device) and feature is not StorageFeature.QUORUM_DISK:
         raise UsageError("--label and --device apply only to quorum-disk")
     cluster = RunningCluster(args)
-    draft = active = cluster.read_config()
+    document = active = cluster.read_config()
     if args.label or args.device:
-        draft = storage_edits.change_section(draft, "quorumd", {"label": args.label, "device": args.device})
+        document = storage_edits.change_section(
+            document, "quorumd", {"label": args.label, "device": args.device}
+        )
     # If an earlier release activated the file, it has ignored the attribute.
     is_enabled = (
         feature in list_enabled_features(active.root) and cluster.status.protocol_min >= STORAGE_PROTOCOL
     )
-    if is_enabled and draft.document.text == active.document.text:
+    if is_enabled and document.text == active.text:
         args.print_line(f"{feature} is already enabled")
         return 0
     cluster.require_all_nodes()
-    draft = storage_edits.enable_feature(draft, feature)
+    document = storage_edits.enable_feature(document, feature)
     if feature is StorageFeature.QUORUM_DISK:
-        label, device = (draft.root.get_section("quorumd").get(key) or "" for key in ("label", "device"))
+        label, device = (document.root.get_section("quorumd").get(key) or "" for key in ("label", "device"))
         if not (label or device):
             raise UsageError("specify the disk with --label; to create one, run: mkqdisk -c DEVICE -l LABEL")
         cluster.disks.require_same_disk(
@@ -74,7 +75,7 @@ def enable(args: Invocation) -> int:
         )
     else:
         cluster.disks.inspect(InspectStorage(software=(feature,)))
-    return _apply_change(args, cluster, draft)
+    return _apply_change(args, cluster, document)
 
 
 @Command(
@@ -88,8 +89,8 @@ def enable(args: Invocation) -> int:
 def disable(args: Invocation) -> int:
     """Disable a feature on all nodes."""
     feature, cluster = args.feature, RunningCluster(args)
-    draft = cluster.read_config()
-    enabled = list_enabled_features(draft.root)
+    document = cluster.read_config()
+    enabled = list_enabled_features(document.root)
     if feature not in enabled:
         args.print_line(f"{feature} is already disabled")
         return 0
@@ -101,8 +102,8 @@ def disable(args: Invocation) -> int:
     if feature is not StorageFeature.QUORUM_DISK:
         list_users = _list_dlm_users if feature is StorageFeature.DLM else _list_lvm_users
         answers = cluster.disks.inspect(InspectStorage())
-        raise_node_problems({node: list_users(draft.root, facts) for node, facts in answers.items()})
-    return _apply_change(args, cluster, storage_edits.disable_feature(draft, feature))
+        raise_node_problems({node: list_users(document.root, facts) for node, facts in answers.items()})
+    return _apply_change(args, cluster, storage_edits.disable_feature(document, feature))
 
 
 @Command(
@@ -123,11 +124,13 @@ def check(args: Invocation) -> int:
     return 0
 
 
-def _apply_change(args: Invocation, cluster: RunningCluster, draft: Draft) -> int:
-    args.print_line("\n".join(render_plan(f"{args.subcommand} {args.feature}", cluster.plan_config(draft))))
+def _apply_change(args: Invocation, cluster: RunningCluster, document: Document) -> int:
+    args.print_line(
+        "\n".join(render_plan(f"{args.subcommand} {args.feature}", cluster.plan_config(document)))
+    )
     if not args.dry_run:
         cluster.confirm_plan()
-        cluster.activate_config(draft)
+        cluster.activate_config(document)
         args.print_line("\nThe configuration is active; waiting for the nodes")
         cluster.await_item(*FEATURE_ITEMS[args.feature], running=args.subcommand == "enable")
         args.print_line(f"{args.feature} is {args.subcommand}d on {', '.join(cluster.disks.nodes)}")

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 from standfast.client import Client, ClientError
 from standfast.command_line.declaration import Invocation, Option
-from standfast.conf.edit.amend import set_config_version
-from standfast.conf.edit.ccs_tool_edits import Draft
+from standfast.conf.document import Document
+from standfast.conf.edit.versions import set_config_version
 from standfast.conf.model import StorageFeature
 from standfast.conf.parse import parse
 from standfast.errors import StandfastError
@@ -95,7 +95,7 @@ class RunningCluster:
             }
         )
 
-    def read_config(self) -> Draft:
+    def read_config(self) -> Document:
         """Return the active configuration for editing."""
         paths = self._paths
         try:
@@ -105,24 +105,26 @@ class RunningCluster:
                 f"cannot read {error.filename}: {error.strerror}; run this command as root",
                 code="storage-not-ready",
             ) from None
-        return Draft(paths.cluster_conf, parse(paths.cluster_conf, data))
+        return parse(paths.cluster_conf, data)
 
-    def plan_config(self, draft: Draft) -> Plan:
+    def plan_config(self, document: Document) -> Plan:
         """Return the effects of an edited configuration, unless the cluster would reject it."""
-        answer = self._ask(GetPlan(set_config_version(draft, self._version + 1)), timeout_s=ANSWER_S_MAX)
+        answer = self._ask(
+            GetPlan(set_config_version(document, self._version + 1).text), timeout_s=ANSWER_S_MAX
+        )
         if isinstance(answer, Plan) and not answer.refusals:
             return answer
         raise _build_rejection(
-            *(answer.refusals if isinstance(answer, Plan) else describe_refusal(draft.file, answer))
+            *(answer.refusals if isinstance(answer, Plan) else describe_refusal(document.file, answer))
         )
 
-    def activate_config(self, draft: Draft) -> None:
+    def activate_config(self, document: Document) -> None:
         """Activate an edited configuration, unless somebody else has changed it since this command started."""
-        answer = self._ask(UpdateConfig(set_config_version(draft, self._version + 1)))
+        answer = self._ask(UpdateConfig(set_config_version(document, self._version + 1).text))
         if not isinstance(answer, Updated):
             if getattr(answer, "reason", "") in ("not-newer", "lost-race"):
                 raise _build_rejection(_OUTDATED)
-            raise _build_rejection(*describe_refusal(draft.file, answer))
+            raise _build_rejection(*describe_refusal(document.file, answer))
         self._version = answer.new
         if answer.warning:
             self._args.print_error(f"warning: {answer.warning}")

@@ -1,24 +1,19 @@
-"""The RHEL 6 `ccs` edits of services and resources. Each returns the edited text."""
+"""The RHEL 6 `ccs` edits of services and resources."""
 
 import re
 from collections.abc import Sequence
 
-from standfast.conf.document import Element
-from standfast.conf.edit.amend import (
-    append_at_path,
-    find_element,
-    remove_element,
-    splice_and_increment_version,
-)
+from standfast.conf.document import Document, Element
 from standfast.conf.edit.ccs_edits import Edit, make_bad_value_error
-from standfast.conf.edit.ccs_tool_edits import (
-    Draft,
-    check_name,
-    find_named_child,
-    make_edit_error,
-    parse_key_value_arguments,
+from standfast.conf.edit.ccs_tool_edits import parse_key_value_arguments
+from standfast.conf.edit.element_paths import find_element, find_named_child
+from standfast.conf.edit.refusals import check_name, make_edit_error
+from standfast.conf.edit.splice import (
+    append_at_path,
+    edit_document,
+    remove_child,
+    replace_attributes,
 )
-from standfast.conf.edit.splice import replace_attributes
 from standfast.conf.service_elements import CLONE
 
 _STEP = re.compile(r"([A-Za-z_][\w.-]*)(?:\[([0-9]{1,4})\])?")
@@ -27,13 +22,14 @@ _STEP = re.compile(r"([A-Za-z_][\w.-]*)(?:\[([0-9]{1,4})\])?")
 def make_add_service_edit(kind: str) -> Edit:
     """Return the edit that adds a service or a vm: NAME [KEY=VALUE]..."""
 
-    def edit(draft: Draft, words: Sequence[str]) -> str:
+    def edit(document: Document, words: Sequence[str]) -> Document:
         check_name(words[0], kind)
-        if _find_service(draft, kind, words[0]):
+        if _find_service(document, kind, words[0]):
             raise make_edit_error(f"{kind} {words[0]} already exists")
         attributes = (("name", words[0]), *parse_key_value_arguments(words[1:], ("name",)))
-        return splice_and_increment_version(
-            draft, append_at_path(draft, draft.root, ("rm",), Element(name=kind, attributes=attributes))
+        return edit_document(
+            document,
+            append_at_path(document, document.root, ("rm",), Element(name=kind, attributes=attributes)),
         )
 
     return edit
@@ -41,48 +37,51 @@ def make_add_service_edit(kind: str) -> Edit:
 
 def make_remove_service_edit(kind: str) -> Edit:
     """Return the edit that removes a service or a vm, with the <clone> around it: NAME."""
-    return lambda draft, words: splice_and_increment_version(
-        draft, remove_element(draft, draft.root.get_section("rm"), _require_service(draft, kind, words[0])[0])
+    return lambda document, words: edit_document(
+        document,
+        remove_child(
+            document, document.root.get_section("rm"), _require_service(document, kind, words[0])[0]
+        ),
     )
 
 
-def add_resource(draft: Draft, words: Sequence[str]) -> str:
+def add_resource(document: Document, words: Sequence[str]) -> Document:
     """Add a resource that services refer to: TYPE KEY=VALUE..."""
     child = Element(
         name=_validate_resource_type(words[0]), attributes=parse_key_value_arguments(words[1:], ())
     )
-    return splice_and_increment_version(draft, append_at_path(draft, draft.root, ("rm", "resources"), child))
+    return edit_document(document, append_at_path(document, document.root, ("rm", "resources"), child))
 
 
-def remove_resource(draft: Draft, words: Sequence[str]) -> str:
+def remove_resource(document: Document, words: Sequence[str]) -> Document:
     """Remove the resource of a type that has all the attributes named: TYPE KEY=VALUE..."""
     wanted = set(parse_key_value_arguments(words[1:], ()))
-    section = find_element(draft.root, "rm", "resources")
+    section = find_element(document.root, "rm", "resources")
     for child in section.elements(words[0]) if section else ():
         if section and wanted <= set(child.attributes):
-            return splice_and_increment_version(draft, remove_element(draft, section, child))
+            return edit_document(document, remove_child(document, section, child))
     raise make_edit_error(f"there is no resource {' '.join(words)}")
 
 
-def add_subservice(draft: Draft, words: Sequence[str]) -> str:
+def add_subservice(document: Document, words: Sequence[str]) -> Document:
     """Add a resource to a service: SERVICE PATH [KEY=VALUE]...
 
     The path's last step is the new resource's type; the steps before it lead to its parent, such as `ip:fs[1]:script`.
     """
-    service = _require_service(draft, "service", words[0])[1]
+    service = _require_service(document, "service", words[0])[1]
     parents, _, kind = words[1].rpartition(":")
     parent = _resolve_resource_path(service, parents, words[0])[-1] if parents else service
     child = Element(name=_validate_resource_type(kind), attributes=parse_key_value_arguments(words[2:], ()))
-    return splice_and_increment_version(draft, append_at_path(draft, parent, (), child))
+    return edit_document(document, append_at_path(document, parent, (), child))
 
 
-def remove_subservice(draft: Draft, words: Sequence[str]) -> str:
+def remove_subservice(document: Document, words: Sequence[str]) -> Document:
     """Remove a resource, and all below it, from a service: SERVICE PATH."""
-    found = _resolve_resource_path(_require_service(draft, "service", words[0])[1], words[1], words[0])
-    return splice_and_increment_version(draft, remove_element(draft, found[-2], found[-1]))
+    found = _resolve_resource_path(_require_service(document, "service", words[0])[1], words[1], words[0])
+    return edit_document(document, remove_child(document, found[-2], found[-1]))
 
 
-def add_action(draft: Draft, words: Sequence[str]) -> str:
+def add_action(document: Document, words: Sequence[str]) -> Document:
     """Give a resource of a service other times for an action: SERVICE PATH KEY=VALUE...
 
     An existing action with the same name and depth is updated.
@@ -90,39 +89,43 @@ def add_action(draft: Draft, words: Sequence[str]) -> str:
     attributes = parse_key_value_arguments(words[2:], ())
     if not dict(attributes).get("name"):
         raise make_bad_value_error("an action needs name=ACTION, such as name=status")
-    parent = _resolve_resource_path(_require_service(draft, "service", words[0])[1], words[1], words[0])[-1]
+    parent = _resolve_resource_path(_require_service(document, "service", words[0])[1], words[1], words[0])[
+        -1
+    ]
     given = dict(attributes)
     for action in reversed(parent.elements("action")):
         if (action.get("name"), action.get("depth") or "*") == (given["name"], given.get("depth") or "*"):
-            return splice_and_increment_version(
-                draft, replace_attributes(action, tuple((dict(action.attributes) | given).items()))
+            return edit_document(
+                document, replace_attributes(action, tuple((dict(action.attributes) | given).items()))
             )
-    return splice_and_increment_version(
-        draft, append_at_path(draft, parent, (), Element(name="action", attributes=attributes))
+    return edit_document(
+        document, append_at_path(document, parent, (), Element(name="action", attributes=attributes))
     )
 
 
-def remove_action(draft: Draft, words: Sequence[str]) -> str:
+def remove_action(document: Document, words: Sequence[str]) -> Document:
     """Remove an <action> override from a resource of a service: SERVICE PATH KEY=VALUE..."""
-    parent = _resolve_resource_path(_require_service(draft, "service", words[0])[1], words[1], words[0])[-1]
+    parent = _resolve_resource_path(_require_service(document, "service", words[0])[1], words[1], words[0])[
+        -1
+    ]
     wanted = set(parse_key_value_arguments(words[2:], ()))
     action = next((one for one in parent.elements("action") if wanted <= set(one.attributes)), None)
     if action is None:
         raise make_edit_error(f"service {words[0]}: {words[1]} has no action {' '.join(words[2:])}")
-    return splice_and_increment_version(draft, remove_element(draft, parent, action))
+    return edit_document(document, remove_child(document, parent, action))
 
 
-def _find_service(draft: Draft, kind: str, name: str) -> tuple[Element, Element] | None:
+def _find_service(document: Document, kind: str, name: str) -> tuple[Element, Element] | None:
     """Return the child of <rm> that is or contains the service, and the service."""
-    rm = draft.root.get_section("rm")
+    rm = document.root.get_section("rm")
     for parent in (rm, *rm.elements(CLONE)):
         if group := find_named_child(parent, kind, name):
             return group if parent is rm else parent, group
     return None
 
 
-def _require_service(draft: Draft, kind: str, name: str) -> tuple[Element, Element]:
-    found = _find_service(draft, kind, name)
+def _require_service(document: Document, kind: str, name: str) -> tuple[Element, Element]:
+    found = _find_service(document, kind, name)
     if found is None:
         raise make_edit_error(f"{kind} {name} does not exist")
     return found

@@ -2,9 +2,10 @@
 
 from standfast.conf.document import Document
 from standfast.conf.edit import named_edits as named
-from standfast.conf.edit.ccs_tool_edits import make_edit_error
+from standfast.conf.edit.element_edits import remove_element
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name, locate_element
 from standfast.conf.edit.named_edits import MissingElementError, Settings
+from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.grammar import SHAPES
 
 SECTIONS = ("totem", "cman", "fence_daemon", "rm", "logging")
@@ -34,7 +35,7 @@ def set_cluster_settings(document: Document, settings: Settings) -> Document:
         document = named.update_element(document, place, {name: value})
         element = locate_element(document, place).element
         if not element.attributes and not element.children:
-            document = named.delete_element(document, place)
+            document = remove_element(document, place)
     return document
 
 
@@ -99,9 +100,9 @@ def remove_link(document: Document, number: int) -> Document:
     if number != (last := len(list_links(document)) - 1):
         raise make_edit_error(f"links are numbered by position; remove link {last} first")
     for place in _locate_addresses(document, number).values():
-        document = named.delete_element(document, place)
+        document = remove_element(document, place)
     found = find_link_settings(document, number)
-    return named.delete_element(document, found.place) if found else document
+    return remove_element(document, found.place) if found else document
 
 
 def _require_link(document: Document, number: int) -> None:

@@ -7,10 +7,11 @@ from msgspec.structs import replace
 
 from standfast.conf.document import Document
 from standfast.conf.edit import named_edits as named
-from standfast.conf.edit.ccs_tool_edits import make_edit_error
 from standfast.conf.edit.domain_edits import read_location, write_location
+from standfast.conf.edit.element_edits import remove_element
 from standfast.conf.edit.element_paths import LocatedElement
 from standfast.conf.edit.named_edits import MissingElementError
+from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.resource_edits import find_definition
 from standfast.conf.edit.service_edits import list_services, require_service
 from standfast.conf.service_attributes import parse_dependency
@@ -99,7 +100,7 @@ def remove_constraint(document: Document, spec: ConstraintSpec) -> Document:
         return write_location(document, service, replace(location, required=required))
     for one in reversed(_find_rules(document, spec)):
         if named.has_settings(one.element, spec.settings):
-            edited = named.delete_element(edited, one.place)
+            edited = remove_element(edited, one.place)
     if spec.kind == "after" and _is_same_service(service.element.get("depend"), spec.targets[0]):
         edited = named.update_element(edited, service.place, {"depend": "", "depend_mode": ""})
     if edited is document:

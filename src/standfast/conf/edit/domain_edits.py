@@ -6,13 +6,14 @@ from msgspec import Struct
 
 from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
-from standfast.conf.edit.ccs_edits import PRIORITY_MAX
-from standfast.conf.edit.ccs_tool_edits import check_name, make_edit_error
+from standfast.conf.edit.element_edits import remove_element
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name, locate_element
 from standfast.conf.edit.named_edits import Settings
 from standfast.conf.edit.references import find_references
+from standfast.conf.edit.refusals import check_name, make_edit_error
 from standfast.conf.values import read_flag, read_integer
 
+PRIORITY_MAX = 100
 _PATH = ("rm", "failoverdomains", "failoverdomain")
 _MEMBER = "failoverdomainnode"
 
@@ -58,7 +59,7 @@ def set_domain(document: Document, name: str, nodes: Sequence[str], settings: Se
 
 def remove_domain(document: Document, name: str) -> Document:
     """Remove a domain that no service uses."""
-    return named.delete_element(
+    return remove_element(
         document, named.require_named(list_domains(document), "failover domain", name).place
     )
 
@@ -71,7 +72,7 @@ def set_domain_members(document: Document, place: str, priorities: Settings) -> 
     kept = {node.lower() for node in priorities}
     for one in reversed(named.list_located(document, place, _MEMBER)):
         if get_display_name(one.element).lower() not in kept:
-            document = named.delete_element(document, one.place)
+            document = remove_element(document, one.place)
     return document
 
 
@@ -138,9 +139,7 @@ def remove_unused_private_domain(document: Document, service: Element) -> Docume
     """Remove the private domain of a service if nothing refers to it."""
     found = named.find_named(list_domains(document), _make_private_name(service))
     return (
-        named.delete_element(document, found.place)
-        if found and not find_references(document, found)
-        else document
+        remove_element(document, found.place) if found and not find_references(document, found) else document
     )
 
 

@@ -1,7 +1,4 @@
-"""The basic edits of cluster.conf, for the console and the commands. Each returns the new text.
-
-Pure. config_version is incremented only once, when the whole draft is planned.
-"""
+"""The basic edits of cluster.conf, for the console and the commands."""
 
 from collections.abc import Mapping
 from enum import StrEnum
@@ -9,9 +6,6 @@ from enum import StrEnum
 from msgspec.structs import replace
 
 from standfast.conf.document import Document, Element
-from standfast.conf.edit.amend import append_at_path as added_child
-from standfast.conf.edit.amend import find_elements
-from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.edit.element_paths import (
     EditConflictError,
     LocatedElement,
@@ -22,13 +16,13 @@ from standfast.conf.edit.element_paths import (
 )
 from standfast.conf.edit.references import describe_element, find_references
 from standfast.conf.edit.splice import (
+    append_at_path,
     append_child,
-    apply_splices,
     change_attributes,
+    edit_document,
     move_child,
     remove_child,
 )
-from standfast.conf.parse import parse
 from standfast.conf.redact import is_secret, redact_value
 from standfast.conf.resource_manager import SECTIONS
 from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS, list_service_elements
@@ -52,7 +46,7 @@ class MoveDirection(StrEnum):
 
 def add_element(
     document: Document, into: str, path: tuple[str, ...], kind: str, values: Mapping[str, str]
-) -> str:
+) -> Document:
     """Add an element below the sections `path` of the element `into`, creating missing sections."""
     child = Element(name=kind, attributes=tuple((name, value) for name, value in values.items() if value))
     if kind == CLONE:  # the name belongs to the service inside
@@ -62,13 +56,13 @@ def add_element(
             attributes=tuple(pair for pair in child.attributes if pair[0] != "name"),
             children=(service,),
         )
-    splice = added_child(Draft(FILE, document), locate_element(document, into).element, path, child)
-    return apply_splices(document.text, (splice,))
+    splice = append_at_path(document, locate_element(document, into).element, path, child)
+    return edit_document(document, splice)
 
 
 def set_attributes(
     document: Document, place: str, values: Mapping[str, str], forgotten: frozenset[str] = frozenset()
-) -> str:
+) -> Document:
     """Set an element's attributes. Empty ones are removed, except for secrets that are not listed in `forgotten`.
 
     If the element is renamed, references to it are updated.
@@ -92,10 +86,10 @@ def set_attributes(
         for use in find_references(document, found):
             named = use.value[: len(use.value) - len(was)] + now  # depend="service:web"
             splices += change_attributes(document, use.element, {use.attribute: named})
-    return apply_splices(document.text, splices)
+    return edit_document(document, *splices)
 
 
-def remove_element(document: Document, place: str) -> str:
+def remove_element(document: Document, place: str) -> Document:
     """Remove an element and its children; raises EditConflictError if it is still referenced."""
     found = locate_element(document, place)
     uses = find_references(document, found)
@@ -107,7 +101,7 @@ def remove_element(document: Document, place: str) -> str:
         )
     if found.parent.name == CLONE:
         found = locate_element(document, found.parent_path)
-    return apply_splices(document.text, (remove_child(document, found.parent, found.element),))
+    return edit_document(document, remove_child(document, found.parent, found.element))
 
 
 def list_move_directions(found: LocatedElement, top: str) -> frozenset[MoveDirection]:
@@ -128,13 +122,13 @@ def list_move_directions(found: LocatedElement, top: str) -> frozenset[MoveDirec
     )
 
 
-def move_element(document: Document, place: str, way: MoveDirection) -> str:
+def move_element(document: Document, place: str, way: MoveDirection) -> Document:
     """Move an element one step in the given direction, if possible."""
     found = locate_element(document, place)
     siblings = _list_movable_siblings(found)
     number = _find_sibling_index(siblings, found)
     if number is None:
-        return document.text
+        return document
     match way:
         case MoveDirection.UP if number > 0:
             return _apply_move(
@@ -149,10 +143,10 @@ def move_element(document: Document, place: str, way: MoveDirection) -> str:
         case MoveDirection.OUT if found.parent_path and found.parent.name not in TOPS:
             above = locate_element(document, found.parent_path)
             return _apply_move(document, found, above.parent, above.element)
-    return document.text
+    return document
 
 
-def move_element_to(document: Document, place: str, into: str, after: str) -> str:
+def move_element_to(document: Document, place: str, into: str, after: str) -> Document:
     """Move an element to another place: behind the one at `after` within `into`; "": before all others."""
     found, parent = locate_element(document, place), locate_element(document, into)
     if into == place or into.startswith(f"{place}/"):
@@ -166,8 +160,8 @@ def move_element_to(document: Document, place: str, into: str, after: str) -> st
     return _apply_move(document, found, parent.element, behind)
 
 
-def _apply_move(document: Document, found: LocatedElement, into: Element, after: Element | None) -> str:
-    return apply_splices(document.text, move_child(document, found.parent, found.element, into, after))
+def _apply_move(document: Document, found: LocatedElement, into: Element, after: Element | None) -> Document:
+    return edit_document(document, *move_child(document, found.parent, found.element, into, after))
 
 
 def _list_movable_siblings(found: LocatedElement) -> tuple[LocatedElement, ...]:
@@ -196,7 +190,7 @@ def may_be_shared(found: LocatedElement) -> bool:
     )
 
 
-def share_resource(document: Document, place: str) -> str:
+def share_resource(document: Document, place: str) -> Document:
     """Make a resource shared and replace it with a reference, keeping its children in place. Raises EditConflictError."""
     element = _locate_service_resource(document, place)
     name = get_display_name(element)
@@ -204,22 +198,21 @@ def share_resource(document: Document, place: str) -> str:
         raise EditConflictError(f"this {element.name} needs a name before it can be shared", code="part-name")
     own = tuple(pair for pair in element.attributes if not pair[0].startswith(_OF_ITS_PLACE))
     shared = Element(name=element.name, attributes=own, children=element.elements(_ACTION))
-    text = _remove_action_elements(document, place)
-    document = parse(FILE, text.encode())
+    document = _remove_action_elements(document, place)
     changes: dict[str, str | None] = {key: None for key, _ in own}
     splices = change_attributes(document, locate_element(document, place).element, {"ref": name, **changes})
-    document = parse(FILE, apply_splices(document.text, splices).encode())
-    section = next(iter(find_elements(document.root, "rm", "resources")), None)
+    document = edit_document(document, *splices)
+    section = next(iter(document.root.find_all("rm", "resources")), None)
     if section is None:
-        rm, child = find_elements(document.root, "rm")[0], Element(name="resources", children=(shared,))
-        return apply_splices(document.text, (append_child(document, rm, child),))
-    return apply_splices(document.text, (append_child(document, section, shared),))
+        rm, child = document.root.find_all("rm")[0], Element(name="resources", children=(shared,))
+        return edit_document(document, append_child(document, rm, child))
+    return edit_document(document, append_child(document, section, shared))
 
 
-def inline_shared_resource(document: Document, place: str) -> str:
+def inline_shared_resource(document: Document, place: str) -> Document:
     """Replace a reference with an inline copy, and remove the shared resource if nothing else uses it."""
     element = _locate_service_resource(document, place)
-    name, sections = element.get("ref"), find_elements(document.root, "rm", "resources")
+    name, sections = element.get("ref"), document.root.find_all("rm", "resources")
     known = [
         (one, section)
         for section in sections
@@ -245,11 +238,12 @@ def inline_shared_resource(document: Document, place: str) -> str:
     splices = list(change_attributes(document, element, values))
     if len(uses) == 1:
         splices.append(remove_child(document, section, shared))
-    text = apply_splices(document.text, splices)
+    document = edit_document(document, *splices)
     for action in shared.elements(_ACTION):
-        now = parse(FILE, text.encode())
-        text = apply_splices(text, (append_child(now, locate_element(now, place).element, action),))
-    return text
+        document = edit_document(
+            document, append_child(document, locate_element(document, place).element, action)
+        )
+    return document
 
 
 def _locate_service_resource(document: Document, place: str) -> Element:
@@ -261,11 +255,9 @@ def _locate_service_resource(document: Document, place: str) -> Element:
     return found.element
 
 
-def _remove_action_elements(document: Document, place: str) -> str:
-    text = document.text
+def _remove_action_elements(document: Document, place: str) -> Document:
     while actions := locate_element(document, place).element.elements(_ACTION):
-        text = apply_splices(
-            text, (remove_child(document, locate_element(document, place).element, actions[0]),)
+        document = edit_document(
+            document, remove_child(document, locate_element(document, place).element, actions[0])
         )
-        document = parse(FILE, text.encode())
-    return text
+    return document

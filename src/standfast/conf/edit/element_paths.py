@@ -13,6 +13,7 @@ from standfast.conf.service_elements import CLONE, RULE_ELEMENTS
 from standfast.errors import ConfError
 
 _NAMES = ("name", "ref", "address", "addr", "linknumber", "subsys")
+_NODE_ELEMENTS = frozenset({"clusternode", "failoverdomainnode"})
 _RESERVED = re.compile(r"[^A-Za-z0-9_.~-]+")
 
 
@@ -83,3 +84,21 @@ def locate_element(document: Document, place: str) -> LocatedElement:
             raise EditConflictError("the element no longer exists; reload the page", code="part-gone")
         found = inner
     return found
+
+
+def find_element(root: Element, *path: str) -> Element | None:
+    """Return the first element at a path below the root, None where there is none."""
+    found: Element | None = root
+    for name in path:
+        found = found.find_child(name) if found else None
+    return found
+
+
+def find_named_child(section: Element, kind: str, name: str) -> Element | None:
+    """Return the child of this kind and name. Node names are case-insensitive."""
+    if kind in _NODE_ELEMENTS:
+        wanted = name.lower()
+        return next(
+            (one for one in section.elements(kind) if (one.get("name") or "").lower() == wanted), None
+        )
+    return next((one for one in section.elements(kind) if one.get("name") == name), None)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
-from standfast.conf.edit.ccs_tool_edits import check_name, make_edit_error
+from standfast.conf.edit.element_edits import remove_element
 from standfast.conf.edit.element_paths import (
     LocatedElement,
     get_display_name,
@@ -15,7 +15,10 @@ from standfast.conf.edit.element_paths import (
     locate_element,
 )
 from standfast.conf.edit.named_edits import Settings
+from standfast.conf.edit.refusals import check_name, make_edit_error
+from standfast.conf.edit.splice import append_at_path, edit_document
 from standfast.conf.fencing.fence_option_names import SECRET_ENDS
+from standfast.conf.model import Arguments
 
 _PATH = ("fencedevices", "fencedevice")
 _PASSWORD_KEYS = tuple(f"{name}{end}" for name in ("passwd", "password") for end in ("", *SECRET_ENDS))
@@ -48,13 +51,19 @@ def list_node_steps(node: LocatedElement, name: str) -> list[LocatedElement]:
     return [one for one in below if one.element.name == "device" and one.element.get("name") == name]
 
 
+def define_fence_device(document: Document, name: str, attributes: Arguments = ()) -> Document:
+    """Append a <fencedevice> that no node uses yet."""
+    device = Element(name="fencedevice", attributes=(("name", name), *attributes))
+    return edit_document(document, append_at_path(document, document.root, _PATH[:1], device))
+
+
 def add_fence_device(document: Document, spec: FenceDeviceSpec) -> Document:
     """Create a device and attach it to its nodes, by default to all."""
     check_name(spec.name, "fence device")
     nodes = spec.nodes or {get_display_name(one.element): {} for one in named.list_nodes(document)}
     existing = named.find_named(list_fence_devices(document), spec.name)
     edited = set_fence_device(
-        named.ensure_element(document, "", _PATH, spec.name)[0], replace(spec, nodes=nodes)
+        document if existing else define_fence_device(document, spec.name), replace(spec, nodes=nodes)
     )
     return (
         named.require_no_difference(document, edited, existing.element, "fence device set")
@@ -79,8 +88,8 @@ def remove_fence_device(document: Document, name: str, nodes: Sequence[str]) -> 
             found = steps[0]
             while len(found.parent.elements()) == 1 and found.parent_path != node.place:
                 found = locate_element(document, found.parent_path)
-            document = named.delete_element(document, found.place)
-    return document if nodes else named.delete_element(document, device.place)
+            document = remove_element(document, found.place)
+    return document if nodes else remove_element(document, device.place)
 
 
 def _attach_node(

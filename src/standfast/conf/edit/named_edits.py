@@ -1,10 +1,9 @@
-"""Idempotent edits of elements that are selected by name. Each takes and returns a parsed document."""
+"""Idempotent edits of elements that are selected by name."""
 
 from collections.abc import Iterable, Mapping
 
 from standfast.conf.document import Document, Element
-from standfast.conf.edit.ccs_tool_edits import check_xml_characters, make_edit_error
-from standfast.conf.edit.element_edits import FILE, add_element, remove_element, set_attributes
+from standfast.conf.edit.element_edits import add_element, set_attributes
 from standfast.conf.edit.element_paths import (
     LocatedElement,
     get_display_name,
@@ -12,7 +11,7 @@ from standfast.conf.edit.element_paths import (
     locate_element,
 )
 from standfast.conf.edit.references import describe_element
-from standfast.conf.parse import parse
+from standfast.conf.edit.refusals import check_xml_characters, make_edit_error
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import ConfError
 
@@ -31,11 +30,6 @@ class MissingElementError(ConfError):
         super().__init__(
             f'there is no {kind} "{name}"{did_you_mean(name, names) or choices}', code="edit-refused"
         )
-
-
-def parse_edited(text: str) -> Document:
-    """Parse the result of an edit, so that the next edit can follow."""
-    return parse(FILE, text.encode())
 
 
 def list_located(document: Document, place: str, *path: str) -> list[LocatedElement]:
@@ -87,7 +81,7 @@ def append_element(
     """Add the last element of `path` below `place`, creating missing sections. Also return its place."""
     for key, value in values.items():
         check_xml_characters(value, f'value of "{key}"')
-    document = parse_edited(add_element(document, place, path[:-1], path[-1], values))
+    document = add_element(document, place, path[:-1], path[-1], values)
     for section in path[:-1]:
         place = list_located(document, place, section)[0].place
     return document, list_located(document, place, path[-1])[-1].place
@@ -104,12 +98,7 @@ def ensure_element(
 def update_element(document: Document, place: str, values: Settings) -> Document:
     """Set or remove the given attributes, and keep the others."""
     removed = frozenset(key for key, value in values.items() if not value)
-    return parse_edited(set_attributes(document, place, values, removed))
-
-
-def delete_element(document: Document, place: str) -> Document:
-    """Remove an element. Raises EditConflictError if it is still referenced."""
-    return parse_edited(remove_element(document, place))
+    return set_attributes(document, place, values, removed)
 
 
 def has_settings(element: Element, values: Settings) -> bool:

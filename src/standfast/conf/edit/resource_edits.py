@@ -4,8 +4,7 @@ from msgspec import Struct
 
 from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
-from standfast.conf.edit.ccs_tool_edits import make_edit_error
-from standfast.conf.edit.element_edits import move_element_to
+from standfast.conf.edit.element_edits import move_element_to, remove_element
 from standfast.conf.edit.element_paths import (
     LocatedElement,
     get_display_name,
@@ -13,6 +12,7 @@ from standfast.conf.edit.element_paths import (
     locate_element,
 )
 from standfast.conf.edit.named_edits import MissingElementError, Settings
+from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.service_elements import RULE_ELEMENTS
 from standfast.conf.spelling import did_you_mean
 from standfast.conf.values import parse_duration_s
@@ -103,7 +103,7 @@ def remove_resource(document: Document, service: LocatedElement, selector: str, 
         raise make_edit_error(
             f"{format_resource_id(found.element)} contains {nested}; to remove them too, add --cascade"
         )
-    return named.delete_element(document, found.place)
+    return remove_element(document, found.place)
 
 
 def find_definition(document: Document, resource: LocatedElement) -> LocatedElement:
@@ -148,11 +148,11 @@ def _set_action(document: Document, place: str, key: str, value: str) -> Documen
         if value or one.element.get("timeout" if field == "interval" else "interval"):
             document = named.update_element(document, one.place, {field: value})
         else:
-            document = named.delete_element(document, one.place)
+            document = remove_element(document, one.place)
     if matches or not value:
         return document
     document, added = named.append_element(
         document, place, ("action",), {"name": action, **selection, field: value}
     )
     # Later overrides win, so a general one must precede those for a single depth.
-    return document if selection else named.parse_edited(move_element_to(document, added, place, ""))
+    return document if selection else move_element_to(document, added, place, "")

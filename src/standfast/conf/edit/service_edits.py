@@ -4,9 +4,8 @@ from collections.abc import Sequence
 
 from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
-from standfast.conf.edit.ccs_tool_edits import check_name, make_edit_error
 from standfast.conf.edit.domain_edits import remove_unused_private_domain
-from standfast.conf.edit.element_edits import move_element_to
+from standfast.conf.edit.element_edits import move_element_to, remove_element
 from standfast.conf.edit.element_paths import (
     LocatedElement,
     get_display_name,
@@ -15,10 +14,11 @@ from standfast.conf.edit.element_paths import (
 )
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.references import find_references
+from standfast.conf.edit.refusals import check_name, make_edit_error
 from standfast.conf.edit.resource_edits import ResourceSpec, add_resource, set_resource
 from standfast.conf.edit.splice import (
     append_child,
-    apply_splices,
+    edit_document,
     unwrap_element,
 )
 from standfast.conf.grammar import SHAPES
@@ -74,10 +74,10 @@ def clone_service(document: Document, name: str, settings: Settings) -> Document
     service = require_service(document, name)
     if service.parent.name != CLONE:
         splice = append_child(document, service.parent, Element(name=CLONE))
-        document = named.parse_edited(apply_splices(document.text, (splice,)))
+        document = edit_document(document, splice)
         clone = f"{service.parent_path}/{CLONE}:"
-        document = named.parse_edited(move_element_to(document, clone, service.parent_path, service.place))
-        document = named.parse_edited(move_element_to(document, service.place, clone, ""))
+        document = move_element_to(document, clone, service.parent_path, service.place)
+        document = move_element_to(document, service.place, clone, "")
     return named.update_element(document, require_service(document, name).parent_path, settings)
 
 
@@ -86,7 +86,7 @@ def unclone_service(document: Document, name: str) -> Document:
     service = require_service(document, name)
     if service.parent.name != CLONE:
         return document
-    return named.parse_edited(apply_splices(document.text, (unwrap_element(document, service.parent),)))
+    return edit_document(document, unwrap_element(document, service.parent))
 
 
 def delete_service(document: Document, name: str, *, cascade: bool) -> Document:
@@ -102,5 +102,5 @@ def delete_service(document: Document, name: str, *, cascade: bool) -> Document:
         if uses[0].attribute == "depend":
             document = named.update_element(document, user.place, {"depend": "", "depend_mode": ""})
         else:
-            document = named.delete_element(document, user.place)
-    return remove_unused_private_domain(named.delete_element(document, service.place), service.element)
+            document = remove_element(document, user.place)
+    return remove_unused_private_domain(remove_element(document, service.place), service.element)

@@ -3,14 +3,17 @@
 A document remembers where each element stands in the text it was read from (conf/source_positions.py). An edit becomes a few
 splices of that text: whatever lies outside them is kept, character by character. Only a new element is laid out by us, in
 canonical style but with the indentation and the line ends that the file uses; so a canonical file stays canonical.
+
+The other modules of this package build on this one. Each of their edits takes a Document and returns a Document.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
 from standfast.conf.document import BLANKS, LINE_END, Comment, Document, Element, ElementSpan, walk
 from standfast.conf.model import Arguments
+from standfast.conf.parse import parse
 from standfast.conf.write import UNIT, escape_value, render_xml_node
 
 _COMMENT_BEGINS, _COMMENT_ENDS = "<!--", "-->"
@@ -29,6 +32,12 @@ def apply_splices(text: str, splices: Iterable[Splice]) -> str:
     for splice in sorted(splices, key=lambda splice: splice.start, reverse=True):
         text = text[: splice.start] + splice.text + text[splice.end :]
     return text
+
+
+def edit_document(document: Document, *splices: Splice) -> Document:
+    """Return the document after the splices. It is parsed again only if its text changes. Raises ConfError."""
+    text = apply_splices(document.text, splices)
+    return document if text == document.text else parse(document.file, text.encode())
 
 
 def set_attribute(document: Document, element: Element, name: str, value: str) -> Splice:
@@ -70,6 +79,18 @@ def append_child(document: Document, parent: Element, child: Element) -> Splice:
     unit = _detect_indent_unit(document)
     indent = _detect_child_indent(text, parent, _get_indent(text, _get_span(parent).start) + unit)
     return _append_block(document, parent, render_xml_node(child, indent, unit, _detect_line_ending(text)))
+
+
+def append_at_path(document: Document, parent: Element, path: Sequence[str], child: Element) -> Splice:
+    """Append a child at `path` below `parent`, creating missing sections."""
+    for number, name in enumerate(path):
+        section = parent.find_child(name)
+        if section is None:
+            for missing in reversed(path[number:]):
+                child = Element(name=missing, children=(child,))
+            break
+        parent = section
+    return append_child(document, parent, child)
 
 
 def move_child(

@@ -7,8 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.conf.document import Document
-from standfast.conf.edit.amend import splice_and_increment_version
-from standfast.conf.edit.ccs_tool_edits import Draft
+from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.load import load
 from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.redact import redact_document
@@ -30,7 +29,7 @@ def survives(data: bytes) -> None:
         shown = render_canonical_xml(redact_document(loaded.document))
         assert render_canonical_xml(redact_document(_read(shown.encode()))) == shown
         try:
-            text = splice_and_increment_version(Draft("f", loaded.document))
+            text = increment_config_version(loaded.document).text
         except ConfError:
             return
         _read(text.encode())

@@ -7,7 +7,6 @@ from standfast.conf.corosync.release_defaults import (
     apply_second_release_defaults,
 )
 from standfast.conf.edit import storage_edits
-from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.load import load
 from standfast.conf.model import StorageFeature
 
@@ -43,20 +42,20 @@ def test_shared_lvm_requires_the_lock_manager():
 @pytest.mark.parametrize("feature", [StorageFeature.DLM, StorageFeature.QUORUM_DISK])
 def test_disabling_undoes_enabling(feature):
     before = read('<cman two_node="1" expected_votes="1"/><!-- kept -->', (1, 2))
-    draft = Draft("f", before.document)
+    document = before.document
     if feature is StorageFeature.QUORUM_DISK:
-        draft = storage_edits.change_section(draft, "quorumd", {"label": "q"})
-    draft = storage_edits.enable_feature(draft, feature)
-    enabled = load("f", draft.document.text.encode()).cluster
+        document = storage_edits.change_section(document, "quorumd", {"label": "q"})
+    document = storage_edits.enable_feature(document, feature)
+    enabled = load("f", document.text.encode()).cluster
     assert (enabled.storage, enabled.two_node) == ((feature,), feature is StorageFeature.DLM)
-    text = storage_edits.disable_feature(draft, feature).document.text
+    text = storage_edits.disable_feature(document, feature).text
     assert load("f", text.encode()).cluster == before.cluster
     assert "<!-- kept -->" in text
 
 
 def test_mount_point_stays_text():
-    draft = storage_edits.enable_feature(Draft("f", read("").document), StorageFeature.LVM)
-    text = storage_edits.add_mount(draft, "/dev/g/v", '/srv/"<&é', "").document.text
+    document = storage_edits.enable_feature(read("").document, StorageFeature.LVM)
+    text = storage_edits.add_mount(document, "/dev/g/v", '/srv/"<&é', "").text
     assert load("f", text.encode()).cluster.dlm.mounts[0].mountpoint == '/srv/"<&é'
 
 

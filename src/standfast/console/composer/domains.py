@@ -8,15 +8,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from standfast.conf.document import Document, Element
-from standfast.conf.edit.amend import find_elements
-from standfast.conf.edit.ccs_edits import PRIORITY_MAX
-from standfast.conf.edit.domain_edits import set_domain_members
+from standfast.conf.edit.domain_edits import PRIORITY_MAX, set_domain_members
 from standfast.conf.edit.element_paths import (
     get_display_name,
 )
 from standfast.conf.edit.resource_edits import find_definition
 from standfast.conf.edit.service_edits import list_services
-from standfast.conf.edit.splice import apply_splices, change_attributes
+from standfast.conf.edit.splice import change_attributes, edit_document
 from standfast.conf.values import read_integer
 from standfast.console.composer.fields import FLAG, Control, Field, FieldMessage, populate_fields
 
@@ -82,12 +80,12 @@ def build_services_field(document: Document, element: Element | None) -> Field:
     )
 
 
-def assign_services(document: Document, domain: str, names: Sequence[str]) -> str:
-    """Return the text in which the named services use a failover domain."""
+def assign_services(document: Document, domain: str, names: Sequence[str]) -> Document:
+    """Return the document in which the named services use a failover domain."""
     services = list_services(document)
     found = {one.place: one.element for name in names for one in [find_definition(document, services[name])]}
     changes = (change_attributes(document, element, {"domain": domain}) for element in found.values())
-    return apply_splices(document.text, [splice for change in changes for splice in change])
+    return edit_document(document, *(splice for change in changes for splice in change))
 
 
 def has_different_priorities(chosen: tuple[DomainMemberChoice, ...]) -> bool:
@@ -97,7 +95,7 @@ def has_different_priorities(chosen: tuple[DomainMemberChoice, ...]) -> bool:
 
 def list_member_choices(document: Document, element: Element | None) -> tuple[DomainMemberChoice, ...]:
     """Return all nodes of the cluster, and those others that the domain names."""
-    nodes = [get_display_name(node) for node in find_elements(document.root, "clusternodes", "clusternode")]
+    nodes = [get_display_name(node) for node in document.root.find_all("clusternodes", "clusternode")]
     within = (
         {get_display_name(one).lower(): one for one in element.elements("failoverdomainnode")}
         if element
@@ -148,6 +146,6 @@ def validate_members(chosen: tuple[DomainMemberChoice, ...], *, ordered: bool) -
             )
 
 
-def set_members(document: Document, place: str, chosen: tuple[DomainMemberChoice, ...]) -> str:
-    """Return the text in which the domain at this place has these members."""
-    return set_domain_members(document, place, {one.name: one.priority for one in chosen if one.is_in}).text
+def set_members(document: Document, place: str, chosen: tuple[DomainMemberChoice, ...]) -> Document:
+    """Return the document in which the domain at this place has these members."""
+    return set_domain_members(document, place, {one.name: one.priority for one in chosen if one.is_in})

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from standfast.conf.document import Document, Element
-from standfast.conf.edit.amend import find_elements
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.fencing.fence_agent_quirks import REQUIRED_OPTIONS, is_fabric_fencing, needs_unfencing
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, PLUG_KEYS, normalize_option_name
@@ -117,12 +116,12 @@ def requires_unfencing(agent: str, metadata: AgentMetadata | None) -> bool:
 
 def device_names(document: Document) -> tuple[str, ...]:
     """Return the names of all fence devices."""
-    return tuple(get_display_name(one) for one in find_elements(document.root, "fencedevices", "fencedevice"))
+    return tuple(get_display_name(one) for one in document.root.find_all("fencedevices", "fencedevice"))
 
 
 def find_fence_device(document: Document, name: str) -> Element | None:
     """Return the fence device of this name."""
-    devices = find_elements(document.root, "fencedevices", "fencedevice")
+    devices = document.root.find_all("fencedevices", "fencedevice")
     return next((one for one in devices if one.get("name") == name), None)
 
 

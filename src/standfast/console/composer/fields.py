@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.document import BLANKS, Element
-from standfast.conf.edit.ccs_tool_edits import check_xml_characters
+from standfast.conf.edit.refusals import check_xml_characters
 from standfast.conf.grammar import AttributeSchema, AttributeType
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
 from standfast.conf.spelling import did_you_mean

@@ -10,12 +10,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.document import Document, Element
-from standfast.conf.edit.amend import find_elements
-from standfast.conf.edit.element_edits import FILE, add_element, set_attributes
+from standfast.conf.edit.element_edits import add_element, set_attributes
 from standfast.conf.edit.element_paths import get_display_name, iter_located_children, locate_element
 from standfast.conf.edit.references import describe_element
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, normalize_option_name
-from standfast.conf.parse import parse
 from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer.domains import (
     KIND as DOMAIN,
@@ -230,21 +228,20 @@ def apply_submission(
     if (settings := _find_settings_section(subject)) is not None:
         return set_settings(document, settings, values)
     if subject.place:
-        text = set_attributes(document, subject.place, values, typed.forgotten)
+        edited = set_attributes(document, subject.place, values, typed.forgotten)
     else:
-        text = add_element(document, subject.into, _get_section_path(subject), subject.kind, values)
+        edited = add_element(document, subject.into, _get_section_path(subject), subject.kind, values)
     if form.members:
-        now = parse(FILE, text.encode())
         place = (
-            _find_path_after_rename(document, now, subject.place)
+            _find_path_after_rename(document, edited, subject.place)
             if subject.place
-            else _find_last_domain_path(now)
+            else _find_last_domain_path(edited)
         )
-        text = set_members(now, place, read_submitted_members(form.members, typed.members))
-        return assign_services(parse(FILE, text.encode()), typed.get("name"), typed.ticks.get(SERVICES, ()))
+        edited = set_members(edited, place, read_submitted_members(form.members, typed.members))
+        return assign_services(edited, typed.get("name"), typed.ticks.get(SERVICES, ())).text
     if subject.kind == "device" and not subject.place and not subject.section:
-        return _add_unfencing_if_needed(text, subject, values, said)
-    return text
+        return _add_unfencing_if_needed(edited, subject, values, said).text
+    return edited.text
 
 
 def _get_section_path(subject: FormTarget) -> tuple[str, ...]:
@@ -289,23 +286,21 @@ def _find_last_domain_path(document: Document) -> str:
 
 
 def _add_unfencing_if_needed(
-    text: str, subject: FormTarget, values: Mapping[str, str], said: AgentMetadata | None
-) -> str:
+    document: Document, subject: FormTarget, values: Mapping[str, str], said: AgentMetadata | None
+) -> Document:
     """Add unfencing for a node if the fence device only cuts off its storage access."""
-    document = parse(FILE, text.encode())
     node = subject.into.split("/")[:2]
     place = "/".join(node)
-    given = find_elements(locate_element(document, place).element, "unfence", "device")
+    given = locate_element(document, place).element.find_all("unfence", "device")
     if not requires_unfencing(subject.agent, said) or any(one.get("name") == subject.ref for one in given):
-        return text
+        return document
     kept = {name: value for name, value in values.items() if normalize_option_name(name) not in ACTION_KEYS}
     return add_element(document, place, ("unfence",), "device", {**kept, "action": "on"})
 
 
 def _choose_method_name(document: Document, node: str) -> str:
     taken = {
-        get_display_name(one)
-        for one in find_elements(locate_element(document, node).element, "fence", "method")
+        get_display_name(one) for one in locate_element(document, node).element.find_all("fence", "method")
     }
     return next(str(number) for number in range(1, len(taken) + 2) if str(number) not in taken)
 

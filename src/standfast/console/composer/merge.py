@@ -11,10 +11,8 @@ from msgspec import Struct
 
 from standfast.conf.document import Comment, Document, Element, Text, walk
 from standfast.conf.edit import splice
-from standfast.conf.edit.element_edits import FILE
 from standfast.conf.edit.element_paths import LocatedElement, iter_located_children, locate_element
 from standfast.conf.edit.references import describe_element
-from standfast.conf.parse import parse
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
 
 VERSION = "config_version"  # of the file as a whole; each side has raised it, or not
@@ -59,9 +57,7 @@ class _Merger:
             self._reorder_children(place, tuple(after))
 
     def _apply_splices(self, *splices: splice.Splice) -> None:
-        if splices:
-            text = splice.apply_splices(self.document.text, splices)
-            self.document = parse(FILE, text.encode())
+        self.document = splice.edit_document(self.document, *splices)
 
     def _has_element(self, place: str) -> bool:
         above, _, _ = place.rpartition("/")

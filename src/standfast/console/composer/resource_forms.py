@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from standfast.conf.document import Document, Element
-from standfast.conf.edit.amend import find_elements
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.grammar import TEXT
 from standfast.conf.resource_manager import SERVICE as SERVICE_SHAPE
@@ -116,7 +115,7 @@ def build_reference_form(document: Document, kind: str) -> tuple[Field, ...]:
 
 def list_shared_resource_names(document: Document, kind: str) -> tuple[str, ...]:
     """Return the shared resources of a type."""
-    found = find_elements(document.root, "rm", "resources", kind)
+    found = document.root.find_all("rm", "resources", kind)
     return tuple(label for one in found if (label := get_display_name(one)))
 
 
@@ -164,7 +163,7 @@ def _list_reference_choices(document: Document, kind: str, name: str) -> tuple[C
     if kind not in GROUPS:
         return None
     if name == "domain":
-        domains = find_elements(document.root, "rm", "failoverdomains", "failoverdomain")
+        domains = document.root.find_all("rm", "failoverdomains", "failoverdomain")
         return tuple((label, label) for domain in domains if (label := get_display_name(domain)))
     if name == "depend":
         groups = list_service_elements(document.root)

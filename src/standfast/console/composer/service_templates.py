@@ -10,9 +10,7 @@ from msgspec.structs import replace
 
 from standfast.conf.document import Document
 from standfast.conf.edit import postgresql_edits
-from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.edit.domain_edits import list_domains
-from standfast.conf.edit.element_edits import FILE
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.edit.resource_edits import ResourceSpec, add_resource
 from standfast.conf.edit.service_edits import create_service, list_services, require_service
@@ -158,8 +156,8 @@ def _get_database_addresses(typed: FormSubmission) -> tuple[str, str]:
 
 def _add_gfs2_mount(document: Document, typed: FormSubmission) -> Document:
     feature = StorageFeature.LVM if typed.get("lvm") == "1" else StorageFeature.DLM
-    enabled = enable_feature(Draft(FILE, document), feature)
-    return add_mount(enabled, typed.get("device"), typed.get("mountpoint"), typed.get("options")).document
+    enabled = enable_feature(document, feature)
+    return add_mount(enabled, typed.get("device"), typed.get("mountpoint"), typed.get("options"))
 
 
 def _validate_virtual_machine(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:

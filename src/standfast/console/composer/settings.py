@@ -197,11 +197,15 @@ def set_settings(document: Document, section: Section, values: Mapping[str, str]
     """Return the cluster.conf text with these settings applied. A section that becomes empty is removed."""
     element = document.root.find_child(section.name)
     if element is None:
-        return add_element(document, "", (), section.name, values) if any(values.values()) else document.text
+        return (
+            add_element(document, "", (), section.name, values).text
+            if any(values.values())
+            else document.text
+        )
     left = {**dict(element.attributes), **values}
     if not any(left.values()) and not element.children:
-        return remove_element(document, section.name + ":")
-    return set_attributes(document, section.name + ":", values)
+        return remove_element(document, section.name + ":").text
+    return set_attributes(document, section.name + ":", values).text
 
 
 def _explain_ignored_setting(section: str, name: str) -> str:

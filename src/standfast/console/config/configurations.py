@@ -8,9 +8,8 @@ from msgspec.structs import asdict, replace
 from standfast.cluster.replication.feature_level import Requirement, find_config_feature_level
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.conf.document import Document
-from standfast.conf.edit.amend import set_config_version
-from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.edit.diff import diff_configurations
+from standfast.conf.edit.versions import set_config_version
 from standfast.conf.findings import Finding, Level, render_finding
 from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import redact_document
@@ -237,7 +236,7 @@ def _prepare_change(cluster: str, current: Document, edited: EditedConfiguration
 
 def renumber_text(document: Document, version: int) -> str:
     """Return the document's text with this config_version."""
-    return set_config_version(Draft(FILE, document), version)
+    return set_config_version(document, version).text
 
 
 def _list_differences(current: Document, text: str) -> tuple[str, ...]:

@@ -63,7 +63,9 @@ async def submit_element_form(visit: RequestContext) -> Response:
 
     def edit(typed: FormSubmission) -> str:
         return (
-            change(document, subject.place) if change else forms.apply_submission(document, form, typed, said)
+            change(document, subject.place).text
+            if change
+            else forms.apply_submission(document, form, typed, said)
         )
 
     errors = () if change else tuple(forms.validate_submission(form, typed))

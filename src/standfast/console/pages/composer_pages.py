@@ -172,8 +172,8 @@ async def move_part(visit: RequestContext) -> Response:
 
     def change(document: Document) -> str:
         if way:
-            return move_element(document, place, MoveDirection(way))
-        return move_element_to(document, place, fields.get("in", ""), fields.get("after", ""))
+            return move_element(document, place, MoveDirection(way)).text
+        return move_element_to(document, place, fields.get("in", ""), fields.get("after", "")).text
 
     return await _apply_edit(visit, place, "moved", change)
 
@@ -181,7 +181,7 @@ async def move_part(visit: RequestContext) -> Response:
 async def remove_part(visit: RequestContext) -> Response:
     """Remove a part with all that it holds."""
     place = (await visit.read_form()).get("at", "")
-    return await _apply_edit(visit, place, "removed", lambda document: remove_element(document, place))
+    return await _apply_edit(visit, place, "removed", lambda document: remove_element(document, place).text)
 
 
 async def undo(visit: RequestContext) -> Response:

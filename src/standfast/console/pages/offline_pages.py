@@ -7,8 +7,7 @@ from binascii import Error as Base64Error
 from starlette.responses import Response
 
 from standfast.conf.document import Document
-from standfast.conf.edit.ccs_tool_edits import NODES_MAX
-from standfast.conf.edit.node_edits import render_initial_conf
+from standfast.conf.edit.node_edits import NODES_MAX, render_initial_conf
 from standfast.conf.findings import Finding, Level, render_finding
 from standfast.conf.parse import parse_or_report
 from standfast.conf.validate import ROOT_NAME, validate

@@ -9,8 +9,8 @@ from enum import StrEnum
 from msgspec import Struct
 
 from standfast.conf.document import Document
-from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.edit.node_edits import append_node, delete_node, render_initial_conf
+from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.findings import Finding
 from standfast.conf.parse import parse_or_report
 from standfast.console.http_errors import ConflictError, RequestError
@@ -117,7 +117,7 @@ def build_initial_conf(name: str, nodes: Sequence[str]) -> str:
 def add_node_to_conf(conf: str, node: str) -> str:
     """Add a node to cluster.conf, with the highest existing id plus one; raises ConflictError."""
     try:
-        return append_node(_parse_draft(conf).document, node)
+        return increment_config_version(append_node(_parse_conf(conf), node)).text
     except ConfError as refusal:
         raise ConflictError(str(refusal), code=refusal.code) from refusal
 
@@ -125,14 +125,14 @@ def add_node_to_conf(conf: str, node: str) -> str:
 def remove_node_from_conf(conf: str, node: str, *, stops: bool = False) -> str:
     """Return a cluster.conf without a node. If the cluster `stops`, a remaining pair gets two_node. Raises ConflictError."""
     try:
-        return delete_node(_parse_draft(conf).document, node, allows_two_node=stops)
+        return increment_config_version(delete_node(_parse_conf(conf), node, allows_two_node=stops)).text
     except ConfError as refusal:
         raise ConflictError(str(refusal), code=refusal.code) from refusal
 
 
-def _parse_draft(text: str) -> Draft:
+def _parse_conf(text: str) -> Document:
     document = parse_or_report(text.encode())
     if isinstance(document, Finding):
         raise ConflictError(f"invalid cluster.conf ({document.text}); fix it on the node", code="node-conf")
     assert isinstance(document, Document)
-    return Draft(FILE, document)
+    return document

@@ -5,7 +5,7 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from standfast.conf.document import Document
-from standfast.conf.edit.ccs_tool_edits import make_edit_error
+from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.nodes import read_config_version
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.errors import ConfError, StandfastError

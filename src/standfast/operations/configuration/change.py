@@ -13,11 +13,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.document import Document
-from standfast.conf.edit.ccs_tool_edits import Draft, increment_config_version, make_edit_error
 from standfast.conf.edit.diff import diff_configurations
+from standfast.conf.edit.refusals import make_edit_error
+from standfast.conf.edit.versions import check_editable, set_config_version
 from standfast.conf.findings import Finding, Level, strip_line_citations
 from standfast.conf.load import load_document
-from standfast.conf.parse import parse
 from standfast.conf.update import REFUSED_IN_EDITS
 from standfast.errors import UnreachableError
 from standfast.operations.configuration.active import read_config
@@ -26,7 +26,6 @@ from standfast.operations.configuration.documents import (
     get_config_version,
     has_same_content,
     render_redacted_diff,
-    renumber_config,
 )
 from standfast.operations.configuration.submission import describe_refusal
 from standfast.operations.daemon_client import ANSWER_S_MAX
@@ -41,8 +40,8 @@ from standfast.wire.reasons import ReasonCode
 RETRY_S_MAX = 300.0  # how long to repeat an edit that loses against other changes
 UNKNOWN_OUTCOME = "the change is applied completely or not at all; it is safe to repeat the command"
 
-Edit = Callable[[Document], str]
-"""Returns the edited text, whose config_version is ignored. It is called again after a concurrent change."""
+Edit = Callable[[Document], Document]
+"""Returns the edited document, whose config_version is ignored. It is called again after a concurrent change."""
 
 _RETRIED_REASONS = frozenset({"not-newer", "lost-race", "moved", "not-synced"})
 
@@ -115,11 +114,11 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
 
     def validate(self, context: Context, old: Document) -> ConfigChange:
         """Return the edit of `old` without a plan, so the daemon is not asked. Raises StandfastError."""
-        increment_config_version(Draft(self.file or CONF_NAME, old))  # rejects uneditable files
-        version, edited = get_config_version(old), parse(CONF_NAME, self.edit(old).encode())
+        check_editable(old)
+        version, edited = get_config_version(old), self.edit(old)
         if has_same_content(old, edited):
             return ConfigChange(base=old.text, text=old.text, old=version, new=version)
-        new = renumber_config(edited, version + 1)
+        new = set_config_version(edited, version + 1)
         findings = {f"{one.text} [{one.code}]": one for one in _list_new_findings(context, old, new)}
         mistakes = [line for line, one in findings.items() if one.code in self.refused_codes]
         errors = [

@@ -5,10 +5,7 @@ from difflib import unified_diff
 from msgspec.structs import replace
 
 from standfast.conf.document import Document
-from standfast.conf.edit.amend import set_config_version
-from standfast.conf.edit.ccs_tool_edits import Draft
 from standfast.conf.nodes import read_config_version
-from standfast.conf.parse import parse
 from standfast.conf.redact import redact_document
 from standfast.conf.write import render_canonical_xml
 
@@ -18,11 +15,6 @@ CONF_NAME = "cluster.conf"  # names the active configuration in messages
 def get_config_version(document: Document) -> int:
     """Return a document's config_version, or 0 if it is missing or invalid."""
     return read_config_version(document.root.get("config_version") or "") or 0
-
-
-def renumber_config(document: Document, version: int) -> Document:
-    """Return the document with this config_version."""
-    return parse(CONF_NAME, set_config_version(Draft(CONF_NAME, document), version).encode())
 
 
 def has_same_content(old: Document, new: Document) -> bool:

@@ -1,8 +1,14 @@
-"""A cluster.conf that is to be edited, made of its text."""
+"""Helpers for tests of edits."""
 
-from standfast.conf.edit.ccs_tool_edits import Draft
+from standfast.conf.document import Document
+from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.parse import parse
 
 
-def draft(text: str) -> Draft:
-    return Draft("cluster.conf", parse("cluster.conf", text.encode()))
+def draft(text: str) -> Document:
+    return parse("cluster.conf", text.encode())
+
+
+def saved(edited: Document) -> str:
+    """Return the text that ccs_tool writes after an edit."""
+    return increment_config_version(edited).text

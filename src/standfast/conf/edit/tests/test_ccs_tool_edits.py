@@ -6,15 +6,15 @@ import pytest
 
 from standfast.conf.edit.ccs_tool_edits import (
     AddNodeOptions,
-    add_fence_device,
     add_node,
     add_nodeids,
+    apply_addfence,
+    apply_delfence,
     get_multicast_address,
-    remove_fence_device,
-    remove_node,
     render_new_cluster,
 )
-from standfast.conf.edit.tests.drafts import draft
+from standfast.conf.edit.node_edits import remove_node_entry
+from standfast.conf.edit.tests.drafts import draft, saved
 from standfast.conf.load import load
 from standfast.conf.parse import parse
 from standfast.errors import ConfError
@@ -39,31 +39,33 @@ BY_HAND = """<?xml version='1.0'?>
 
 def refusal(text: str, *arguments: str) -> str:
     with pytest.raises(ConfError) as caught:
-        add_fence_device(draft(text), arguments[0], arguments[1], arguments[2:])
+        saved(apply_addfence(draft(text), arguments[0], arguments[1], arguments[2:]))
     return str(caught.value)
 
 
 def node_refusal(text: str, node: AddNodeOptions) -> str:
     with pytest.raises(ConfError) as caught:
-        add_node(draft(text), node)
+        saved(add_node(draft(text), node))
     return str(caught.value)
 
 
 def test_commands_of_the_founding_document_give_its_file() -> None:
     text = render_new_cluster("VMCluster", two_node=True)
-    text = add_fence_device(draft(text), "manual", "fence_manual", ())
-    text = add_node(draft(text), AddNodeOptions(name="vapp1", nodeid=1, fence="manual"))
-    text = add_node(draft(text), AddNodeOptions(name="vapp2", nodeid=2, fence="manual"))
+    text = saved(apply_addfence(draft(text), "manual", "fence_manual", ()))
+    text = saved(add_node(draft(text), AddNodeOptions(name="vapp1", nodeid=1, fence="manual")))
+    text = saved(add_node(draft(text), AddNodeOptions(name="vapp2", nodeid=2, fence="manual")))
     assert text.encode() == (EXAMPLES / "E2.xml").read_bytes()
 
 
 def test_edits_of_a_file_laid_out_by_hand_touch_nothing_else() -> None:
-    text = add_node(
-        draft(BY_HAND),
-        AddNodeOptions(name="c", nodeid=3, votes=2, altname="c2", fence="apc", arguments=("port=3",)),
+    text = saved(
+        add_node(
+            draft(BY_HAND),
+            AddNodeOptions(name="c", nodeid=3, votes=2, altname="c2", fence="apc", arguments=("port=3",)),
+        )
     )
-    text = remove_node(draft(text), "b")
-    text = add_fence_device(draft(text), "man", "fence_manual", ("note=<&>",))
+    text = saved(remove_node_entry(draft(text), "b"))
+    text = saved(apply_addfence(draft(text), "man", "fence_manual", ("note=<&>",)))
     assert text == (
         BY_HAND.replace("'7'", "'10'")
         .replace('<clusternode name="b" nodeid="2"/>  <!--', "<!--")
@@ -86,21 +88,21 @@ def test_edits_of_a_file_laid_out_by_hand_touch_nothing_else() -> None:
 
 def test_first_element_goes_into_an_empty_section_and_the_last_leaves_it_empty() -> None:
     text = '<cluster name="c" config_version="1">\r\n\t<clusternodes  />\r\n</cluster>'
-    added = add_node(draft(text), AddNodeOptions(name="a", nodeid=1))
+    added = saved(add_node(draft(text), AddNodeOptions(name="a", nodeid=1)))
     assert added == (
         '<cluster name="c" config_version="2">\r\n\t<clusternodes>\r\n'
         '\t\t<clusternode name="a" votes="1" nodeid="1"/>\r\n\t</clusternodes>\r\n</cluster>'
     )
-    assert remove_node(draft(added), "a") == text.replace('"1"', '"3"').replace("  />", "/>")
+    assert saved(remove_node_entry(draft(added), "a")) == text.replace('"1"', '"3"').replace("  />", "/>")
 
 
 def test_element_among_others_on_one_line_is_removed_alone() -> None:
     devices = '<fencedevice name="a"/> <fencedevice name="b"/>'
     text = f'<cluster config_version="1"><fencedevices>{devices}</fencedevices></cluster>'
-    assert remove_fence_device(draft(text), "b") == text.replace(' <fencedevice name="b"/>', "").replace(
+    assert saved(apply_delfence(draft(text), "b")) == text.replace(' <fencedevice name="b"/>', "").replace(
         '"1"', '"2"'
     )
-    assert remove_fence_device(draft(text), "a") == text.replace('<fencedevice name="a"/>', "").replace(
+    assert saved(apply_delfence(draft(text), "a")) == text.replace('<fencedevice name="a"/>', "").replace(
         '"1"', '"2"'
     )
 
@@ -108,7 +110,9 @@ def test_element_among_others_on_one_line_is_removed_alone() -> None:
 def test_element_that_begins_its_line_is_removed_up_to_its_neighbour() -> None:
     devices = '\n <fencedevice name="a"/> <fencedevice name="b"/>'
     text = f'<cluster config_version="1"><fencedevices>{devices}</fencedevices></cluster>'
-    assert '<fencedevices>\n <fencedevice name="b"/></fencedevices>' in remove_fence_device(draft(text), "a")
+    assert '<fencedevices>\n <fencedevice name="b"/></fencedevices>' in saved(
+        apply_delfence(draft(text), "a")
+    )
 
 
 def test_nodes_without_id_get_the_lowest_free_ones_in_order() -> None:
@@ -116,7 +120,8 @@ def test_nodes_without_id_get_the_lowest_free_ones_in_order() -> None:
         '<cluster config_version="1"><clusternodes><clusternode name="a"/><clusternode name="b" nodeid="2"/>'
         '<clusternode nodeid="" name="c"/></clusternodes><cman two_node="1"/></cluster>'
     )
-    assert add_nodeids(draft(text), start=0) == (
+    edited, given = add_nodeids(draft(text), start=0)
+    assert (saved(edited), given) == (
         text.replace('"1"', '"2"', 1)
         .replace('name="a"', 'name="a" nodeid="1"')
         .replace('nodeid=""', 'nodeid="3"'),
@@ -139,8 +144,8 @@ def test_nodes_without_id_get_the_lowest_free_ones_in_order() -> None:
 def test_multicast_address_goes_into_the_one_cman(cman: str, expected: str) -> None:
     text = f'<cluster config_version="1"><clusternodes/>{cman}</cluster>'
     edited, _ = add_nodeids(draft(text), multicast="239.1.2.3")
-    assert edited.endswith(expected)
-    assert get_multicast_address(parse("f", edited.encode()).root) == "239.1.2.3"
+    assert edited.text.endswith(expected)
+    assert get_multicast_address(edited.root) == "239.1.2.3"
 
 
 def test_file_without_a_multicast_address_has_none() -> None:
@@ -254,7 +259,7 @@ def cman_after(cman: str, *votes: int, quorum_disk: str = "") -> str | None:
     """What <cman> is, without its blanks, after nodes with these votes were added one after the other."""
     text = f'<cluster name="c" config_version="1">{cman}{quorum_disk}<clusternodes/></cluster>'
     for nodeid, count in enumerate(votes, 1):
-        text = add_node(draft(text), AddNodeOptions(name=f"n{nodeid}", nodeid=nodeid, votes=count))
+        text = saved(add_node(draft(text), AddNodeOptions(name=f"n{nodeid}", nodeid=nodeid, votes=count)))
     found = parse("f", text.encode()).root.find_child("cman")
     return None if found is None else " ".join(f"{name}={value}" for name, value in found.attributes)
 
@@ -284,11 +289,11 @@ def test_two_nodes_can_each_go_on_alone_until_there_is_a_third(
 def test_the_last_of_two_nodes_has_no_rules_for_two() -> None:
     text = '<cluster name="c" config_version="1"><clusternodes/><cman port="5405"/></cluster>'
     for nodeid, name in enumerate("abc", 1):
-        text = add_node(draft(text), AddNodeOptions(name=name, nodeid=nodeid))
+        text = saved(add_node(draft(text), AddNodeOptions(name=name, nodeid=nodeid)))
         if name == "b":
-            alone = remove_node(draft(text), "a")
+            alone = saved(remove_node_entry(draft(text), "a"))
     assert '<cman port="5405"/>' in alone
-    assert '<cman port="5405"/>' in remove_node(draft(text), "a")
+    assert '<cman port="5405"/>' in saved(remove_node_entry(draft(text), "a"))
 
 
 def test_two_nodes_with_a_quorum_device_are_left_to_it() -> None:
@@ -298,16 +303,16 @@ def test_two_nodes_with_a_quorum_device_are_left_to_it() -> None:
 def test_file_with_two_lists_is_not_edited_before_they_are_one() -> None:
     text = '<cluster name="c" config_version="1"><clusternodes/>\n<clusternodes><clusternode name="a" nodeid="1"/>'
     with pytest.raises(ConfError) as caught:
-        add_node(draft(f"{text}</clusternodes></cluster>"), AddNodeOptions(name="a", nodeid=2))
+        saved(add_node(draft(f"{text}</clusternodes></cluster>"), AddNodeOptions(name="a", nodeid=2)))
     what = "second clusternodes element (first at line 1); merge the two before editing"
     assert str(caught.value).endswith(f":2: {what}")
 
 
 def test_unknown_node_or_device_is_not_removed() -> None:
     with pytest.raises(ConfError, match=r"^node z does not exist in cluster\.conf$"):
-        remove_node(draft(BY_HAND), "z")
+        saved(remove_node_entry(draft(BY_HAND), "z"))
     with pytest.raises(ConfError, match=r"^fence type z does not exist$"):
-        remove_fence_device(draft(BY_HAND), "z")
+        saved(apply_delfence(draft(BY_HAND), "z"))
 
 
 def test_ids_run_out_with_a_sentence() -> None:

@@ -7,13 +7,14 @@ from msgspec import structs
 from standfast.conf.document import Comment, Document, Element
 from standfast.conf.edit.ccs_tool_edits import (
     AddNodeOptions,
-    add_fence_device,
     add_node,
     add_nodeids,
-    remove_fence_device,
-    remove_node,
+    apply_addfence,
+    apply_delfence,
 )
-from standfast.conf.edit.tests.drafts import draft
+from standfast.conf.edit.node_edits import remove_node_entry
+from standfast.conf.edit.tests.drafts import draft, saved
+from standfast.conf.edit.versions import set_config_version
 from standfast.conf.parse import parse
 from standfast.conf.tests.conf_documents import bare_document
 from standfast.conf.write import escape_value, render_canonical_xml
@@ -88,17 +89,17 @@ def with_nodes(document: Document, add: tuple[Element, ...], without: str | None
 
 @given(texts())
 def test_added_node_is_the_last_and_all_else_is_as_it_was(text: str) -> None:
-    before = draft(text).document
-    edited = add_node(draft(text), AddNodeOptions(name="new", nodeid=9, votes=2))
+    before = draft(text)
+    edited = saved(add_node(draft(text), AddNodeOptions(name="new", nodeid=9, votes=2)))
     after = parse("f", edited.encode())
     assert bare_document(after) == bare_document(with_nodes(before, (NEW,), None))
 
 
 @given(texts(), st.sampled_from(NAMES))
 def test_removed_node_is_gone_and_all_else_is_as_it_was(text: str, name: str) -> None:
-    before = draft(text).document
+    before = draft(text)
     try:
-        edited = remove_node(draft(text), name)
+        edited = saved(remove_node_entry(draft(text), name))
     except ConfError:
         assert name not in {node.get("name") for node in before.root.elements("clusternodes")[0].elements()}
     else:
@@ -107,7 +108,11 @@ def test_removed_node_is_gone_and_all_else_is_as_it_was(text: str, name: str) ->
 
 @given(texts())
 def test_added_and_removed_again_leaves_the_text_but_for_blanks_and_the_version(text: str) -> None:
-    edited = remove_node(draft(add_node(draft(text), AddNodeOptions(name="new", nodeid=9, votes=2))), "new")
+    edited = saved(
+        remove_node_entry(
+            draft(saved(add_node(draft(text), AddNodeOptions(name="new", nodeid=9, votes=2)))), "new"
+        )
+    )
 
     def squeeze(some: str) -> str:
         return "".join(some.split()).replace("></clusternodes>", "/>")
@@ -120,18 +125,18 @@ def test_added_and_removed_again_leaves_the_text_but_for_blanks_and_the_version(
 @given(texts(), st.sampled_from(NAMES))
 def test_canonical_file_stays_canonical(text: str, name: str) -> None:
     tidy = render_canonical_xml(parse("f", text.encode()))
-    edited = add_fence_device(draft(tidy), "e", "f", ("a=1",))
-    edited = add_node(draft(edited), AddNodeOptions(name="new", nodeid=9, altname="alt", fence="e"))
-    edited = remove_fence_device(draft(edited), "d")
+    edited = saved(apply_addfence(draft(tidy), "e", "f", ("a=1",)))
+    edited = saved(add_node(draft(edited), AddNodeOptions(name="new", nodeid=9, altname="alt", fence="e")))
+    edited = saved(apply_delfence(draft(edited), "d"))
     if f'name="{name}"' in edited:
-        edited = remove_node(draft(edited), name)
-    edited, _ = add_nodeids(draft(edited), multicast="239.0.0.1")
+        edited = saved(remove_node_entry(draft(edited), name))
+    edited = saved(add_nodeids(draft(edited), multicast="239.0.0.1")[0])
     assert render_canonical_xml(parse("f", edited.encode())) == edited
 
 
 @given(texts())
 def test_every_comment_survives_an_edit(text: str) -> None:
-    edited = add_fence_device(draft(text), "e", "f", ())
+    edited = saved(apply_addfence(draft(text), "e", "f", ()))
 
     def comments(document: Document) -> list[str]:
         def below(element: Element) -> list[str]:
@@ -150,3 +155,10 @@ def test_every_comment_survives_an_edit(text: str) -> None:
         return below(document.root)
 
     assert comments(parse("f", edited.encode())) == comments(parse("f", text.encode()))
+
+
+@given(texts(), st.sampled_from([5, 10, 123]))
+def test_renumbered_document_equals_its_parsed_text(text: str, version: int) -> None:
+    edited = set_config_version(draft(text), version)
+    assert edited.root.get("config_version") == str(version)
+    assert edited == draft(edited.text)

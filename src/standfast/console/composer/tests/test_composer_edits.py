@@ -62,8 +62,8 @@ def read(text: str = CONF) -> Document:
 
 
 def test_every_element_is_found_at_its_place_whatever_its_name() -> None:
-    text = add_element(read(), "", ("rm",), "service", {"name": ODD})
-    text = add_element(read(text), "", ("rm",), "service", {"name": ODD})
+    text = add_element(read(), "", ("rm",), "service", {"name": ODD}).text
+    text = add_element(read(text), "", ("rm",), "service", {"name": ODD}).text
     document = read(text)
     places = {found.place: found.element for found in iter_descendants(document.root)}
     assert len(places) == len(list(iter_descendants(document.root)))
@@ -77,7 +77,7 @@ def test_part_that_is_gone_is_refused() -> None:
 
 
 def test_change_touches_the_attributes_that_differ_and_nothing_else() -> None:
-    text = set_attributes(read(), SCRIPT, {"name": "httpd", "file": "/srv/run", "new": ODD})
+    text = set_attributes(read(), SCRIPT, {"name": "httpd", "file": "/srv/run", "new": ODD}).text
     written = "a b'&quot;&amp;&lt;;$(x)/~é"
     wanted = CONF.replace('file="/etc/init.d/httpd"/>', f'file="/srv/run" new="{written}"/>')
     assert text == wanted
@@ -86,8 +86,10 @@ def test_change_touches_the_attributes_that_differ_and_nothing_else() -> None:
 
 def test_secret_stays_when_its_field_is_empty_and_goes_when_it_is_to_be_forgotten() -> None:
     typed = {"name": "pdu", "login": "", "passwd": ""}
-    assert set_attributes(read(), "fencedevices:/fencedevice:pdu", typed) == CONF.replace(' login="ops"', "")
-    forgotten = set_attributes(read(), "fencedevices:/fencedevice:pdu", typed, frozenset({"passwd"}))
+    assert set_attributes(read(), "fencedevices:/fencedevice:pdu", typed).text == CONF.replace(
+        ' login="ops"', ""
+    )
+    forgotten = set_attributes(read(), "fencedevices:/fencedevice:pdu", typed, frozenset({"passwd"})).text
     assert "hush" not in forgotten
 
 
@@ -101,11 +103,11 @@ def test_secret_stays_when_its_field_is_empty_and_goes_when_it_is_to_be_forgotte
 )
 def test_new_name_is_used_wherever_the_old_one_was(place: str, old: str, new: str) -> None:
     wanted = CONF.replace(old, new).replace("service:web", "service:bar" if "web" in old else "service:web")
-    assert set_attributes(read(), place, {"name": "bar"}) == wanted
+    assert set_attributes(read(), place, {"name": "bar"}).text == wanted
 
 
 def test_domain_is_renamed_for_its_services_whatever_their_spelling() -> None:
-    text = set_attributes(read(), "rm:/failoverdomains:/failoverdomain:Big", {"name": "small"})
+    text = set_attributes(read(), "rm:/failoverdomains:/failoverdomain:Big", {"name": "small"}).text
     assert locate_element(read(text), WEB).element.get("domain") == "small"
 
 
@@ -153,7 +155,7 @@ FS, IP, HTTPD = "fs:data", "ip:10.1.4.150", "script:httpd"
     ],
 )
 def test_resource_moves_by_one_step(place: str, way: MoveDirection, wanted: list[object]) -> None:
-    text = move_element(read(), place, way)
+    text = move_element(read(), place, way).text
     assert outline(text) == wanted
     assert "the shop itself" in text
 
@@ -168,14 +170,16 @@ def test_ways_are_those_that_lead_somewhere() -> None:
 def test_sections_stay_and_nothing_leaves_its_service() -> None:
     document = read()
     assert list_move_directions(locate_element(document, "rm:/resources:"), "rm:") == frozenset()
-    assert move_element(document, "rm:/resources:", MoveDirection.DOWN) == CONF
-    assert move_element(document, SCRIPT, MoveDirection.OUT) == CONF
+    assert move_element(document, "rm:/resources:", MoveDirection.DOWN).text == CONF
+    assert move_element(document, SCRIPT, MoveDirection.OUT).text == CONF
 
 
 def test_resource_is_put_where_it_is_dropped() -> None:
-    text = move_element_to(read(), SCRIPT, f"{WEB}/{FS}", "")
+    text = move_element_to(read(), SCRIPT, f"{WEB}/{FS}", "").text
     assert outline(text) == [(FS, [(HTTPD, []), (IP, [])])]
-    assert outline(move_element_to(read(text), f"{WEB}/{FS}/{HTTPD}", WEB, f"{WEB}/{FS}")) == outline(CONF)
+    assert outline(move_element_to(read(text), f"{WEB}/{FS}/{HTTPD}", WEB, f"{WEB}/{FS}").text) == outline(
+        CONF
+    )
 
 
 def test_resource_is_not_put_into_itself_or_behind_what_stands_elsewhere() -> None:
@@ -190,19 +194,19 @@ def test_edit_is_judged_by_what_it_breaks_itself() -> None:
     broken = CONF.replace('domain="big"', 'domain="big" max_restarts="often"')
     moved = broken.replace("<fs ref", "\n<fs ref")
     assert find_new_errors(read(broken), read(moved)) == ()
-    faults = find_new_errors(read(), read(add_element(read(), WEB, (), "script", {"name": "x"})))
+    faults = find_new_errors(read(), read(add_element(read(), WEB, (), "script", {"name": "x"}).text))
     assert len(faults) == 1, faults
     assert "file" in faults[0]
-    below_ip = add_element(read(), f"{WEB}/{FS}/{IP}", (), "nfsclient", {"name": "x", "target": "*"})
+    below_ip = add_element(read(), f"{WEB}/{FS}/{IP}", (), "nfsclient", {"name": "x", "target": "*"}).text
     assert "not allowed" in find_new_errors(read(), read(below_ip))[0]
-    unknown = add_element(read(), WEB, (), "ocf.heartbeat.Dummy", {"name": "x", "state": "/run/x"})
+    unknown = add_element(read(), WEB, (), "ocf.heartbeat.Dummy", {"name": "x", "state": "/run/x"}).text
     assert find_new_errors(read(), read(unknown)) == ()
 
 
 def test_new_warnings_are_told_apart_from_old_ones() -> None:
     document = read()
     assert find_new_warnings(document, document) == ()
-    lonely = remove_element(document, "clusternodes:/clusternode:vapp1/fence:")
+    lonely = remove_element(document, "clusternodes:/clusternode:vapp1/fence:").text
     assert any("vapp1 cannot be fenced" in text for text in find_new_warnings(document, read(lonely)))
 
 

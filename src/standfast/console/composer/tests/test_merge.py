@@ -41,10 +41,10 @@ def outline(text: str) -> set[tuple[str, tuple[tuple[str, str], ...]]]:
 
 
 def test_changes_of_different_parts_are_both_there() -> None:
-    mine = add_element(read(), "", ("rm",), "service", {"name": "mine"})
-    mine = set_attributes(read(mine), WEB, {"domain": "small"})
-    theirs = add_element(read(), "", ("rm",), "service", {"name": "theirs"}).replace('"4"', '"5"')
-    theirs = remove_element(read(theirs), MAIL).replace("ask Jo", "ask Kim")
+    mine = add_element(read(), "", ("rm",), "service", {"name": "mine"}).text
+    mine = set_attributes(read(mine), WEB, {"domain": "small"}).text
+    theirs = add_element(read(), "", ("rm",), "service", {"name": "theirs"}).text.replace('"4"', '"5"')
+    theirs = remove_element(read(theirs), MAIL).text.replace("ask Jo", "ask Kim")
     merged = merge(read(), read(mine), read(theirs))
     assert merged.conflicts == ()
     assert merged.text == theirs.replace('domain="big"', 'domain="small"').replace(
@@ -53,8 +53,8 @@ def test_changes_of_different_parts_are_both_there() -> None:
 
 
 def test_moved_resource_is_moved_in_the_new_version_too() -> None:
-    mine = move_element(read(), f"{WEB}/script:httpd", MoveDirection.UP)
-    theirs = add_element(read(), WEB, (), "fs", {"name": "data"})
+    mine = move_element(read(), f"{WEB}/script:httpd", MoveDirection.UP).text
+    theirs = add_element(read(), WEB, (), "fs", {"name": "data"}).text
     merged = merge(read(), read(mine), read(theirs))
     names = [
         found.element.name
@@ -68,24 +68,28 @@ def test_moved_resource_is_moved_in_the_new_version_too() -> None:
     ("mine", "theirs", "told"),
     [
         (
-            set_attributes(read(), WEB, {"domain": "a"}),
-            set_attributes(read(), WEB, {"domain": "b"}),
+            set_attributes(read(), WEB, {"domain": "a"}).text,
+            set_attributes(read(), WEB, {"domain": "b"}).text,
             'domain is now "b"',
         ),
         (
-            remove_element(read(), WEB),
-            set_attributes(read(), WEB, {"domain": "b"}),
+            remove_element(read(), WEB).text,
+            set_attributes(read(), WEB, {"domain": "b"}).text,
             "has been changed, but your draft removes it",
         ),
-        (set_attributes(read(), MAIL, {"domain": "a"}), remove_element(read(), MAIL), "has been removed"),
         (
-            add_element(read(), "", ("rm",), "service", {"name": "new", "domain": "a"}),
-            add_element(read(), "", ("rm",), "service", {"name": "new"}),
+            set_attributes(read(), MAIL, {"domain": "a"}).text,
+            remove_element(read(), MAIL).text,
+            "has been removed",
+        ),
+        (
+            add_element(read(), "", ("rm",), "service", {"name": "new", "domain": "a"}).text,
+            add_element(read(), "", ("rm",), "service", {"name": "new"}).text,
             "was added differently",
         ),
         (
             BASE.replace("Jo", "Kim"),
-            set_attributes(read(), WEB, {"domain": "b"}),
+            set_attributes(read(), WEB, {"domain": "b"}).text,
             "your comment cannot be merged: ask Kim",
         ),
     ],
@@ -99,7 +103,7 @@ def test_what_both_have_changed_is_told_and_the_own_change_counts(mine: str, the
 
 
 def test_conflict_tells_no_password() -> None:
-    mine, theirs = (set_attributes(read(), PDU, {"passwd": word}) for word in ("one", "two"))
+    mine, theirs = (set_attributes(read(), PDU, {"passwd": word}).text for word in ("one", "two"))
     merged = merge(read(), read(mine), read(theirs))
     assert merged.conflicts == ("fence device pdu: passwd is now ****, but **** in your draft",)
     assert 'passwd="one"' in merged.text
@@ -117,15 +121,15 @@ def edited(pick: st.DataObject, prefix: str) -> str:
         )
         match pick.draw(st.sampled_from(["add", "change", "move", "remove"])):
             case "change" if place:
-                text = set_attributes(document, place, {f"{prefix}{number}": "x"})
+                text = set_attributes(document, place, {f"{prefix}{number}": "x"}).text
             case "move" if place.count("/") > 1:
                 text = move_element(
                     document, place, pick.draw(st.sampled_from([MoveDirection.UP, MoveDirection.DOWN]))
-                )
+                ).text
             case "remove" if place:
-                text = remove_element(document, place)
+                text = remove_element(document, place).text
             case _:
-                text = add_element(document, "", ("rm",), "service", {"name": f"{prefix}{number}"})
+                text = add_element(document, "", ("rm",), "service", {"name": f"{prefix}{number}"}).text
     return text
 
 

@@ -83,7 +83,7 @@ def test_new_part_comes_where_it_was_asked_for() -> None:
 
 
 def test_node_is_renamed_in_its_domains_and_not_removed_while_it_is_in_one() -> None:
-    text = set_attributes(read(), VAPP1, {"name": "vapp9"})
+    text = set_attributes(read(), VAPP1, {"name": "vapp9"}).text
     assert locate_element(read(text), "rm:/failoverdomains:/failoverdomain:big/failoverdomainnode:vapp9")
     with pytest.raises(EditConflictError, match="still used by failover domain big"):
         remove_element(read(), VAPP1)

@@ -34,7 +34,7 @@ def read(text: str = CONF) -> Document:
 
 
 def test_resource_is_shared_with_its_actions_and_what_is_below_it_stays() -> None:
-    text = share_resource(read(), DATA)
+    text = share_resource(read(), DATA).text
     document = read(text)
     place, shared = (
         locate_element(document, DATA).element,
@@ -49,7 +49,7 @@ def test_resource_is_shared_with_its_actions_and_what_is_below_it_stays() -> Non
 
 @pytest.mark.parametrize("place", [DATA, IP])
 def test_shared_and_made_its_own_again_says_the_same(place: str) -> None:
-    back = read(inline_shared_resource(read(share_resource(read(), place)), place))
+    back = read(inline_shared_resource(read(share_resource(read(), place).text), place).text)
     assert dict(locate_element(back, place).element.attributes) == dict(
         locate_element(read(), place).element.attributes
     )
@@ -58,14 +58,14 @@ def test_shared_and_made_its_own_again_says_the_same(place: str) -> None:
 
 
 def test_resource_that_others_use_stays_shared_and_a_second_one_is_judged() -> None:
-    text = inline_shared_resource(read(), "rm:/service:one/script:x")
+    text = inline_shared_resource(read(), "rm:/service:one/script:x").text
     assert locate_element(read(text), "rm:/resources:/script:x")
     assert find_new_errors(read(), read(text)) != ()
 
 
 def test_section_is_made_for_the_first_shared_resource() -> None:
     text = CONF.replace('    <resources>\n      <script name="x" file="/x"/>\n    </resources>\n', "")
-    assert locate_element(read(share_resource(read(text), IP)), "rm:/resources:/ip:10.1.4.150")
+    assert locate_element(read(share_resource(read(text), IP).text), "rm:/resources:/ip:10.1.4.150")
 
 
 def test_only_resources_of_services_can_be_shared() -> None:

@@ -1,0 +1,26 @@
+"""The error with which an edit is refused, and the checks of names and values that all edits share."""
+
+import re
+
+from standfast.conf.document import BLANKS
+from standfast.errors import ConfError
+
+_FORBIDDEN = re.compile("[^\t\n\r\u0020-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  # no character of XML 1.0
+
+
+def make_edit_error(text: str) -> ConfError:
+    """Return the error for an edit that may not be made."""
+    return ConfError(text, code="edit-refused")
+
+
+def check_name(name: str, what: str) -> None:
+    """Raise ConfError for an empty name, or one that XML cannot hold."""
+    if not name.strip(BLANKS):
+        raise make_edit_error(f"{what} name is empty")
+    check_xml_characters(name, f"{what} name")
+
+
+def check_xml_characters(text: str, what: str) -> None:
+    """Raise ConfError for a text that XML cannot hold; `what` it is, for the message."""
+    if _FORBIDDEN.search(text):
+        raise make_edit_error(f"{what} contains a character that is not allowed in XML")
