@@ -1,9 +1,10 @@
-"""Text for people: durations, columns and unprintable characters. Pure."""
+"""Text for people: durations, columns, node names and unprintable characters. Pure."""
 
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
 _TIME_UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
+_NODE_LIKENESS_MIN = 0.65  # of 1; below it, a suggestion misleads more often than it helps
 
 
 def format_duration(ms: int) -> str:
@@ -43,3 +44,41 @@ def replace_unprintable(text: str) -> str:
 def join_printable_lines(lines: Iterable[str]) -> str:
     """Join lines for a terminal, replacing unprintable characters."""
     return "".join(f"{replace_unprintable(line)}\n" for line in lines)
+
+
+def list_matching_nodes(text: str, names: Iterable[str]) -> list[str]:
+    """Return the node with this full name, or else all nodes with this short name. Case is ignored."""
+    wanted, known = text.casefold(), dict.fromkeys(names)
+    exact = [name for name in known if name.casefold() == wanted]
+    return exact[:1] or [name for name in known if name.casefold().partition(".")[0] == wanted]
+
+
+def match_node_name(text: str, names: Iterable[str]) -> str | None:
+    """Return the node with this full name, or the only one with this short name. Case is ignored."""
+    found = list_matching_nodes(text, names)
+    return found[0] if len(found) == 1 else None
+
+
+def describe_unknown_node(text: str, names: Iterable[str], where: str = "") -> str:
+    """Return the error for a name that matches no node or several. `where` is a place, such as "cluster.conf"."""
+    known = list(dict.fromkeys(names))
+    if len(candidates := list_matching_nodes(text, known)) > 1:
+        return f'node name "{text}" is ambiguous; choose one of: {", ".join(candidates)}'
+    problem = f'there is no node "{text}"{where and f" in {where}"}'
+    if closest := _find_closest_node(text, known):
+        return f'{problem}; did you mean "{closest}"?'
+    return f"{problem}; choose one of: {', '.join(known)}" if known else problem
+
+
+def _find_closest_node(text: str, names: Sequence[str]) -> str | None:
+    """Return the node whose name is most like `text`, or None if none is close or several are equally close."""
+    from difflib import SequenceMatcher
+
+    def compare(name: str) -> float:
+        written = name if "." in text else name.partition(".")[0]
+        return SequenceMatcher(None, text.casefold(), written.casefold()).ratio()
+
+    likeness = {name: compare(name) for name in names}
+    best = max((_NODE_LIKENESS_MIN, *likeness.values()))
+    closest = [name for name, value in likeness.items() if value == best]
+    return closest[0] if len(closest) == 1 else None

@@ -119,7 +119,7 @@ def test_operator_overrides_and_restores_a_static_value(cluster):
     [
         ("delete site", 1, "remove it from cluster.conf"),
         ("get site --cluster", 1, "not set for the cluster"),
-        ("set a 1 --node vapp9", 1, "choose one of vapp1, vapp2"),
+        ("set a 1 --node vapp9", 1, "choose one of: vapp1, vapp2"),
         ("set a 1 --cluster --transient", 2, "cannot be combined"),
         ("set a=1 1", 2, "not a valid attribute name"),
         ("set a \x1b", 2, "unprintable"),

@@ -45,7 +45,7 @@ def run_rg_test(node: Node, file: Path, line: str) -> tuple[int, str]:
         ("disable webb", 'did you mean "web"'),
         ("disable webb --json", '"code":"service-unknown"'),
         ("disable web -m vapp1", 'unknown option "-m"'),
-        ("enable web --node vapp9", "choose one of vapp1, vapp2"),
+        ("enable web --node vapp9", "choose one of: vapp1, vapp2"),
     ],
 )
 def test_bad_input_is_refused(cluster: Town, line: str, message: str) -> None:

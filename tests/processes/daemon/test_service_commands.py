@@ -45,7 +45,7 @@ def test_ban_survives_a_cold_start_and_expires(cluster):
     node = cluster.owner("web")
     other, ban = cluster.other(node), f"service ban web {node.name}"
     assert 'did you mean "web"' in run(node, "service ban wbe", 1)
-    assert "choose one of vapp1, vapp2" in run(node, "service ban web nowhere", 1)
+    assert "choose one of: vapp1, vapp2" in run(node, "service ban web nowhere", 1)
     assert f"{node.name} -> {other.name}" in run(node, f"{ban} --dry-run")
     assert "nothing was changed" in run(node, ban, 1)
     assert f"is running on {other.name}" in run(node, "service ban web --yes --wait")

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from standfast.cli.services.clusvcadm import RESULTS
 from standfast.cli.services.operation_plan import fetch_planned_moves
-from standfast.cli.services.service_state import match_node_name, qualify_service_name
+from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import Invocation
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import (
@@ -13,6 +13,7 @@ from standfast.operations.daemon_client import (
     extract_status,
     make_daemon_client,
 )
+from standfast.text import match_node_name
 from standfast.wire.config_plan import ServicePlan
 from standfast.wire.control import (
     GetStatus,

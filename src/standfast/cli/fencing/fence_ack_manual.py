@@ -8,7 +8,6 @@ from typing import TextIO
 from msgspec import json
 
 from standfast.cli.options import OptionError, read_options, render_usage
-from standfast.cli.services.service_state import match_node_name
 from standfast.errors import UnreachableError
 from standfast.linux.command_wrapper import run_cli_main
 from standfast.operations.daemon_client import (
@@ -17,6 +16,7 @@ from standfast.operations.daemon_client import (
     make_daemon_client,
 )
 from standfast.release import release
+from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.control import Acknowledged, AcknowledgeFencing
 from standfast.wire.fencing import FenceReport, GetFencing
 
@@ -99,13 +99,13 @@ def _find_refusal_reason(nodename: str, ask: DaemonRequestSender) -> str:
         return "this node has no quorum; start more nodes"
     victims = [victim.name for victim in report.victims]
     names = dict.fromkeys((*(row.name for row in report.nodes), *victims))
-    meant = [name for name in names if match_node_name(nodename, [name])]
-    if not meant:
-        return f'there is no node "{nodename}" in cluster.conf; choose one of: {", ".join(names)}'
-    if not set(meant) & set(victims):
+    meant = match_node_name(nodename, names)
+    if meant is None:
+        return describe_unknown_node(nodename, names, "cluster.conf")
+    if meant not in victims:
         waiting = f"; current victims: {', '.join(victims)}" if victims else ""
         return f"{nodename} is not waiting to be fenced{waiting}"
-    if any(victim.answers for victim in report.victims if victim.name in meant):
+    if any(victim.answers for victim in report.victims if victim.name == meant):
         return f"{nodename} is still responding; power it off, and try again once it has stopped responding"
     return ""
 

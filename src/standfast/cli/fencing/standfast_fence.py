@@ -9,7 +9,6 @@ from msgspec import Struct, json
 from standfast.cli.fencing import fence_text
 from standfast.cli.fencing.fence_ack_manual import prompt_for_confirmation
 from standfast.cli.fencing.fence_node import render_result
-from standfast.cli.services.service_state import match_node_name
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import (
@@ -17,6 +16,7 @@ from standfast.operations.daemon_client import (
     describe_unexpected_response,
     make_daemon_client,
 )
+from standfast.text import describe_unknown_node, list_matching_nodes, match_node_name
 from standfast.wire import fencing
 from standfast.wire.control import Acknowledged, Call
 
@@ -193,5 +193,5 @@ def _resolve_node_name(report: fencing.FenceReport, node: str) -> str:
     names = [*(row.name for row in report.nodes), *(record.victim for record in report.history)]
     if name := match_node_name(node, names):
         return name
-    listed = ", ".join(row.name for row in report.nodes)
-    raise FenceRefusedError(f'there is no node "{node}" in cluster.conf; choose one of: {listed}')
+    shown = list_matching_nodes(node, names) or [row.name for row in report.nodes]
+    raise FenceRefusedError(describe_unknown_node(node, shown, "cluster.conf"))

@@ -7,7 +7,6 @@ from msgspec import Struct
 
 from standfast.cli.ledger import ledger_files
 from standfast.cli.ledger.report_text import describe_event_log_gap
-from standfast.cli.services.service_state import match_node_name
 from standfast.cli.times import format_local_time, parse_past_time
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.errors import UnreachableError
@@ -15,6 +14,7 @@ from standfast.ids import ServiceName
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.service_location import list_known_nodes, list_known_services, locate_service
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
+from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.control import GetStatus, Status
 from standfast.wire.ledger import DAY_MS, Gap, LedgerLine
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -166,7 +166,7 @@ def resolve_node_name(known: FactsAtTime, text: str) -> str:
         names = {node.name for node in known.status.nodes}
     found = match_node_name(text, sorted(names))
     if found is None:
-        raise QueryError(f'no node "{text}"; known nodes: {_join_names(names)}')
+        raise QueryError(describe_unknown_node(text, sorted(names)))
     return found
 
 

@@ -16,7 +16,12 @@ from standfast.errors import UnreachableError
 from standfast.ledger.fencing_timeline import FencingTimeline, find_last_fencing
 from standfast.ledger.service_location import list_known_nodes
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
-from standfast.text import join_printable_lines, replace_unprintable
+from standfast.text import (
+    describe_unknown_node,
+    join_printable_lines,
+    match_node_name,
+    replace_unprintable,
+)
 from standfast.wire.fencing import FenceRecord, VictimReport
 from standfast.wire.ledger import Gap, LedgerLine
 
@@ -60,10 +65,10 @@ def main(
         args.print_error(error)
     lines, gap = _read_fencing_events(here, args.node, now_ms, now_ms if at_ms is None else at_ms)
     nodes = list_known_nodes(lines) if known is None else known.nodes
-    name = known.name if known else next((n for n in nodes if n.casefold() == args.node.casefold()), None)
+    name = known.name if known else match_node_name(args.node, nodes)
     if name is None:
         if lines or not is_alone:
-            args.err.write(f'{PROGRAM}: no node "{args.node}"; known nodes: {", ".join(nodes) or "none"}\n')
+            args.err.write(f"{PROGRAM}: {describe_unknown_node(args.node, nodes)}\n")
         return 1
     found = find_last_fencing(lines, name, nodes, now_ms, at_ms)
     if known is not None and known.now is not None:

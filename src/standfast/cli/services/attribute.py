@@ -11,7 +11,7 @@ from standfast.operations.daemon_client import (
     extract_status,
     make_daemon_client,
 )
-from standfast.text import replace_unprintable
+from standfast.text import describe_unknown_node, match_node_name, replace_unprintable
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute, SetAttribute
 from standfast.wire.control import Acknowledged, GetStatus
 
@@ -102,15 +102,10 @@ def _fetch_attributes(args: Invocation) -> tuple[str, tuple[NodeAttribute, ...]]
     if args.node is None:
         return CLUSTER if args.cluster else next(n.name for n in status.nodes if n.local), status.attributes
     names = [node.name for node in status.nodes]
-    for name in (
-        *names,
-        *(a.node for a in status.attributes if a.node),
-    ):  # an earlier release keeps the durable values of a removed node
-        if name.lower() == args.node.lower():
-            return name, status.attributes
-    raise StandfastError(
-        f"there is no node {args.node!r}; choose one of {', '.join(names)}", code="node-unknown"
-    )
+    removed = [a.node for a in status.attributes if a.node]  # an earlier release keeps their durable values
+    if name := match_node_name(args.node, (*names, *removed)):
+        return name, status.attributes
+    raise StandfastError(describe_unknown_node(args.node, names), code="node-unknown")
 
 
 def _fetch_attribute(args: Invocation) -> tuple[str, list[NodeAttribute]]:

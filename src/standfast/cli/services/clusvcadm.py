@@ -15,6 +15,7 @@ from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED, run_cli_main
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.release import release
+from standfast.text import match_node_name
 from standfast.wire import control
 from standfast.wire.operations import Code, Operation
 
@@ -202,7 +203,7 @@ def _execute_request(
         raise _make_protocol_error(status)
     target: str | None = None
     if order.member is not None:
-        target = _find_member_name(order.member, status.nodes)
+        target = match_node_name(order.member, (node.name for node in status.nodes))
         if target is None:
             err.write(_describe_unknown_member(order.member, [node.name for node in status.nodes]))
             return 1, None
@@ -269,11 +270,6 @@ def _describe_new_owner(
         else order.service
     )
     return f"{'Warning: ' if is_elsewhere else ''}{name} is now running on {outcome.owner}\n"
-
-
-def _find_member_name(name: str, nodes: Sequence[control.NodeStatus]) -> str | None:
-    """Return the member's name as the cluster writes it; names compare whole and without case."""
-    return next((node.name for node in nodes if node.name.lower() == name.lower()), None)
 
 
 def _describe_unknown_member(name: str, members: Sequence[str]) -> str:

@@ -15,7 +15,13 @@ from standfast.operations.daemon_client import (
     extract_status,
     make_daemon_client,
 )
-from standfast.text import align_columns, replace_unprintable
+from standfast.text import (
+    align_columns,
+    describe_unknown_node,
+    list_matching_nodes,
+    match_node_name,
+    replace_unprintable,
+)
 from standfast.wire.control import Acknowledged, GetStatus
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.replica_agent import ReplicaReport
@@ -147,10 +153,12 @@ def _fetch_clones(args: Invocation) -> tuple[ReplicaStatus, ...]:
 
 
 def _find_copy(clone: ReplicaStatus, node: str) -> CopyStatus:
-    for copy in clone.copies:
-        if copy.node.lower() == node.lower():
-            return copy
-    names = ", ".join(copy.node for copy in clone.copies)
+    copies = {copy.node: copy for copy in clone.copies}
+    if name := match_node_name(node, copies):
+        return copies[name]
+    if list_matching_nodes(node, copies):
+        raise StandfastError(describe_unknown_node(node, copies), code="node-unknown")
+    names = ", ".join(copies)
     raise StandfastError(
         f"{clone.service} has no copy on {node!r}; choose one of {names}", code="node-unknown"
     )

@@ -1,8 +1,7 @@
 """Service and node names, and service states and flags, in the formats of the RHCS commands. Pure."""
 
-from collections.abc import Sequence
-
 from standfast.errors import StandfastError
+from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.control import ServiceStatus, Status
 
 STATE_NUMBERS = {
@@ -33,19 +32,12 @@ def qualify_service_name(name: str) -> str:
     return (name if ":" in name else f"service:{name}")[:SERVICE_NAME_MAX]
 
 
-def match_node_name(text: str, names: Sequence[str]) -> str | None:
-    """Return the node with this full name or, failing that, this short name. Case is ignored."""
-    exact = [name for name in names if name.casefold() == text.casefold()]
-    short = [name for name in names if name.casefold().partition(".")[0] == text.casefold()]
-    return next(iter(exact or short), None)
-
-
 def resolve_node_name(status: Status, text: str) -> str:
     """Return the full name of a node. Raises StandfastError if there is none."""
     names = [node.name for node in status.nodes]
     if name := match_node_name(text, names):
         return name
-    raise StandfastError(f'there is no node "{text}"; choose one of {", ".join(names)}', code="node-unknown")
+    raise StandfastError(describe_unknown_node(text, names), code="node-unknown")
 
 
 def get_state_number(state: str) -> int:

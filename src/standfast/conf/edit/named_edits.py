@@ -14,6 +14,7 @@ from standfast.conf.edit.references import describe_element
 from standfast.conf.edit.refusals import check_xml_characters, make_edit_error
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import ConfError
+from standfast.text import describe_unknown_node, list_matching_nodes, match_node_name
 
 Settings = Mapping[str, str]
 """Attribute values by name. An empty value means that the attribute is not set."""
@@ -24,11 +25,12 @@ _NAMES_SHOWN = 10
 class MissingElementError(ConfError):
     """The named element does not exist. A command that removes it has nothing to do."""
 
-    def __init__(self, kind: str, name: str, known: Iterable[str]) -> None:
+    def __init__(self, kind: str, name: str, known: Iterable[str], message: str = "") -> None:
         names = list(known)
         choices = f"; choose one of {', '.join(names)}" if 0 < len(names) <= _NAMES_SHOWN else ""
         super().__init__(
-            f'there is no {kind} "{name}"{did_you_mean(name, names) or choices}', code="edit-refused"
+            message or f'there is no {kind} "{name}"{did_you_mean(name, names) or choices}',
+            code="edit-refused",
         )
 
 
@@ -65,9 +67,13 @@ def list_nodes(document: Document) -> list[LocatedElement]:
 
 def require_node(document: Document, name: str) -> LocatedElement:
     """Return the node with this name or this unambiguous short host name."""
-    nodes = list_nodes(document)
-    short = [one for one in nodes if get_display_name(one.element).lower().partition(".")[0] == name.lower()]
-    return short[0] if len(short) == 1 else require_named(nodes, "node", name)
+    nodes = {get_display_name(one.element): one for one in reversed(list_nodes(document))}
+    if found := match_node_name(name, nodes):
+        return nodes[found]
+    problem = describe_unknown_node(name, reversed(nodes))
+    if list_matching_nodes(name, nodes):
+        raise make_edit_error(problem)
+    raise MissingElementError("node", name, (), problem)
 
 
 def resolve_node_name(document: Document, name: str) -> str:

@@ -18,6 +18,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.parse import BYTES_MAX
 from standfast.ids import NodeId, ServiceName
 from standfast.services.placement import Score
+from standfast.text import describe_unknown_node, match_node_name
 from standfast.this_machine.facts import describe_resource_agents
 from standfast.this_machine.start_obstacles import Obstacle, find_start_obstacles
 from standfast.wire.attributes import NodeAttribute
@@ -207,11 +208,10 @@ def _split_service_node_pairs(group: str, known: Collection[str]) -> Iterator[st
 
 
 def _resolve_node(name: str, cluster: Cluster) -> NodeId:
-    for node in cluster.nodes:
-        if node.name.lower() == name.lower():
-            return node.nodeid
-    listed = ", ".join(node.name for node in cluster.nodes)
-    raise _WrongOptionError(f'there is no node "{name}" in the file; choose from: {listed}')
+    ids = {node.name: node.nodeid for node in cluster.nodes}
+    if found := match_node_name(name, ids):
+        return ids[found]
+    raise _WrongOptionError(describe_unknown_node(name, ids, "the file"))
 
 
 def _resolve_service(name: str, known: Collection[str], cluster: Cluster) -> ServiceName:

@@ -216,7 +216,11 @@ def test_json_keeps_its_keys_and_has_more(here: QueryContext) -> None:
     ("argv", "word", "said"),
     [
         (("ftp", "--at", "4:00"), "why", 'no service "service:ftp"; known services: service:VirtualHTTP'),
-        (("VirtualHTTP", "v9", "--at", "4:00"), "why-not", 'no node "v9"; known nodes: vapp1, vapp2, vapp3'),
+        (
+            ("VirtualHTTP", "v9", "--at", "4:00"),
+            "why-not",
+            'there is no node "v9"; choose one of: vapp1, vapp2, vapp3',
+        ),
         (("VirtualHTTP", "--at", "0:30"), "why", "this node's event log begins at 1970-01-01 01:00:00"),
         (("VirtualHTTP", "--at", "1:30"), "why", "does not record where service:VirtualHTTP was"),
         (("VirtualHTTP", "--at", "noon"), "why", '"noon" is not a valid time'),

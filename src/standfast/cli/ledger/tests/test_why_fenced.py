@@ -66,7 +66,7 @@ def test_without_a_daemon_the_last_fencing_is_what_the_ledger_knows(here: QueryC
     [
         (("vapp1", "--at", "23:00:05"), 0, "vapp1 was never fenced before 2026-12-22 23:00:05"),
         (("vapp2", "--at", "23:30"), 0, "vapp2 was never fenced before"),
-        (("vapp9", "--at", "23:30"), 1, 'no node "vapp9"; known nodes: vapp1'),
+        (("vapp9", "--at", "23:30"), 1, 'no node "vapp9"; choose one of: vapp1'),
         (("vapp1", "--at", "soon"), 1, '"soon" is not a valid time'),
         ((), 1, "usage: "),
     ],
