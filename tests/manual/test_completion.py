@@ -17,10 +17,12 @@ CONF = """<cluster name="a" config_version="1"><clusternodes><clusternode name="
 </clusternodes><fencedevices><fencedevice name="bmc 1"/></fencedevices><rm><failoverdomains><failoverdomain name="big"/>
 </failoverdomains><service name="web"/><service name="data base"/><vm name="guest"/></rm></cluster>"""
 OFFERED = {
-    "standfast mo": {"move"},
-    "standfast move ": {"web", "data base", "vm:guest"},
-    "standfast move web ": {"vapp1", "vapp2"},
-    "standfast move -m ": {"vapp1", "vapp2"},
+    "standfast service mo": {"move"},
+    "standfast re": {"report", "resource", "replica"},
+    "standfast report --ev": {"--events"},
+    "standfast service move ": {"web", "data base", "vm:guest"},
+    "standfast service move web ": {"vapp1", "vapp2"},
+    "standfast service move -m ": {"vapp1", "vapp2"},
     "clusvcadm -r w": {"web"},
     "clusvcadm --j": {"--json"},
     "standfast service unf": {"unfreeze"},
@@ -32,9 +34,9 @@ OFFERED = {
     "fence_tool j": {"join"},
     "cman_tool kill -n ": {"vapp1", "vapp2"},
     "standfast status -s w": {"web"},
-    "standfast names d": {"devices", "domains"},
+    "standfast alert add w": {"webhook"},
     "ccs_tool delnode ": {"vapp1", "vapp2"},
-    "standfast up --engine ": {"corosync", "solo"},
+    "standfast node start --engine ": {"corosync", "solo"},
 }
 BASH = """
 source "$1"; shift

@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from standfast.command_line.remote_table import REMOTE_FORMS
-from standfast.command_line.table import list_subcommands
+from standfast.command_line.table import get_canonical_name, list_forms, list_subcommands
 from standfast.wire.ricci import Right
 
 HERE = Path(__file__).parent
@@ -17,7 +17,7 @@ EXCUSES = {
     "it only reads, but needs more than the view permission, or cannot be run remotely": (
         "history, replay, support, service list, service show, constraint list, domain list, agent *, adopt, "
         "fence device list, fence disk list, fence why, fence check, fence test, config get, link list, names, "
-        "import *, storage check, alert list, /ccs_config_*, /ccs_test, /ccs_tool help, /ccs_tool ls*, "
+        "import *, storage check, alert list, alert test, /ccs_config_*, /ccs_test, /ccs_tool help, /ccs_tool ls*, "
         "/ccs_tool query, /ccs_tool upgrade, /clufindhostname, /cman_tool wait, /cman_tool status, "
         "/cman_tool nodes, /cman_tool services"
     ),
@@ -31,7 +31,7 @@ EXCUSES = {
         "/ccs_tool add*, /ccs_tool del*"
     ),
     "it sends the same request as a command that is among the operations": (
-        "leave, constraint set, config declare, fence device add, fence device remove, /ccs, /fence_node, "
+        "lock run, leave, constraint set, config declare, fence device add, fence device remove, /ccs, /fence_node, "
         "/cman_tool join, /cman_tool leave, /cman_tool version"
     ),
     "it overrides a safety rule, so that the guarantees do not apply": (
@@ -49,9 +49,10 @@ EXCUSES = {
 
 
 def list_commands(parent: str = "") -> Iterator[str]:
+    """Yield the canonical names of the commands that have no subcommands."""
     for word in list_subcommands(parent, with_hidden=True):
         name = f"{parent} {word}".strip()
-        yield from list(list_commands(name)) or [name]
+        yield from list(list_commands(name)) or map(get_canonical_name, (name, *list_forms(name)))
 
 
 def list_changing_commands() -> set[str]:

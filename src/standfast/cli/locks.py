@@ -1,11 +1,13 @@
-"""standfast lock and standfast locks: run a command under a cluster-wide lock, and list the locks."""
+"""standfast lock: runs a command under a cluster-wide lock, and lists the locks."""
 
 import fcntl
 import os
+import re
 import signal
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
+from itertools import pairwise
 
 from msgspec import json
 
@@ -36,8 +38,28 @@ def _parse_timeout(text: str) -> float:
     raise ValueError("expected a number of seconds, 0 or more")
 
 
+def _find_implied_subcommand(words: Sequence[str]) -> str:
+    """Return "run" for the released form `lock NAME [--] COMMAND`, in which NAME may also be "run" or "list"."""
+    end = words.index("--") if "--" in words else len(words)
+    operands = [
+        word
+        for before, word in pairwise(("", *words[:end]))
+        if not word.startswith("-") and not re.fullmatch("-[sq]*t|--timeout", before)
+    ]
+    has_command = end < len(words)
+    if not operands:
+        return "run" if has_command else ""
+    if operands[0] == "run" and len(operands) == (2 if has_command else 1):
+        return ""
+    is_listing = operands == ["list"] and not has_command
+    return "" if is_listing or list(words) == ["help"] else "run"
+
+
+Command("standfast lock", find_implied=_find_implied_subcommand)
+
+
 @Command(
-    "standfast lock",
+    "standfast lock run",
     Argument("<name>", "The lock's name, up to 255 bytes"),
     Argument("<command>...", "The command and its arguments", key="words"),
     Option("-s, --shared", "Share the lock with other shared holders"),
@@ -153,7 +175,7 @@ def _signal_descendants(number: int, excluded: Collection[int]) -> None:
             os.kill(pid, number)
 
 
-@Command("standfast locks", JSON)
+@Command("standfast lock list", JSON)
 def list_locks(args: Invocation) -> int:
     """Print the holders and waiters of all nodes."""
     answer = make_daemon_client(args.environ)(GetLocks(), timeout_s=ANSWER_S_MAX)

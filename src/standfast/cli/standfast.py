@@ -13,8 +13,8 @@ VERSION = Option("-V, -v, --version", "Print the installed version and exit")
 Command(
     MAIN_PROGRAM,
     VERSION,
-    description='Run "standfast <command> --help" for details. The RHCS commands are also available, including clustat, '
-    "clusvcadm, ccs, ccs_tool, cman_tool, fence_tool, fence_node and fence_ack_manual.",
+    description='Run "standfast help <command>" for details. "standfast help --all" also lists the test tools, the '
+    "commands that other programs run, and the command names of earlier releases.",
     usage_status=1,
 )
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TextIO, TypeVar
 
-from standfast.command_line.table import get_module_name
+from standfast.command_line.table import get_canonical_name, get_module_name
 
 Handler = TypeVar("Handler", bound=Callable[..., int])
 
@@ -74,7 +74,8 @@ class Command:
     """Declares a command of the table. As a decorator, it also registers the function that runs the command.
 
     Subcommands inherit the options, `getopt` and `usage_status`. A command with subcommands needs no function; if it has
-    one, that function calls `Invocation.run_subcommand`.
+    one, that function calls `Invocation.run_subcommand`. Either name of a renamed command may be given: `name` becomes the
+    canonical one, so "standfast config check" inherits nothing from "standfast config".
     """
 
     implicit_options: Sequence[Option] = (HELP,)
@@ -91,15 +92,18 @@ class Command:
         getopt: bool = False,  # as in getopt(3), long options may be abbreviated and values may begin with "-"
         usage_status: int = 0,  # by default 2, or 1 with `getopt`
         raw_after: int | None = None,  # options are not recognized after this many positional arguments
+        find_implied: Callable[[Sequence[str]], str]
+        | None = None,  # the subcommand that these words omit, or ""
     ) -> None:
-        self.name, self.exit_status, self.synopsis = name, exit_status, synopsis
+        self.name, self.exit_status, self.synopsis = get_canonical_name(name), exit_status, synopsis
+        self.find_implied = find_implied
         self.paragraphs = description.split("\n\n") if description else []
         self.options = [one for one in parameters if isinstance(one, Option)]
         self.arguments = [one for one in parameters if isinstance(one, Argument)]
         self.exclusive, self.extra_argument_hint, self.raw_after = exclusive, extra_argument_hint, raw_after
         self.getopt, self.usage_status = getopt, usage_status or int(getopt)
         self.handler: Callable[..., int] | None = None
-        _DECLARED[name] = self
+        _DECLARED[self.name] = self
 
     def __call__(self, handler: Handler) -> Handler:
         """Register `handler`, which takes an Invocation and returns the exit status."""
@@ -120,7 +124,8 @@ class Command:
 
 
 def load_command(name: str) -> Command:
-    """Return the declaration of a command in the table, importing its module if necessary."""
+    """Return the declaration of a command in the table, by any of its names, importing its module if necessary."""
+    name = get_canonical_name(name)
     if name not in _DECLARED:
         __import__(get_module_name(name))
     return _DECLARED[name]
@@ -133,6 +138,7 @@ class Invocation:
         self, command: Command, out: TextIO, err: TextIO, stdin: TextIO | None, environ: Mapping[str, str]
     ) -> None:
         self.command, self.out, self.err, self.stdin, self.environ = command, out, err, stdin, environ
+        self.command_name = command.name  # the name by which it was called, for messages
         self.argv: Sequence[str] = ()  # the words after the command's name
         self.given: dict[str, str] = {}  # the options that were given, with their unconverted values
         self.values: dict[str, Any] = {}
@@ -145,7 +151,7 @@ class Invocation:
 
     @property
     def subcommand(self) -> str:
-        """The last word of the command's name."""
+        """The last word of the command's canonical name."""
         return self.command.name.rpartition(" ")[2]
 
     @property
@@ -164,8 +170,8 @@ class Invocation:
         print(text, file=self.out, flush=True)
 
     def print_error(self, text: object) -> None:
-        """Write a line to standard error, prefixed with the command's name."""
-        print(f"{self.command.name}: {text}", file=self.err, flush=True)
+        """Write a line to standard error, prefixed with the name by which the command was called."""
+        print(f"{self.command_name}: {text}", file=self.err, flush=True)
 
     def confirm(self, question: str, accepted: Sequence[str] = ("y", "yes")) -> bool:
         """Return True if --yes was given, or if the user agrees to `question`."""

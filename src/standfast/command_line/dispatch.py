@@ -18,9 +18,15 @@ from standfast.command_line.declaration import (
     UsageError,
     load_command,
 )
-from standfast.command_line.table import MAIN_PROGRAM, list_subcommands
+from standfast.command_line.table import MAIN_PROGRAM, find_form, is_subcommand, list_subcommands
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import run_cli_main
+
+USAGE_STATUS = 2
+
+
+class UnknownCommandError(UsageError):
+    """A word is not a subcommand. The exit status is USAGE_STATUS under every command."""
 
 
 def run_program(name: str) -> int:
@@ -45,18 +51,23 @@ def dispatch_command(
     `dependencies` are passed to the command's function. A StandfastError is printed and gives status 1.
     """
     args = Invocation(load_command(name), out, err, stdin, environ)
+    args.command_name = name
+    parser = _CommandLineParser(args, argv)
     try:
-        if _CommandLineParser(args, argv).parse():
+        if parser.parse():
             return args.run_subcommand(**dependencies)
-        from standfast.command_line.help import render_help
+        from standfast.command_line.help import render_help, render_unlisted_commands
 
-        (out if args.help else err).write(render_help(args.command))
+        text = render_help(args.command, args.command_name)
+        (out if args.help else err).write(
+            text + render_unlisted_commands(args.command_name) if parser.lists_all else text
+        )
         return 0 if args.help else _get_usage_status(args.command)
     except UsageError as error:
         from standfast.command_line.help import render_usage_error
 
-        err.write(render_usage_error(args.command, str(error)))
-        return _get_usage_status(args.command)
+        err.write(render_usage_error(args.command, str(error), args.command_name))
+        return USAGE_STATUS if isinstance(error, UnknownCommandError) else _get_usage_status(args.command)
     except StandfastError as error:
         args.print_error("\n".join((str(error), *getattr(error, "__notes__", ()))))
         return 1
@@ -85,7 +96,8 @@ def read_parameters(
 
 def _get_usage_status(command: Command) -> int:
     return next(
-        (one.usage_status for one in reversed(command.list_ancestors_and_self()) if one.usage_status), 2
+        (one.usage_status for one in reversed(command.list_ancestors_and_self()) if one.usage_status),
+        USAGE_STATUS,
     )
 
 
@@ -99,6 +111,8 @@ class _CommandLineParser:
         self._positional: list[str] = []
         self._options: list[tuple[Option, str, str | None]] = []
         self._settings: dict[str, list[list[str]]] = {}  # for each use of an option that takes settings
+        self._has_help_word = False
+        self.lists_all = False  # `help --all`
         args.argv = argv
 
     @property
@@ -112,14 +126,15 @@ class _CommandLineParser:
         errors = self._read_words()
         if errors and (self._is_getopt or not args.help):
             raise errors[0]
-        if args.help:
+        if args.help and not self._has_help_word:
             return False
-        if list_subcommands(args.command.name):
-            if not self._positional:
-                return False
+        is_group = bool(list_subcommands(args.command.name))
+        if is_group and self._positional:
             from standfast.command_line.suggestions import describe_unknown_command
 
-            raise UsageError(describe_unknown_command(args.command.name, self._positional))
+            raise UnknownCommandError(describe_unknown_command(args.command_name, self._positional))
+        if is_group or args.help:
+            return False
         self._bind_options()
         self._bind_arguments()
         return True
@@ -145,14 +160,16 @@ class _CommandLineParser:
 
     def _read_words(self, *, honours_raw_after: bool = True) -> list[UsageError]:
         """Select the subcommand and collect its words. Errors are deferred, because the subcommand sets their status."""
-        args, errors, has_options = self._args, [], True
+        args, has_options = self._args, True
+        errors = self._select_command(args.command_name)
         while self._words:
             word = self._words.pop()
             if honours_raw_after and len(self._positional) == args.command.raw_after:
                 has_options = False
-            subcommands = {} if self._positional else list_subcommands(args.command.name, with_hidden=True)
             if has_options and word == "--" and args.command.name != MAIN_PROGRAM:
                 has_options = False
+            elif word == "--all" and self._has_help_word:
+                self.lists_all = True
             elif has_options and self._is_option(word):
                 try:
                     self._options += list(self._read_options(word))
@@ -162,14 +179,32 @@ class _CommandLineParser:
                     if args.command.name == MAIN_PROGRAM and not args.help:
                         raise
                     errors.append(error)
-            elif word in subcommands:
-                args.command, args.argv = load_command(f"{args.command.name} {word}"), self._words[::-1]
-            elif subcommands and word == "help":
-                args.values["help"] = True
+            elif not self._positional and is_subcommand(args.command.name, word):
+                errors += self._select_command(f"{args.command_name} {word}")
+            elif self._positional or not list_subcommands(args.command.name):
+                self._positional.append(word)
+            elif word == "help":
+                args.values["help"] = self._has_help_word = True
             else:
                 self._positional.append(word)
-                has_options = has_options and not subcommands  # an unknown command's options are unknown too
+                has_options = False  # an unknown command's options are unknown too
         return errors
+
+    def _select_command(self, name: str) -> list[UsageError]:
+        """Continue with the command `name`, or with the form or the implied subcommand that the unread words select."""
+        args, words = self._args, self._words[::-1]
+        if (index := find_form(name, words)) is not None:
+            flag, equals, value = words[index].partition("=")
+            name, words[index : index + 1] = f"{name} {flag}", [value] if equals else []
+        command = load_command(name)
+        if command.find_implied and (implied := command.find_implied(words)):
+            command = load_command(f"{name} {implied}")
+        args.command, args.command_name, args.argv, self._words = command, name, words, words[::-1]
+        try:  # options that precede a subcommand mean what they would mean after it
+            self._options = [(self._find_option(flag)[1], flag, text) for _, flag, text in self._options]
+        except UsageError as error:
+            return [error]
+        return []
 
     def _is_option(self, word: str) -> bool:
         is_value = not self._is_getopt and (word[1:2].isdigit() or " " in word.partition("=")[0])
@@ -207,10 +242,9 @@ class _CommandLineParser:
             return matches[0], known[matches[0]]
         if matches:
             raise UsageError(f'option "{flag}" is ambiguous; use {" or ".join(matches)}')
-        from standfast.conf.spelling import did_you_mean
+        from standfast.command_line.suggestions import describe_unknown_option
 
-        listed = [name for name, option in known.items() if option.text]
-        raise UsageError(f'unknown option "{flag}"{did_you_mean(flag, listed)}')
+        raise UsageError(describe_unknown_option(self._args.command, self._args.command_name, flag))
 
     def _read_value(self, option: Option, flag: str) -> str | None:
         if not option.placeholder:

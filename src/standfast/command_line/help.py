@@ -3,18 +3,29 @@
 from collections.abc import Iterable, Mapping
 from textwrap import fill
 
-from standfast.command_line.declaration import HELP, Command, Parameter
-from standfast.command_line.table import MAIN_PROGRAM, SECTIONS, get_summary, list_subcommands
+from standfast.command_line.declaration import HELP, Command, Parameter, load_command
+from standfast.command_line.table import (
+    MAIN_PROGRAM,
+    RENAMED,
+    SECTIONS,
+    SUPERSEDED,
+    UNLISTED_SECTIONS,
+    get_recommended_name,
+    get_summary,
+    list_forms,
+    list_subcommands,
+)
 
 WIDTH = 100
 SYNOPSIS_OPTIONS_MAX = 3  # more are abbreviated to [<options>]
 
 
-def render_help(command: Command) -> str:
-    """Return the help text of a command."""
+def render_help(command: Command, name: str = "") -> str:
+    """Return the help text of a command that was called as `name`."""
+    name = name or command.name
     blocks = [
-        render_synopsis(command),
-        (summary := get_summary(command.name)) and f"{summary}.\n",
+        render_synopsis(command, name),
+        f"{get_summary(command.name)}.\n",
         *render_description(command),
         *(
             f"{title}:\n{render_definition_list(rows.items())}"
@@ -23,30 +34,55 @@ def render_help(command: Command) -> str:
         ("Options:\n" if list_subcommands(command.name) else "")
         + render_definition_list((one.syntax, one.text) for one in list_visible_parameters(command)),
         command.exit_status and _wrap_paragraph(f"Exit status: {command.exit_status}") + "\n",
+        *(f"{note}\n" for note in list_name_notes(name)),
+        *(render_help(load_command(form), form) for form in list_forms(name)),
     ]
     return "\n".join(block for block in blocks if block)
 
 
-def render_usage_error(command: Command, message: str) -> str:
+def list_name_notes(name: str) -> list[str]:
+    """Return a sentence that names the primary command, if `name` is a released name."""
+    primary = get_recommended_name(name)
+    return [f'The primary command for this task is "{primary}".'] if primary != name else []
+
+
+def render_unlisted_commands(name: str) -> str:
+    """Return what `help --all` adds: the unlisted commands and released names that belong to a command."""
+    released = {**RENAMED, **{row[0]: row[3] for row in SUPERSEDED}}
+    prefix = f"{name} ".removeprefix(f"{MAIN_PROGRAM} ")
+    found = {
+        title: [(row[0], row[1]) for row in rows if row[0].startswith(prefix) and row[2:]]  # without "lab up"
+        for title, rows in UNLISTED_SECTIONS.items()
+    }
+    found["Released names, which keep working, and their primary commands"] = sorted(
+        (old, new) for old, new in released.items() if f"{new} ".startswith(prefix)
+    )
+    return "".join(f"\n{title}:\n{render_definition_list(rows)}" for title, rows in found.items() if rows)
+
+
+def render_usage_error(command: Command, message: str, name: str = "") -> str:
     """Return an error message, followed by the synopsis and a pointer to the help."""
     message = "".join(letter if letter.isprintable() else "?" for letter in message)
-    return f'{command.name}: {message}\n{render_synopsis(command)}Run "{command.name} --help" for details.\n'
+    name = name or command.name
+    return f'{name}: {message}\n{render_synopsis(command, name)}Run "{name} --help" for details.\n'
 
 
-def list_synopses(command: Command) -> list[str]:
-    """Return the forms in which a command can be called."""
+def list_synopses(command: Command, name: str = "") -> list[str]:
+    """Return the ways in which a command can be called under `name`."""
+    name = name or command.name
     if command.synopsis:
-        return [f"{command.name} {form}".rstrip() for form in command.synopsis]
+        return [f"{name} {form}".rstrip() for form in command.synopsis]
     if list_subcommands(command.name):
-        return [f"{command.name} <command> [<options>]"]
+        return [f"{name} <command> [<options>]"]
     options = [one for one in command.list_options() if one.text and one is not HELP]
     optional = [f"[{one.syntax.rpartition(', ')[2]}]" for one in options if not one.is_required]
     words = [
         *(one.syntax for one in options if one.is_required),
         *(optional if len(optional) <= SYNOPSIS_OPTIONS_MAX else ["[<options>]"]),
-        *(one.syntax for one in command.arguments),
     ]
-    return [" ".join((command.name, *words))]
+    arguments = [one.syntax for one in command.arguments]
+    is_form = " --" in name  # its argument reads as the value of the option that selects it
+    return [" ".join((name, *arguments, *words) if is_form else (name, *words, *arguments))]
 
 
 def render_description(command: Command) -> list[str]:
@@ -76,9 +112,9 @@ def render_definition_list(entries: Iterable[tuple[str, str]], indent: int = 4, 
     return "".join(lines)
 
 
-def render_synopsis(command: Command) -> str:
+def render_synopsis(command: Command, name: str = "") -> str:
     """Return the "usage:" lines of a command."""
-    return "usage: " + "       ".join(f"{line}\n" for line in list_synopses(command))
+    return "usage: " + "       ".join(f"{line}\n" for line in list_synopses(command, name))
 
 
 def _wrap_paragraph(text: str, indent: str = "") -> str:

@@ -1,7 +1,7 @@
 """Decides whether a command line may be run through a management agent, and with which permission.
 
 The console and the agent both ask here. The line is read by the command's own parser and declaration, so every spelling of
-an option gets the same verdict.
+a command or an option gets the same verdict.
 """
 
 import re
@@ -17,7 +17,7 @@ from standfast.command_line.remote_table import (
     SLASH_PLACEHOLDERS,
     RemoteForm,
 )
-from standfast.command_line.table import MAIN_PROGRAM, list_subcommands
+from standfast.command_line.table import MAIN_PROGRAM, find_form, get_canonical_name, is_subcommand
 from standfast.wire.ricci import Right
 
 ARGUMENTS_MAX = 64
@@ -46,7 +46,9 @@ def authorize_remote_command(words: Sequence[str]) -> RemoteCommand:
             f"a command has at most {ARGUMENTS_MAX} arguments of {ARGUMENT_BYTES_MAX} bytes each, and no NUL"
         )
     name = _find_command_name(words)
-    forms = [form for command, form in REMOTE_FORMS if command == name]
+    forms = [
+        form for command, form in REMOTE_FORMS if get_canonical_name(command) == get_canonical_name(name)
+    ]
     if not forms:
         raise RemoteAccessError(
             f'"{name}" is not available remotely' if name else "the program is not available remotely"
@@ -95,11 +97,12 @@ def _find_command_name(words: Sequence[str]) -> str:
     """
     name = ""
     for word in words:
-        if word in list_subcommands(name, with_hidden=True):
+        if is_subcommand(name, word):
             name = f"{name} {word}".lstrip()
         elif not name or not word.startswith("-"):
             break
-    return name
+    index = find_form(name, words)
+    return name if index is None else f"{name} {words[index].partition('=')[0]}"
 
 
 def _read_command_line(name: str, words: Sequence[str]) -> list[GivenParameter]:
@@ -107,7 +110,7 @@ def _read_command_line(name: str, words: Sequence[str]) -> list[GivenParameter]:
         command, given = read_parameters(words[0], words[1:], is_getopt=words[0] != MAIN_PROGRAM)
     except UsageError as error:
         raise RemoteAccessError(f"{name}: {error}") from error
-    if command.name != name:
+    if command.name != get_canonical_name(name):
         raise RemoteAccessError(f'write the options after "{name}"')
     return given
 

@@ -38,7 +38,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast doctor", RemoteForm(_VIEW, "--json")),
     ("standfast report", RemoteForm(_VIEW, "--since --until --service --json --html")),
     ("standfast history", RemoteForm(_VIEW, "-n --json")),
-    ("standfast why", RemoteForm(_VIEW, "<service> --at --json")),
+    ("standfast why", RemoteForm(_VIEW, "<service> <node> --at --json")),
     ("standfast why-not", RemoteForm(_VIEW, "<service> <node> --at --json")),
     ("standfast why-fenced", RemoteForm(_VIEW, "<node> --at --json")),
     ("standfast forecast", RemoteForm(_VIEW, "<node> --json")),

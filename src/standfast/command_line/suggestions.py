@@ -1,98 +1,191 @@
-"""Suggests a command in place of an unknown one, for typos and for the commands of Pacemaker's pcs.
+"""Suggests a command or an option in place of a misspelt or misplaced one, or of one of Pacemaker's pcs and crm.
 
 Source: the usage text of pcs 0.11.5.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from difflib import get_close_matches
 
-from standfast.command_line.table import MAIN_PROGRAM, list_subcommands
-from standfast.conf.spelling import did_you_mean
+from standfast.command_line.declaration import Command, load_command
+from standfast.command_line.table import (
+    MAIN_PROGRAM,
+    get_primary_name,
+    get_recommended_name,
+    list_command_names,
+    list_forms,
+    list_subcommands,
+)
+
+LIKENESS_MIN = 0.75  # of 1: accepts two swapped letters in four, but not "before" for "force"
+SUGGESTIONS_MAX = 3
 
 PCS_EQUIVALENTS = {
-    "alert": "standfast alerts",
-    "cluster auth": "standfast pair",
-    "cluster authkey": "standfast cluster rotate-key",
-    "cluster cib": "standfast config show",
-    "cluster cib-push": "standfast apply",
-    "cluster config": "standfast config show",
-    "cluster node add": "standfast node add",
-    "cluster node delete": "standfast node remove",
-    "cluster node remove": "standfast node remove",
-    "cluster report": "standfast support",
-    "cluster setup": "standfast cluster setup",
-    "cluster start": "standfast up",
-    "cluster status": "standfast status",
-    "cluster stop": "standfast down",
-    "cluster verify": "standfast check",
-    "config backup": "standfast cluster backup",
-    "config restore": "standfast cluster restore",
-    "config checkpoint": "standfast config history",
-    "config checkpoint diff": "standfast config diff",
-    "config checkpoint restore": "standfast config rollback",
-    "config checkpoint view": "standfast config show",
-    "constraint location": "standfast constraint add",
-    "constraint colocation": "standfast constraint add",
-    "constraint order": "standfast constraint add",
-    "host auth": "standfast pair",
-    "node standby": "standfast node standby",
-    "node unstandby": "standfast node unstandby",
-    "property": "standfast config set",
-    "pcsd": "standfast console",
-    "quorum status": "cman_tool status",
-    "quorum expected-votes": "cman_tool expected",
-    "resource clone": "standfast service clone",
-    "resource config": "standfast service show",
-    "resource freeze": "standfast service freeze",
-    "resource meta": "standfast service set",
-    "resource unfreeze": "standfast service unfreeze",
-    "resource update": "standfast resource set",
-    "resource create": "standfast service create",
-    "resource debug-start": "standfast service debug-start",
-    "resource delete": "standfast service delete",
-    "resource describe": "standfast agent describe",
-    "resource disable": "standfast service disable",
-    "resource enable": "standfast service enable",
-    "resource list": "standfast agent list",
-    "resource manage": "standfast service unfreeze",
-    "resource move": "standfast move",
-    "resource restart": "standfast service restart",
-    "resource ban": "standfast service ban",
-    "resource clear": "standfast service clear",
-    "resource cleanup": "standfast service cleanup",
-    "resource status": "standfast status",
-    "resource start": "standfast service enable",  # start and stop are not in pcs, but are common guesses
-    "resource stop": "standfast service disable",
-    "resource unmanage": "standfast service freeze",
-    "stonith": "standfast fence",
-    "stonith confirm": "fence_ack_manual",
-    "stonith create": "standfast fence device add",
-    "stonith describe": "standfast agent describe",
-    "stonith fence": "fence_node",
-    "stonith history": "standfast fence history",
-    "stonith level add": "standfast fence device add",
-    "stonith list": "standfast agent list",
-    "stonith status": "standfast fence check",
+    "alert config": "alert list",
+    "alert create": "alert add",
+    "alert delete": "alert remove",
+    "alert recipient": "alert add",
+    "cluster auth": "node pair",
+    "cluster authkey": "cluster rotate-key",
+    "cluster cib": "config show",
+    "cluster cib-push": "config apply",
+    "cluster config": "config show",
+    "cluster node add": "node add",
+    "cluster node delete": "node remove",
+    "cluster node remove": "node remove",
+    "cluster report": "report --bundle",
+    "cluster start": "node start",
+    "cluster status": "status",
+    "cluster stop": "node stop",
+    "cluster sync": "config apply",
+    "cluster verify": "config check",
+    "config backup": "cluster backup",
+    "config checkpoint": "config history",
+    "config checkpoint diff": "config diff",
+    "config checkpoint restore": "config rollback",
+    "config checkpoint view": "config show",
+    "config restore": "cluster restore",
+    "configure": "config",
+    "constraint colocation": "constraint add",
+    "constraint config": "constraint list",
+    "constraint delete": "constraint remove",
+    "constraint location": "constraint add",
+    "constraint order": "constraint add",
+    "host auth": "node pair",
+    "node delete": "node remove",
+    "node fence": "fence node",
+    "node list": "status",
+    "node maintenance": "cluster maintenance on",
+    "node online": "node unstandby",
+    "node status": "status",
+    "node unmaintenance": "cluster maintenance off",
+    "pcsd": "console",
+    "property": "config set",
+    "property config": "config get",
+    "property set maintenance-mode=false": "cluster maintenance off",
+    "property set maintenance-mode=true": "cluster maintenance on",
+    "quorum status": "status",
+    "resource agents": "agent list",
+    "resource ban": "service ban",
+    "resource cleanup": "service cleanup",
+    "resource clear": "service clear",
+    "resource clone": "service clone",
+    "resource config": "service show",
+    "resource create": "service create",
+    "resource debug-start": "service debug-start",
+    "resource debug-stop": "service debug-stop",
+    "resource delete": "service delete",
+    "resource describe": "agent describe",
+    "resource disable": "service disable",
+    "resource enable": "service enable",
+    "resource failcount": "service show",
+    "resource freeze": "service freeze",
+    "resource group": "service create",
+    "resource group add": "resource add",
+    "resource group remove": "resource remove",
+    "resource list": "agent list",
+    "resource manage": "service unfreeze",
+    "resource meta": "service set",
+    "resource migrate": "service move",
+    "resource move": "service move",
+    "resource op": "resource set",
+    "resource promotable": "service clone",
+    "resource refresh": "service cleanup",
+    "resource relocate": "service move",
+    "resource remove": "service delete",
+    "resource restart": "service restart",
+    "resource safe-disable": "service disable",
+    "resource show": "service show",
+    "resource start": "service enable",
+    "resource status": "status",
+    "resource stop": "service disable",
+    "resource unclone": "service unclone",
+    "resource unfreeze": "service unfreeze",
+    "resource unmanage": "service freeze",
+    "resource unmigrate": "service clear",
+    "resource update": "resource set",
+    "stonith": "fence",
+    "stonith config": "fence device list",
+    "stonith confirm": "fence confirm",
+    "stonith create": "fence device add",
+    "stonith delete": "fence device remove",
+    "stonith describe": "agent describe",
+    "stonith fence": "fence node",
+    "stonith history": "fence history",
+    "stonith level": "fence device list",
+    "stonith level add": "fence device add",
+    "stonith list": "agent list",
+    "stonith remove": "fence device remove",
+    "stonith show": "fence device list",
+    "stonith status": "fence check",
+    "stonith update": "fence device set",
+}
+"""Our subcommand for a command of pcs or crm, or for a common guess such as "resource stop"."""
+
+_NOTES = {
+    "node maintenance": "It applies to all nodes. To move the services off one node, use: standfast node standby NODE",
+    "resource disable": "It stops the whole service; a single resource cannot be disabled.",
 }
 _PCS_GROUPS = {
     "service": "resource",
-    "resource": "resource",
-    "constraint": "constraint",
     "fence": "stonith",
-    "config": "config",
-    "cluster": "cluster",
-    "quorum": "quorum",
+    "fence device": "stonith",
+    "cluster quorum": "quorum",
 }
 
 
 def describe_unknown_command(parent: str, words: Sequence[str]) -> str:
     """Return the error for `words`, the first of which is not a subcommand of `parent`."""
-    own_group = _PCS_GROUPS.get(parent.partition(" ")[2])
-    prefixes = [f"{own_group} "] if own_group else []
+    group = get_primary_name(parent).partition(" ")[2]
+    prefixes = [f"{_PCS_GROUPS.get(group, group)} "]
     if parent == MAIN_PROGRAM:
         # "stop web" is about a service, and must not suggest stopping the node.
-        prefixes = ["", "node ", *(("resource ", "cluster ") if words[1:] else ("cluster ", "resource "))]
+        prefixes = ["", *(("resource ", "cluster ") if words[1:] else ("cluster ", "resource "))]
     for prefix in prefixes:
         for typed in (" ".join(words[:count]) for count in (3, 2, 1)):
             if equivalent := PCS_EQUIVALENTS.get(prefix + typed):
-                return f'unknown command "{typed}"; did you mean "{equivalent}"?'
-    return f'unknown command "{words[0]}"{did_you_mean(words[0], list_subcommands(parent))}'
+                question = _format_question([f"{MAIN_PROGRAM} {equivalent}"])
+                return f'unknown command "{typed}"{question} {_NOTES.get(prefix + typed, "")}'.rstrip()
+    return f'unknown command "{words[0]}"{_format_question(_find_similar_commands(parent, words[0]))}'
+
+
+def describe_unknown_option(command: Command, name: str, flag: str) -> str:
+    """Return the error for an option that `command`, called as `name`, does not have."""
+    for form in list_forms(name):
+        if flag in _list_flags(load_command(form)):
+            return f'option "{flag}" requires {form.rpartition(" ")[2]}'
+    flags = [*_list_flags(command), *(form.rpartition(" ")[2] for form in list_forms(name))]
+    long_flags = {one[2:]: one for one in flags if one.startswith("--")}
+    similar = [long_flags[one] for one in _find_typo(flag.lstrip("-"), long_flags)]
+    return f'unknown option "{flag}"{_format_question(similar)}'
+
+
+def _find_similar_commands(parent: str, word: str) -> list[str]:
+    """Return the commands that have this word elsewhere in their names, or else the one that it misspells."""
+    names = [name for name in list_command_names() if not name.startswith(f"{MAIN_PROGRAM} lab ")]
+    same = [name for name in names if name.endswith(f" {word}")]
+    nearby = [
+        name for name in same if name.startswith(f"{get_primary_name(parent)} ") or name.count(" ") == 1
+    ]
+    elsewhere = list(dict.fromkeys(map(get_recommended_name, nearby or same)))
+    if 0 < len(elsewhere) <= SUGGESTIONS_MAX:
+        return elsewhere
+    return _find_typo(word, list_subcommands(parent)) or [
+        get_recommended_name(f"{parent} {one}")
+        for one in _find_typo(word, list_subcommands(parent, with_hidden=True))
+    ]
+
+
+def _find_typo(word: str, known: Iterable[str]) -> list[str]:
+    """Return the known word that `word` abbreviates or misspells, as a list of at most one."""
+    names, word = sorted(known), word.lower()
+    longer = [name for name in names if len(word) > 1 and name.startswith(word)]
+    return longer if len(longer) == 1 else get_close_matches(word, names, n=1, cutoff=LIKENESS_MIN)
+
+
+def _list_flags(command: Command) -> list[str]:
+    return [flag for option in command.list_options() if option.text for flag in option.flags]
+
+
+def _format_question(names: Sequence[str]) -> str:
+    quoted = " or ".join(f'"{name}"' for name in names)
+    return f"; did you mean {quoted}?" if names else ""

@@ -1,11 +1,15 @@
 """The command table: the name, summary and module of every program and subcommand.
 
 To add a command, add a row here and decorate its function with `declaration.Command`. A module is imported only when its
-command runs. A row without a module is declared in its parent's module, and a row without a summary is not listed.
+command runs. A row without a module is declared in its parent's module. A name that ends in an option, such as
+"report --events", is a form: a command of its own, which that option selects.
 A command runs through the console only if `remote_table.py` lists it.
+
+A renamed command has one declaration and two names. Its released name is the canonical one: it determines what the command
+inherits, and it is the only name that nodes of earlier releases know.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cache
 
 MAIN_PROGRAM = "standfast"
@@ -14,106 +18,71 @@ MAIN_PROGRAM = "standfast"
 SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
     "Status and troubleshooting": (
         ("status", "Show nodes, services and current problems", "standfast.cli.services.status"),
-        ("wait", "Wait until the cluster has settled, and report its health", "standfast.cli.services.wait"),
+        ("why", "Explain a service's placement or a node's fencing", "standfast.cli.ledger.why"),
+        ("why --node", "Explain why and how a node was fenced", "standfast.cli.ledger.why_fenced"),
+        ("report", "Summarize outages and changes, list events, or create a support bundle", "standfast.cli.ledger.report"),
+        ("report --events", "List recent events and decisions", "standfast.cli.ledger.history"),
+        ("report --bundle", "Create a support bundle (passwords redacted)", "standfast.cli.support.support"),
         ("doctor", "Run health checks on this node and suggest fixes", "standfast.cli.doctor.doctor"),
-        ("report", "Summarize recent outages, fencing and changes", "standfast.cli.ledger.report"),
-        ("history", "List recent events and decisions", "standfast.cli.ledger.history"),
-        ("why", "Explain the current or past placement of a service", "standfast.cli.ledger.why"),
-        ("why-not", "Explain why a service is not running on a node", "standfast.cli.ledger.why"),
-        ("why-fenced", "Explain why and how a node was fenced", "standfast.cli.ledger.why_fenced"),
         ("forecast", "Predict failovers and find single points of failure", "standfast.cli.services.forecast"),
-        ("replay", "Replay a daemon's recording and show each decision", "standfast.replay.program"),
-        ("support", "Create a support bundle (passwords redacted)", "standfast.cli.support.support"),
-        ("version", "Show the installed and running versions, or check a downgrade", "standfast.cli.config.downgrade"),
+        ("forecast --file", "Show where the services of a file would run", "standfast.node.offline.placement_command"),
+        ("wait", "Wait until the cluster has settled, and report its health", "standfast.cli.services.wait"),
     ),
-    "Services": (
-        ("service", "Create, change and control services", "standfast.cli.services.service"),
-        ("service list", "List the services with their states and resources", "standfast.cli.admin.services"),
-        ("service show", "Show the settings and resources of a service", "standfast.cli.admin.services"),
-        ("service create", "Create a service with its resources, and start it", "standfast.cli.admin.services"),
-        ("service set", "Change the settings of a service", "standfast.cli.admin.services"),
-        ("service clone", "Run a service on several nodes at once", "standfast.cli.admin.services"),
-        ("service unclone", "Run a cloned service on one node again", "standfast.cli.admin.services"),
-        ("service delete", "Stop a service and remove its definition", "standfast.cli.admin.services"),
-        ("service enable", "Start a service now and whenever the cluster starts"),
-        ("service disable", "Stop a service, and keep it stopped until it is enabled"),
-        ("service restart", "Stop a service and start it again on the same node"),
-        ("service cleanup", "Reset the failures of a service, and retry a failed start or stop"),
-        ("service confirm-stopped", "Declare a failed stop complete", "standfast.cli.services.confirm_stopped"),
-        ("service ban", "Keep a service off a node, optionally for a limited time", "standfast.cli.services.ban"),
-        ("service clear", "Remove the bans of a service", "standfast.cli.services.ban"),
-        ("service debug-start", "Start a disabled service here, and show its agents' output", "standfast.node.debug_start"),
-        ("service debug-stop", "Stop a service after debug-start", "standfast.node.debug_start"),
-        ("service freeze", "Do not check, start, stop or move a service until it is unfrozen"),
-        ("service unfreeze", "Manage a frozen service again"),
-        ("resource", "Add, change and remove the resources of a service", "standfast.cli.admin.resources"),
-        ("resource add", "Add a resource to a service"),
-        ("resource set", "Change a resource's parameters, monitor interval or timeouts"),
-        ("resource remove", "Stop a resource and remove it from its service"),
-        ("constraint", "Prefer nodes, and colocate, separate or order services", "standfast.cli.admin.placement"),
-        ("constraint list", "List the constraints"),
-        ("constraint add", "Add a constraint to a service"),
-        ("constraint set", "Change a constraint"),
-        ("constraint remove", "Remove a constraint"),
-        ("domain", "Manage failover domains", "standfast.cli.admin.placement"),
-        ("domain list", "List the failover domains"),
-        ("domain add", "Create a failover domain"),
-        ("domain set", "Change the members or settings of a failover domain"),
-        ("domain remove", "Remove an unused failover domain"),
-        ("agent", "List and describe resource and fence agents", "standfast.cli.admin.agents"),
-        ("agent list", "List the agents that are installed on this machine"),
-        ("agent describe", "Show the parameters of an agent"),
-        ("move", "Move a service to another node (switchover)", "standfast.cli.services.move"),
-        ("adopt", "Generate a service definition for a server on this machine", "standfast.agents.adopt.__main__"),
-    ),
-    "Application locks": (
-        ("lock", "Run a command while holding a cluster-wide lock", "standfast.cli.locks"),
-        ("locks", "List the holders and waiters of cluster-wide locks", "standfast.cli.locks"),
-    ),
-    "Nodes": (
-        ("cluster", "Set up, start, stop, back up and restore the whole cluster", "standfast.cli.cluster.groups"),
-        ("cluster rotate-key", "Replace the cluster key without interrupting services", "standfast.cli.cluster.rotate_key"),
+    "Cluster and nodes": (
+        ("cluster", "Set up, start, stop, update and back up the whole cluster", "standfast.cli.cluster.groups"),
         ("cluster setup", "Check machines, and make them a running cluster", "standfast.cli.cluster.setup"),
         ("cluster start", "Start all nodes", "standfast.cli.cluster.start_stop"),
         ("cluster stop", "Stop all services in dependency order, then all nodes", "standfast.cli.cluster.start_stop"),
+        ("cluster rotate-key", "Replace the cluster key without interrupting services", "standfast.cli.cluster.rotate_key"),
         ("cluster test", "Run every service on every node, fence each node, and report", "standfast.cli.acceptance.command"),
         ("cluster backup", "Save the configuration and key in an archive", "standfast.cli.cluster.backup"),
         ("cluster restore", "Install a backup on all nodes", "standfast.cli.cluster.backup"),
-        ("node", "Add, remove and replace nodes, or put them in standby", "standfast.cli.cluster.groups"),
+        ("cluster maintenance", "Suspend and resume monitoring, recovery and fencing", "standfast.cli.cluster.maintenance"),
+        ("cluster maintenance on", "Leave all services running, but stop managing them"),
+        ("cluster maintenance off", "Probe all services, show the differences, and manage them again"),
+        ("cluster rollout", "Perform a rolling upgrade or reboot, one node at a time", "standfast.cli.rollout.rollout"),
+        ("cluster link", "Manage redundant links between the nodes", "standfast.cli.admin.cluster_settings"),
+        ("cluster link list", "List the links and their addresses"),
+        ("cluster link add", "Add a link"),
+        ("cluster link set", "Change the addresses or settings of a link"),
+        ("cluster link remove", "Remove the last link"),
+        ("cluster quorum", "Add and remove a quorum device", "standfast.cli.cluster.quorum_device"),
+        ("cluster quorum device", "Add and remove a quorum server without interrupting services"),
+        ("cluster quorum device add", "Use a corosync-qnetd server, and create the certificates"),
+        ("cluster quorum device remove", "Stop using the quorum server, and delete the certificates"),
+        ("cluster ports", "List the ports that firewalls must allow", "standfast.cli.config.ports"),
+        ("cluster import", "Translate the configuration of another cluster manager", "standfast.cli.migration.command"),
+        ("cluster import pacemaker", "Translate a Pacemaker cluster into a cluster.conf"),
+        ("cluster version", "Show the versions in use, or check a downgrade", "standfast.cli.config.downgrade"),
+        ("node", "Add, remove, start and stop nodes, or put them in standby", "standfast.cli.cluster.groups"),
         ("node add", "Add a machine to the running cluster", "standfast.cli.cluster.nodes"),
         ("node remove", "Remove a node from the running cluster", "standfast.cli.cluster.nodes"),
         ("node replace", "Set up a new machine in the place of a lost node", "standfast.cli.cluster.nodes"),
         ("node standby", "Move a node's services off and assign no new ones", "standfast.cli.services.drain"),
         ("node unstandby", "Let a node run services again", "standfast.cli.services.drain"),
-        ("node step", "Run one setup step on this machine (for automation)", "standfast.ricci.node_steps"),
-        ("up", "Start corosync and the daemon, and join the cluster", "standfast.node.startstop.up"),
-        ("down", "Move this node's services off, and stop the daemon and corosync", "standfast.node.startstop.down"),
-        ("leave", "Stop this node's services, leave the cluster and stop the daemon", "standfast.cli.membership.leave"),
-        ("drain", "Put a node in standby: move its services off and assign no new ones", "standfast.cli.services.drain"),
-        ("undrain", "Take a node out of standby", "standfast.cli.services.drain"),
-        ("replica", "Create, inspect and recover replicated databases and disks", "standfast.cli.services.replica"),
-        ("replica status", "Show each copy's role and lag, and whether a failover would lose writes"),
-        ("replica history", "List the latest promotions with their timelines"),
-        ("replica adopt", "Replicate this node's PostgreSQL server to other nodes", "standfast.cli.cluster.postgresql"),
-        ("replica mirror", "Mirror two empty disks with DRBD", "standfast.cli.cluster.drbd_mirror"),
-        ("replica promote", "Force the promotion of a copy that may lack acknowledged writes"),
-        ("replica reseed", "Replace a standby's data with a new copy of the primary's"),
-        ("attribute", "List, read, set and delete node attributes", "standfast.cli.services.attribute"),
-        ("attribute list", "List the attributes of all nodes"),
-        ("attribute get", "Print the value of an attribute"),
-        ("attribute set", "Set an attribute, by default so that it survives a cold start"),
-        ("attribute delete", "Delete the transient and durable values of an attribute"),
-        ("maintenance", "Suspend and resume monitoring, recovery and fencing", "standfast.cli.cluster.maintenance"),
-        ("maintenance on", "Leave all services running, but stop managing them"),
-        ("maintenance off", "Probe all services, show the differences, and manage them again"),
-        ("quorum", "Add and remove a quorum device", "standfast.cli.cluster.quorum_device"),
-        ("quorum device", "Add and remove a quorum server without interrupting services"),
-        ("quorum device add", "Use a corosync-qnetd server, and create the certificates"),
-        ("quorum device remove", "Stop using the quorum server, and delete the certificates"),
-        ("reboot", "Move this node's services off, leave the cluster and reboot", "standfast.cli.membership.reboot"),
-        ("rollout", "Perform a rolling upgrade or reboot, one node at a time", "standfast.cli.rollout.rollout"),
-        ("daemon", "Restart this node's daemon without stopping services", "standfast.cli.membership.daemon_restart"),
-        ("daemon restart", "Restart the daemon with the installed version; services keep running"),
+        ("node start", "Start corosync and the daemon on this node, and join the cluster", "standfast.node.startstop.up"),
+        ("node stop", "Move this node's services off, and stop the daemon and corosync", "standfast.node.startstop.down"),
+        ("node reboot", "Move this node's services off, leave the cluster and reboot", "standfast.cli.membership.reboot"),
+        ("node restart-daemon", "Restart the daemon; services keep running", "standfast.cli.membership.daemon_restart"),
+        ("node pair", "Authorize a console to manage this node", "standfast.ricci.pair"),
+        ("node attribute", "List, read, set and delete node attributes", "standfast.cli.services.attribute"),
+        ("node attribute list", "List the attributes of all nodes"),
+        ("node attribute get", "Print the value of an attribute"),
+        ("node attribute set", "Set an attribute, by default so that it survives a cold start"),
+        ("node attribute delete", "Delete the transient and durable values of an attribute"),
+        ("config", "Show, change, validate and roll back the configuration", "standfast.cli.config.config"),
+        ("config get", "Show cluster-wide settings", "standfast.cli.admin.cluster_settings"),
+        ("config set", "Change cluster-wide settings, such as the token timeout", "standfast.cli.admin.cluster_settings"),
+        ("config declare", "Make services and fencing match a JSON definition", "standfast.cli.admin.declare"),
+        ("config history", "List the versions stored on this node and their changes"),
+        ("config show", "Print a version with its passwords redacted"),
+        ("config diff", "Compare two versions, or the local file with the active version"),
+        ("config rollback", "Activate an earlier version under a new version number"),
+        ("config example", "Print an example with two nodes, fencing and three services"),
+        ("config check", "Validate a cluster.conf", "standfast.cli.config.check"),
+        ("config plan", "Preview the effect of a new cluster.conf on the running cluster", "standfast.cli.admin.apply"),
+        ("config apply", "Activate a new cluster.conf on all members", "standfast.cli.admin.apply"),
+        ("config apply --full-stop", "Stop the cluster to apply a change", "standfast.cli.config.offline_reconfigure"),
         ("fence", "Configure and test fencing (STONITH), and show its history", "standfast.cli.fencing.standfast_fence"),
         ("fence device", "Add, change and remove fence devices", "standfast.cli.admin.fence_devices"),
         ("fence device list", "List the fence devices and their nodes"),
@@ -124,59 +93,78 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("fence confirm", "Confirm manually that a lost node is powered off", "standfast.cli.fencing.manual_fencing"),
         ("fence history", "List the fencing operations known to this node, oldest first"),
         ("fence check", "Query every fence device from every node, without fencing anything"),
-        ("fence test", "Query the fence devices of a cluster.conf before activation", "standfast.node.fencing.file_check"),
+        ("fence check --file", "Query the fence devices of an inactive file", "standfast.node.fencing.file_check"),
         ("fence drill", "Test fencing by powering off a member that runs no services"),
         ("fence disk", "Manage the shared disks of fence_disk", "standfast.cli.fencing.fence_disk"),
         ("fence disk init", "Initialize empty disks for fencing"),
         ("fence disk list", "Show the UUID, nodes and messages of fence disks"),
-        ("fence why", ""),
     ),
-    "Configuration": (
-        ("check", "Validate a cluster.conf", "standfast.cli.config.check"),
-        ("import", "Translate the configuration of another cluster manager", "standfast.cli.migration.command"),
-        ("import pacemaker", "Translate a Pacemaker cluster into a cluster.conf"),
-        ("plan", "Preview the effect of a new cluster.conf on the running cluster", "standfast.cli.admin.apply"),
-        ("apply", "Activate a new cluster.conf on all members", "standfast.cli.admin.apply"),
-        ("reconfigure", "Apply a change that requires a full cluster stop", "standfast.cli.config.offline_reconfigure"),
-        ("config", "Change cluster settings; show, compare and roll back versions", "standfast.cli.config.config"),
-        ("config get", "Show cluster-wide settings", "standfast.cli.admin.cluster_settings"),
-        ("config set", "Change cluster-wide settings, such as the token timeout", "standfast.cli.admin.cluster_settings"),
-        ("config declare", "Make services and fencing match a JSON definition", "standfast.cli.admin.declare"),
-        ("config history", "List the versions stored on this node and their changes"),
-        ("config show", "Print a version with its passwords redacted"),
-        ("config diff", "Compare two versions, or the local file with the active version"),
-        ("config rollback", "Activate an earlier version under a new version number"),
-        ("config example", "Print an example with two nodes, fencing and three services"),
-        ("link", "Manage redundant links between the nodes", "standfast.cli.admin.cluster_settings"),
-        ("link list", "List the links and their addresses"),
-        ("link add", "Add a link"),
-        ("link set", "Change the addresses or settings of a link"),
-        ("link remove", "Remove the last link"),
-        ("place", "Show where each service of a cluster.conf would run", "standfast.node.offline.placement_command"),
-        ("ports", "List the ports that firewalls must allow", "standfast.cli.config.ports"),
-        ("keygen", "Generate the cluster's authentication key", "standfast.node.corosync.keygen"),
-        ("names", "List node, service, fence device or domain names for scripts", "standfast.cli.config.completion_names"),
+    "Services": (
+        ("service", "Create, change, move and control services", "standfast.cli.services.service"),
+        ("service list", "List the services with their states and resources", "standfast.cli.admin.services"),
+        ("service show", "Show the settings and resources of a service", "standfast.cli.admin.services"),
+        ("service create", "Create a service with its resources, and start it", "standfast.cli.admin.services"),
+        ("service set", "Change the settings of a service", "standfast.cli.admin.services"),
+        ("service clone", "Run a service on several nodes at once", "standfast.cli.admin.services"),
+        ("service unclone", "Run a cloned service on one node again", "standfast.cli.admin.services"),
+        ("service delete", "Stop a service and remove its definition", "standfast.cli.admin.services"),
+        ("service enable", "Start a service now and whenever the cluster starts"),
+        ("service disable", "Stop a service, and keep it stopped until it is enabled"),
+        ("service restart", "Stop a service and start it again on the same node"),
+        ("service move", "Move a service to another node (switchover)", "standfast.cli.services.move"),
+        ("service cleanup", "Reset the failures of a service, and retry a failed start or stop"),
+        ("service confirm-stopped", "Declare a failed stop complete", "standfast.cli.services.confirm_stopped"),
+        ("service ban", "Keep a service off a node, optionally for a limited time", "standfast.cli.services.ban"),
+        ("service clear", "Remove the bans of a service", "standfast.cli.services.ban"),
+        ("service debug-start", "Start a disabled service here, and show its agents' output", "standfast.node.debug_start"),
+        ("service debug-stop", "Stop a service after debug-start", "standfast.node.debug_start"),
+        ("service freeze", "Do not check, start, stop or move a service until it is unfrozen"),
+        ("service unfreeze", "Manage a frozen service again"),
+        ("service adopt", "Generate a service definition for a server on this machine", "standfast.agents.adopt.__main__"),
+        ("resource", "Add, change and remove the resources of a service", "standfast.cli.admin.resources"),
+        ("resource add", "Add a resource to a service"),
+        ("resource set", "Change a resource's parameters, monitor interval or timeouts"),
+        ("resource remove", "Stop a resource and remove it from its service"),
+        ("constraint", "Prefer nodes, and colocate, separate or order services", "standfast.cli.admin.placement"),
+        ("constraint list", "List the constraints"),
+        ("constraint add", "Add a constraint to a service"),
+        ("constraint set", "Change a constraint"),
+        ("constraint remove", "Remove a constraint"),
+        ("constraint domain", "Manage failover domains", "standfast.cli.admin.placement"),
+        ("constraint domain list", "List the failover domains"),
+        ("constraint domain add", "Create a failover domain"),
+        ("constraint domain set", "Change the members or settings of a failover domain"),
+        ("constraint domain remove", "Remove an unused failover domain"),
+        ("agent", "List and describe resource and fence agents", "standfast.cli.admin.agents"),
+        ("agent list", "List the agents that are installed on this machine"),
+        ("agent describe", "Show the parameters of an agent"),
     ),
-    "Shared storage": (
+    "Data": (
+        ("replica", "Create, inspect and recover replicated databases and disks", "standfast.cli.services.replica"),
+        ("replica status", "Show each copy's role and lag, and whether a failover would lose writes"),
+        ("replica history", "List the latest promotions with their timelines"),
+        ("replica adopt", "Replicate this node's PostgreSQL server to other nodes", "standfast.cli.cluster.postgresql"),
+        ("replica mirror", "Mirror two empty disks with DRBD", "standfast.cli.cluster.drbd_mirror"),
+        ("replica promote", "Force the promotion of a copy that may lack acknowledged writes"),
+        ("replica reseed", "Replace a standby's data with a new copy of the primary's"),
         ("storage", "Set up and inspect GFS2, shared LVM and the quorum disk", "standfast.cli.storage.group"),
         ("storage status", "Show disks, lockspaces and mounts, and what they wait for", "standfast.cli.storage.status"),
         ("storage check", "Check that all nodes see the same disk", "standfast.cli.storage.features"),
         ("storage create", "Create a GFS2 file system and mount it on all nodes", "standfast.cli.storage.create"),
         ("storage enable", "Start using the lock manager, shared LVM or a quorum disk", "standfast.cli.storage.features"),
         ("storage disable", "Stop using the lock manager, shared LVM or a quorum disk", "standfast.cli.storage.features"),
+        ("lock", "Run commands under cluster-wide locks, and list the locks", "standfast.cli.locks"),
+        ("lock run", "Run a command while holding a cluster-wide lock"),
+        ("lock list", "List the holders and waiters of cluster-wide locks"),
     ),
-    "Web console and monitoring": (
+    "Console, alerts and network boot": (
         ("console", "Run the web UI and REST API for one or more clusters", "standfast.console.program"),
-        ("pair", "Authorize a console to manage this node", "standfast.ricci.pair"),
-        ("alert", "Configure the receivers of alerts on all nodes", "standfast.monitoring.alert_commands"),
+        ("alert", "Configure and test email and webhook notifications", "standfast.monitoring.alert_commands"),
         ("alert list", "List the email recipients and webhooks"),
         ("alert add", "Add or change the mail server or a webhook"),
         ("alert remove", "Remove the mail server or a webhook"),
         ("alert sync", "Install this node's alerts.toml on all nodes"),
-        ("alerts", "Send email and webhook notifications", "standfast.monitoring.alerts_program"),
-        ("metrics", "Export node and cluster metrics to Prometheus", "standfast.monitoring.metrics_program"),
-    ),
-    "Network boot and testing": (
+        ("alert test", "Send a test notification to all recipients and webhooks", "standfast.monitoring.alerts_program"),
         ("boot", "Boot diskless nodes from a shared image", "standfast.boot.program"),
         ("boot init", "Set up this machine as the boot server of a network", "standfast.boot.commands.init"),
         ("boot image", "Build, select, compare and remove boot images", "standfast.boot.commands.image"),
@@ -210,6 +198,13 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("boot mirror", "Set up this machine as a secondary boot server", "standfast.boot.commands.mirror"),
         ("boot serve", "Admit machines and track boots and cluster.conf (run by systemd)", "standfast.boot.commands.serve"),
         ("boot follow-config", "Stream cluster.conf to the calling boot server", "standfast.boot.commands.follow_config"),
+    ),
+}
+"""The primary commands, grouped as in the help. Only these are named in help texts, completions and messages."""
+
+UNLISTED_SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
+    "Testing and debugging": (
+        ("replay", "Replay a daemon's recording and show each decision", "standfast.replay.program"),
         ("lab", "Run a complete test cluster on this machine", "standfast.lab.__main__"),
         ("lab up", "Start the lab"),
         ("lab status", "Show the nodes' power, daemons and addresses, and any cut links"),
@@ -227,13 +222,58 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("lab down", "Remove the lab's processes, namespaces and files"),
     ),
     "Run by other programs": (
+        ("alerts", "Send email and webhook notifications", "standfast.monitoring.alerts_program"),
+        ("metrics", "Export node and cluster metrics to Prometheus", "standfast.monitoring.metrics_program"),
         ("snmp", "Answer snmpd's requests about the cluster", "standfast.monitoring.snmp_program"),
+        ("keygen", "Generate the cluster's authentication key", "standfast.node.corosync.keygen"),
+        ("names", "List node, service, fence device or domain names for scripts", "standfast.cli.config.completion_names"),
+        ("node step", "Run one setup step on this machine (for automation)", "standfast.ricci.node_steps"),
         ("claim-guests", "Prevent libvirt from starting cluster guests at boot", "standfast.agents.guests.claim_guests"),
         ("storage-service", "Start or stop clvmd or gfs2 for systemd", "standfast.agents.dlm.init_service"),
         ("drbd-fence-peer", "Fence a disconnected DRBD peer", "standfast.agents.storage.drbd_fence_peer"),
     ),
 }
-"""The subcommands of `standfast`, grouped as in its help."""
+"""The commands that only `standfast help --all` lists."""
+
+RENAMED = {
+    "why-fenced": "why --node",
+    "history": "report --events",
+    "support": "report --bundle",
+    "place": "forecast --file",
+    "maintenance": "cluster maintenance",
+    "rollout": "cluster rollout",
+    "link": "cluster link",
+    "quorum": "cluster quorum",
+    "ports": "cluster ports",
+    "import": "cluster import",
+    "version": "cluster version",
+    "up": "node start",
+    "down": "node stop",
+    "reboot": "node reboot",
+    "daemon restart": "node restart-daemon",
+    "pair": "node pair",
+    "attribute": "node attribute",
+    "move": "service move",
+    "adopt": "service adopt",
+    "domain": "constraint domain",
+    "check": "config check",
+    "plan": "config plan",
+    "apply": "config apply",
+    "reconfigure": "config apply --full-stop",
+    "fence test": "fence check --file",
+    "locks": "lock list",
+}
+"""The primary name of each command that was released under another name. Its subcommands are renamed with it."""
+
+SUPERSEDED: tuple[tuple[str, ...], ...] = (
+    ("why-not", "Explain why a service is not running on a node", "standfast.cli.ledger.why", "why"),
+    ("fence why", "Show a node's pending and last fencing", "standfast.cli.fencing.standfast_fence", "why"),
+    ("drain", "Put nodes in standby", "standfast.cli.services.drain", "node standby"),
+    ("undrain", "Take a node out of standby", "standfast.cli.services.drain", "node unstandby"),
+    ("leave", "Leave the cluster, but keep corosync running", "standfast.cli.membership.leave", "node stop"),
+    ("daemon", "Restart this node's daemon", "standfast.cli.membership.daemon_restart", "node restart-daemon"),
+)
+"""Released commands that keep their own options or output, each with the primary command to use instead."""
 
 _RHCS = "standfast.command_line.rhcs"
 PROGRAMS: tuple[tuple[str, ...], ...] = (
@@ -290,23 +330,90 @@ PROGRAMS: tuple[tuple[str, ...], ...] = (
 
 _ROWS = {
     **{row[0]: row for row in PROGRAMS},
-    **{f"{MAIN_PROGRAM} {row[0]}": row for rows in SECTIONS.values() for row in rows},
+    **{
+        f"{MAIN_PROGRAM} {row[0]}": row
+        for rows in (*SECTIONS.values(), *UNLISTED_SECTIONS.values(), SUPERSEDED)
+        for row in rows
+    },
 }
+_PRIMARY_NAMES = {f"{MAIN_PROGRAM} {old}": f"{MAIN_PROGRAM} {new}" for old, new in RENAMED.items()}
+_CANONICAL_NAMES = {new: old for old, new in _PRIMARY_NAMES.items()}
+
+
+def get_canonical_name(name: str) -> str:
+    """Return the released name of a renamed command, given a full name such as "standfast node start"; otherwise `name`."""
+    return _replace_prefix(name, _CANONICAL_NAMES)
+
+
+def get_primary_name(name: str) -> str:
+    """Return the primary name of a renamed command, given a full name such as "standfast up"; otherwise `name`."""
+    return _replace_prefix(name, _PRIMARY_NAMES)
+
+
+def get_recommended_name(name: str) -> str:
+    """Return the primary command to use in place of a renamed or superseded one; otherwise `name`."""
+    row = _ROWS[primary := get_primary_name(name)]
+    return f"{MAIN_PROGRAM} {row[3]}" if len(row) > 3 else primary
 
 
 def get_summary(name: str) -> str:
-    """Return the one-line summary of a command, given its full name such as "standfast config show"."""
-    return _ROWS[name][1]
+    """Return the one-line summary of a command, given any of its full names."""
+    return _ROWS[get_primary_name(name)][1]
 
 
 def get_module_name(name: str) -> str:
     """Return the name of the module that declares a command."""
-    row = _ROWS[name]
+    row = _ROWS[name := get_primary_name(name)]
     return row[2] if len(row) > 2 else get_module_name(name.rpartition(" ")[0])
+
+
+def is_subcommand(name: str, word: str) -> bool:
+    """Whether `word` selects a subcommand of `name`, listed or not; for "", a program."""
+    is_one_word = word[:1].isalpha() and " " not in word
+    return is_one_word and get_primary_name(f"{name} {word}".lstrip()) in _ROWS
+
+
+def find_form(name: str, words: Sequence[str]) -> int | None:
+    """Return the index of the option among a command's `words` that selects one of its forms, if there is one."""
+    for index, word in enumerate(words):
+        if word == "--":
+            break
+        if word.startswith("--") and f"{name} {word.partition('=')[0]}" in _ROWS:
+            return index
+    return None
+
+
+def list_command_names() -> list[str]:
+    """Return every name of every subcommand of the main program, primary names first."""
+    primary = [name for name in _ROWS if name.startswith(f"{MAIN_PROGRAM} ")]
+    return list(dict.fromkeys((*primary, *map(get_canonical_name, primary))))
+
+
+def list_forms(name: str) -> list[str]:
+    """Return the full names of a command's forms."""
+    return [one for one in _CANONICAL_NAMES if one.startswith(f"{name} --")]
 
 
 @cache
 def list_subcommands(name: str, *, with_hidden: bool = False) -> Mapping[str, str]:
-    """Return the summaries of a command's direct subcommands, by the last word of their names; for "", the programs."""
-    rows = ((*full_name.rpartition(" "), row[1]) for full_name, row in _ROWS.items())
-    return {word: summary for parent, _, word, summary in rows if parent == name and (summary or with_hidden)}
+    """Return the summaries of a command's direct subcommands, by the last word of their names; for "", the programs.
+
+    `with_hidden` adds the released names and the unlisted commands. The subcommands of those are never hidden.
+    """
+    unlisted = (*(row for rows in UNLISTED_SECTIONS.values() for row in rows), *SUPERSEDED)
+    hidden = {*_PRIMARY_NAMES, *(f"{MAIN_PROGRAM} {row[0]}" for row in unlisted)}
+    parents = (name, get_primary_name(name))
+    return {
+        word: get_summary(one)
+        for one in (*_ROWS, *_PRIMARY_NAMES)
+        for parent, _, word in [one.rpartition(" ")]
+        if parent in parents and word[0] != "-" and (with_hidden or one not in hidden or parent in hidden)
+    }
+
+
+def _replace_prefix(name: str, replacements: Mapping[str, str]) -> str:
+    """Replace the longest run of leading words that has a replacement."""
+    prefix = name
+    while prefix and prefix not in replacements:
+        prefix = prefix.rpartition(" ")[0]
+    return replacements.get(prefix, "") + name[len(prefix) :]

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from standfast.command_line.declaration import Command, load_command
+from standfast.command_line.declaration import Command
 from standfast.command_line.table import MAIN_PROGRAM, list_subcommands
 from standfast.linux.command_wrapper import run_cli_main
 from standfast.manual import agent_page, command_page, conf_page
@@ -23,12 +23,12 @@ def render_man_pages(commands: Sequence[Command], docs: Path) -> Iterator[tuple[
         page.read_text(encoding="utf-8") for page in sorted(docs.glob("*.md"))
     )
     version = release()
-    for command in (
-        *commands,
-        *(load_command(f"{MAIN_PROGRAM} {word}") for word in list_subcommands(MAIN_PROGRAM)),
+    for name in (
+        *(command.name for command in commands),
+        *(f"{MAIN_PROGRAM} {word}" for word in list_subcommands(MAIN_PROGRAM, with_hidden=True)),
     ):
-        text = command_page.render_command_page(command, examples, version)
-        yield _build_page_path(command.name.replace(" ", "-"), command_page.SECTION), text
+        text = command_page.render_command_page(name, examples, version)
+        yield _build_page_path(name.replace(" ", "-"), command_page.SECTION), text
     for agent in BUILTIN_AGENTS.values():
         yield (
             _build_page_path(agent_page.get_agent_page_name(agent), agent_page.SECTION),

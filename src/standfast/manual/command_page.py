@@ -4,8 +4,13 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from textwrap import dedent
 
-from standfast.command_line.declaration import HELP, Command
-from standfast.command_line.help import group_subcommands, list_synopses, list_visible_parameters
+from standfast.command_line.declaration import HELP, Command, load_command
+from standfast.command_line.help import (
+    group_subcommands,
+    list_name_notes,
+    list_synopses,
+    list_visible_parameters,
+)
 from standfast.command_line.table import MAIN_PROGRAM, get_summary, list_subcommands
 from standfast.manual import roff
 from standfast.manual.commands import walk_commands
@@ -22,9 +27,9 @@ def read_examples(pages: Iterable[str]) -> dict[str, str]:
     return dict(example for block in blocks for example in _COMMENTED_LINE.findall(block))
 
 
-def render_command_page(command: Command, examples: Mapping[str, str], release: str) -> str:
+def render_command_page(name: str, examples: Mapping[str, str], release: str) -> str:
     """Return a command's page. It includes the subcommands, except that those of `standfast` have their own pages."""
-    page, summary = command.name.replace(" ", "-"), get_summary(command.name)
+    command, page, summary = load_command(name), name.replace(" ", "-"), get_summary(name)
     if command.name == MAIN_PROGRAM:
         groups = group_subcommands(command).items()
         subcommands = [
@@ -32,23 +37,23 @@ def render_command_page(command: Command, examples: Mapping[str, str], release: 
         ]
         related = [f"{page}-{word}" for word in list_subcommands(command.name)]
     else:
-        subcommands = [_format_subcommand(one) for one in walk_commands(command) if one is not command]
+        subcommands = [_format_subcommand(one) for one in walk_commands(name) if one != name]
         related = [MAIN_PROGRAM]
     own_examples = [
         roff.format_list_entry(roff.format_literal_input(line), comment[0].upper() + comment[1:])
         for line, comment in examples.items()
-        if f"{line} ".startswith(f"{command.name} ")
+        if f"{line} ".startswith(f"{name} ")
     ]
     sections: dict[str, Iterable[str]] = {
         "NAME": [roff.format_name_line(page, summary)],
-        "SYNOPSIS": _format_synopses(command),
-        "DESCRIPTION": _format_description(command),
+        "SYNOPSIS": _format_synopses(name),
+        "DESCRIPTION": [*_format_description(command), *map(roff.format_paragraph, list_name_notes(name))],
         "OPTIONS": _format_entries((one.syntax, one.text) for one in list_visible_parameters(command)),
         "COMMANDS": subcommands,
         "EXIT STATUS": [command.exit_status and roff.format_paragraph(command.exit_status)],
         "EXAMPLES": own_examples[:EXAMPLES_MAX],
         "SEE ALSO": [
-            roff.format_references([*((name, SECTION) for name in related), ("cluster.conf", 5)]),
+            roff.format_references([*((one, SECTION) for one in related), ("cluster.conf", 5)]),
             roff.format_paragraph("The full manual is in /usr/share/doc/standfast."),
         ],
     }
@@ -57,10 +62,11 @@ def render_command_page(command: Command, examples: Mapping[str, str], release: 
     )
 
 
-def _format_subcommand(command: Command) -> str:
+def _format_subcommand(name: str) -> str:
+    command = load_command(name)
     return roff.format_subsection(
-        command.name,
-        *_format_synopses(command),
+        name,
+        *_format_synopses(name),
         *_format_description(command),
         *_format_entries(
             (one.syntax, one.text) for one in list_visible_parameters(command) if one.syntax != HELP.syntax
@@ -69,8 +75,8 @@ def _format_subcommand(command: Command) -> str:
     )
 
 
-def _format_synopses(command: Command) -> list[str]:
-    return [f".PP\n{roff.format_synopsis(line)}\n" for line in list_synopses(command)]
+def _format_synopses(name: str) -> list[str]:
+    return [f".PP\n{roff.format_synopsis(line)}\n" for line in list_synopses(load_command(name), name)]
 
 
 def _format_description(command: Command) -> Iterator[str]:

@@ -6,7 +6,7 @@ from importlib import import_module
 from standfast.agents.fence.fence_agent import FenceAgentMetadata
 from standfast.command_line.declaration import Command, load_command
 from standfast.command_line.rhcs import RhcsCommand
-from standfast.command_line.table import get_module_name, list_subcommands
+from standfast.command_line.table import get_module_name, list_forms, list_subcommands
 
 
 def load_command_declarations() -> list[Command]:
@@ -20,11 +20,12 @@ def load_command_declarations() -> list[Command]:
     ]
 
 
-def walk_commands(command: Command) -> Iterator[Command]:
-    """Yield a command and all its subcommands, recursively."""
-    yield command
-    for word in list_subcommands(command.name):
-        yield from walk_commands(load_command(f"{command.name} {word}"))
+def walk_commands(name: str) -> Iterator[str]:
+    """Yield the name of a command and those of its forms and listed subcommands, recursively."""
+    yield name
+    yield from list_forms(name)
+    for word in list_subcommands(name):
+        yield from walk_commands(f"{name} {word}")
 
 
 def _declare_fence_agent(agent: FenceAgentMetadata) -> Command:

@@ -8,8 +8,8 @@ from importlib.resources import files
 
 from msgspec import Struct
 
-from standfast.command_line.declaration import Command, Parameter
-from standfast.command_line.table import list_subcommands
+from standfast.command_line.declaration import Command, Parameter, load_command
+from standfast.command_line.table import get_summary, list_forms, list_subcommands
 from standfast.manual.commands import walk_commands
 
 _TABLE = "@TABLE@"  # placeholders in the scripts
@@ -42,9 +42,8 @@ class CompletionContext(Struct, frozen=True):
 
 def render_completion_files(commands: Sequence[Command]) -> Iterator[tuple[str, str]]:
     """Yield each file's path relative to /usr/share, and its text. bash and fish need one file per program."""
-    found = [
-        one for program in commands for command in walk_commands(program) for one in _list_contexts(command)
-    ]
+    names = (name for program in commands for name in walk_commands(program.name))
+    found = [one for name in names if " --" not in name for one in _list_contexts(name)]
     programs = [command.name for command in commands]
     bash = _render_script("bash", _format_bash_case, found, programs)
     fish = _render_script("fish", _format_fish_case, found, programs)
@@ -57,20 +56,32 @@ def render_completion_files(commands: Sequence[Command]) -> Iterator[tuple[str, 
             yield f"fish/vendor_completions.d/{program}.fish", "source (status dirname)/standfast.fish\n"
 
 
-def _list_contexts(command: Command) -> Iterator[CompletionContext]:
+def _list_contexts(name: str) -> Iterator[CompletionContext]:
     """Yield the context of a command, and of each keyword that an RHCS command declares as an argument."""
-    options = [
-        OptionCompletion(flag, one.text, _find_value_kind(one))
-        for one in command.list_options()
-        for flag in one.flags
-        if one.text
-    ]
+    command, options = load_command(name), _list_options(name)
     keywords = {one.syntax.split()[0]: one for one in reversed(command.arguments) if one.syntax[0].isalpha()}
     words = dict(list_subcommands(command.name)) | {word: one.text for word, one in keywords.items()}
     arguments = [] if keywords else [_find_value_kind(one) or "" for one in command.arguments]
-    yield CompletionContext(command.name, words, options, arguments)
+    yield CompletionContext(name, words, options, arguments)
     for word, one in keywords.items():
-        yield CompletionContext(f"{command.name} {word}", {}, options, [_find_value_kind(one) or ""])
+        yield CompletionContext(f"{name} {word}", {}, options, [_find_value_kind(one) or ""])
+
+
+def _list_options(name: str) -> list[OptionCompletion]:
+    """Return the options of a command and of its forms, including those that select a form."""
+    found: dict[str, OptionCompletion] = {}
+    for form in (name, *list_forms(name)):
+        command, selector = load_command(form), form.removeprefix(name).strip()
+        if selector:
+            found[selector] = OptionCompletion(
+                selector,
+                get_summary(form),
+                _find_value_kind(command.arguments[0]) if command.arguments else None,
+            )
+        for one in command.list_options():
+            for flag in one.flags if one.text else ():
+                found.setdefault(flag, OptionCompletion(flag, one.text, _find_value_kind(one)))
+    return list(found.values())
 
 
 def _find_value_kind(parameter: Parameter) -> str | None:

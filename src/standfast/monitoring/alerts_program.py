@@ -24,12 +24,20 @@ from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "standfast alerts"
+_SETTINGS = Option(
+    "--settings <file>", "Recipients and webhooks (default: /etc/cluster/alerts.toml)", convert=Path
+)
 
 
 @Command(
+    "standfast alert test",
+    _SETTINGS,
+    exit_status=f"0 if every notification was sent, 1 if one was not, {USAGE_STATUS} if the settings are invalid.",
+)
+@Command(
     PROGRAM,
     Option("--test", "Send a test notification to all recipients and webhooks, print the results and exit"),
-    Option("--settings <file>", "Recipients and webhooks (default: /etc/cluster/alerts.toml)", convert=Path),
+    _SETTINGS,
     Option(
         "--data <directory>", "Queue of undelivered alerts (default: /var/lib/standfast/alerts)", convert=Path
     ),
@@ -44,7 +52,7 @@ def main(args: Invocation) -> int:
     paths = paths_under(prefix)
     try:
         settings = read_settings(args.settings or Path(paths.cluster_conf).with_name("alerts.toml"))
-        if args.test:
+        if args.subcommand == "test" or args.test:
             return asyncio.run(_send_test_alerts(settings, hostname, args.out))
         path = _create_queue_directory(args.data or Path(paths.state_dir, "alerts")) / "memory.json"
     except ConfError as failure:

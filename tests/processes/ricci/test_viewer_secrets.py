@@ -8,6 +8,7 @@ from tests.processes.daemon.town import Node, Town, eventually, town
 
 from standfast.command_line.declaration import load_command
 from standfast.command_line.remote_table import REMOTE_FORMS
+from standfast.command_line.table import get_primary_name
 from standfast.ricci.commands import CommandRunner, Requester
 from standfast.wire.ricci import CommandExited, Right, RunCommand
 
@@ -129,8 +130,11 @@ def cluster() -> Iterator[Town]:
 
 
 def iter_viewer_command_lines() -> Iterator[list[str]]:
-    """Yield each form with only what it requires, and then with its arguments and each option in turn."""
-    for name, form in REMOTE_FORMS:
+    """Yield each form, under each name, with only what it requires, and then with its arguments and each option in turn."""
+    both_names = [
+        (one, form) for name, form in REMOTE_FORMS for one in sorted({name, get_primary_name(name)})
+    ]
+    for name, form in both_names:
         if form.right is not Right.VIEW:
             continue
         command, start = load_command(name), [*name.split(), *sorted(form.required)]
@@ -157,3 +161,4 @@ def test_viewer_reads_no_secret(cluster: Town) -> None:
     assert "passwd=****" in printed["standfast fence check --last"]
     assert "--password=****" in printed["standfast history"]
     assert "**** becomes ****" in printed["standfast plan -"]
+    assert "--password=****" in printed["standfast report --events"]

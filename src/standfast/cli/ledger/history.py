@@ -69,7 +69,9 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
         return 1
     answer = History(_merge_histories(answer.lines, known.lines)[-last:])
     args.out.write(json.encode(answer).decode() + "\n" if args.json else render_history(answer))
-    args.err.writelines(f"{PROGRAM}: {replace_unprintable(note)}\n" for note in list_recent_caveats(here))
+    args.err.writelines(
+        f"{args.command_name}: {replace_unprintable(note)}\n" for note in list_recent_caveats(here)
+    )
     return status
 
 

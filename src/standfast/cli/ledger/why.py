@@ -1,6 +1,7 @@
 """standfast why: explains a service's current or past placement, and why it is not on the other nodes."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from msgspec import Struct, json
 from msgspec.structs import replace
@@ -82,8 +83,12 @@ class ServiceExplanation(Struct, frozen=True, kw_only=True):
 @Command(
     "standfast why",
     Argument("[<service>]", "The service to explain (default: one line for each service)"),
+    Argument("[<node>]", "Explain only why the service is not on this node"),
     _AT,
     JSON,
+    synopsis=("[--at <time>] [--json] [<service> [<node>]]", "[--at <time>] [--json] <node>"),
+    description="Given a node instead of a service, explains why the node was fenced. If a service has the same name as "
+    "the node, use --node.",
     exit_status=_EXIT_STATUS,
     getopt=True,
 )
@@ -109,8 +114,13 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
         else:
             service = qualify_service_name(args.service)
             known = load_service_facts(ask, here, service, args.at)
+            if args.node is None and (fenced := _find_node_instead_of_service(known, args.service)):
+                from standfast.cli.ledger import why_fenced
+
+                args.values["node"] = fenced
+                return why_fenced.main(args, ask, here)
             instances = resolve_instances(known, service)
-            node = resolve_node_name(known, args.node) if args.subcommand == "why-not" else None
+            node = None if args.node is None else resolve_node_name(known, args.node)
             found = (
                 explain_service(ask, known, service)
                 if instances == [service]
@@ -132,8 +142,18 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
         args.print_error(f"{replace_unprintable(known.status_error)}; showing the last known state")
     args.out.write(json.encode(found).decode() + "\n" if args.json else text)
     if not args.json:
-        args.err.write(join_printable_lines(f"{args.command.name}: {note}" for note in known.notes))
+        args.err.write(join_printable_lines(f"{args.command_name}: {note}" for note in known.notes))
     return 1 if known.status_error else 0
+
+
+def _find_node_instead_of_service(known: FactsAtTime, name: str) -> str | None:
+    """Return the full name of the node that is called `name`, unless a service has that name too."""
+    try:
+        resolve_instances(known, qualify_service_name(name))
+    except QueryError:
+        with suppress(QueryError):
+            return resolve_node_name(known, name)
+    return None
 
 
 def summarize_services(known: FactsAtTime) -> dict[str, str]:

@@ -68,7 +68,7 @@ def main(
     name = known.name if known else match_node_name(args.node, nodes)
     if name is None:
         if lines or not is_alone:
-            args.err.write(f"{PROGRAM}: {describe_unknown_node(args.node, nodes)}\n")
+            args.err.write(f"{args.command_name}: {describe_unknown_node(args.node, nodes)}\n")
         return 1
     found = find_last_fencing(lines, name, nodes, now_ms, at_ms)
     if known is not None and known.now is not None:

@@ -343,7 +343,7 @@ def test_each_word_has_its_help(word: str) -> None:
 def test_help_lists_the_words(word: str) -> None:
     code, out, err = run_word(word)
     assert (code, err) == (0, "")
-    assert "\nConfiguration:\n    check              Validate a cluster.conf\n" in out
+    assert "\nServices:\n    service            Create, change, move and control services\n" in out
 
 
 def test_no_word_is_answered_with_the_list_and_exits_1() -> None:
@@ -352,7 +352,7 @@ def test_no_word_is_answered_with_the_list_and_exits_1() -> None:
 
 def test_unknown_word_is_told() -> None:
     assert run_word("staus") == (
-        1,
+        2,
         "",
         (
             'standfast: unknown command "staus"; did you mean "status"?\n'

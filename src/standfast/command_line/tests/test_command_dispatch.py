@@ -3,6 +3,7 @@
 import getopt
 import io
 import random
+import re
 import subprocess
 import sys
 
@@ -11,9 +12,19 @@ import pytest
 from standfast.command_line.declaration import Invocation, UsageError, load_command
 from standfast.command_line.dispatch import _CommandLineParser, dispatch_command
 from standfast.command_line.suggestions import PCS_EQUIVALENTS
-from standfast.command_line.table import SECTIONS, list_subcommands
+from standfast.command_line.table import (
+    RENAMED,
+    SECTIONS,
+    SUPERSEDED,
+    UNLISTED_SECTIONS,
+    get_recommended_name,
+    list_subcommands,
+)
 
-NAMES = [row[0] for rows in SECTIONS.values() for row in rows]
+NAMES = [
+    *(row[0] for rows in (*SECTIONS.values(), *UNLISTED_SECTIONS.values(), SUPERSEDED) for row in rows),
+    *RENAMED,
+]
 RELEASED_USAGE_STATUSES = {
     1: "report history why why-not why-fenced forecast support version service move leave drain undrain reboot rollout "
     "daemon fence plan apply reconfigure config names",
@@ -50,6 +61,31 @@ def test_usage_errors_keep_their_released_exit_statuses() -> None:
     assert {name: run(f"{name} --no-such-option")[0] for name in wanted} == wanted
 
 
+@pytest.mark.parametrize(("released", "primary"), RENAMED.items())
+def test_both_names_select_one_declaration_and_appear_in_its_errors(released: str, primary: str) -> None:
+    assert parse([*primary.split(), "-h"]).command is parse([*released.split(), "-h"]).command
+    status, _, text = run(f"{released} --no-such-option")
+    assert text.startswith(f"standfast {released}: unknown option")
+    assert f"usage: standfast {released}" in text
+    assert run(f"{primary} --no-such-option")[0] == status
+    assert run(f"{primary} --no-such-option")[2].startswith(f"standfast {primary}: unknown option")
+
+
+def test_help_lists_released_names_only_on_request() -> None:
+    def list_words(line: str) -> set[str]:
+        return {one.split()[0] for one in run(line)[1].splitlines() if re.match("    [a-z]", one)}
+
+    assert len(list_words("--help")) == 20
+    assert list_words("help --all") == set(list_subcommands("standfast", with_hidden=True))
+    assert list_words("help --all node") - list_words("help node") >= {"up", "drain"}
+    assert "move" not in list_words("help --all node")
+
+
+def test_unknown_subcommand_has_one_exit_status() -> None:
+    groups = ["", "help", *(name for name in NAMES if list_subcommands(f"standfast {name}"))]
+    assert {run(f"{name} xyz")[0] for name in groups} == {2}
+
+
 @pytest.mark.parametrize(
     ("line", "values"),
     [
@@ -58,6 +94,20 @@ def test_usage_errors_keep_their_released_exit_statuses() -> None:
         ("boot image pin a b none", {"node": ["a", "b"], "number": 0}),
         ("boot init --dns a --network=n --dns=b", {"dns": ["a", "b"], "http_port": 80}),
         ("lab exec n1 ls --help", {"arguments": ["ls", "--help"], "help": False}),
+        ("service move web vapp2 -n", {"service": "web", "node": "vapp2", "plan": True}),
+        ("config -n apply new.conf", {"file": "new.conf", "dry_run": True}),
+        ("config -n set token=5000", {"dry_run": True}),
+        ("cluster maintenance --yes off", {"yes": True, "force": False}),
+        ("report -n 5 --events", {"n": 5}),
+        ("forecast --online a --file=new.conf", {"file": "new.conf", "online": "a"}),
+        ("lock run -t 5 backup -s -- tar -c", {"name": "backup", "shared": True, "words": ["tar", "-c"]}),
+        ("lock -t 5 backup -- tar -c", {"name": "backup", "timeout": 5, "words": ["tar", "-c"]}),
+        ("lock run -- git log -- a", {"name": "run", "words": ["git", "log", "--", "a"]}),
+        ("lock run tar -c a", {"name": "run", "words": ["tar", "-c", "a"]}),
+        ("lock list -t 5 -- true", {"name": "list", "words": ["true"]}),
+        ("lock list true", {"name": "list", "words": ["true"]}),
+        ("lock help -- true", {"name": "help", "words": ["true"]}),
+        ("lock list --json", {"json": True}),
         ("console --login --listen :1", {"login": True, "listen": ("", 1)}),
     ],
 )
@@ -77,13 +127,25 @@ def test_values_are_bound(line: str, values: dict[str, object]) -> None:
         ("why-not web", "missing argument <node>"),
         ("cluster node add x", 'unknown command "node add"; did you mean "standfast node add"'),
         ("standby x", 'did you mean "standfast node standby"'),
-        ("resource move web", 'did you mean "standfast move"'),
+        ("resource migrate web", 'did you mean "standfast service move"'),
+        ("resource disable web", '"standfast service disable". It stops the whole service'),
+        ("node maintenance a", "applies to all nodes.*standfast node standby"),
+        ("stonith status", 'did you mean "standfast fence check"'),
+        ("node drain a", 'did you mean "standfast node standby".$'),
+        ("cluster doctor", 'did you mean "standfast doctor"'),
+        ("drian a", 'did you mean "standfast node standby"'),
+        ("fence add", 'did you mean "standfast fence device add".$'),
+        ("service renew", 'unknown command "renew"$'),
+        ("down --before x", 'unknown option "--before"$'),
+        ("report --output web", 'option "--output" requires --events'),
+        ("report --event", 'did you mean "--events"'),
+        ("config -n check", 'unknown option "-n"'),
         ("stonith", 'did you mean "standfast fence"'),
         ("resource restart web", 'did you mean "standfast service restart"'),
         ("config checkpoint restore 3", 'did you mean "standfast config rollback"'),
         ("boot image biuld", 'did you mean "build"'),
         ("stop web", 'did you mean "standfast service disable"'),
-        ("start", 'did you mean "standfast up"'),
+        ("start", 'did you mean "standfast node start"'),
         ("xyz", 'unknown command "xyz"$'),
     ],
 )
@@ -92,12 +154,9 @@ def test_invalid_command_lines_are_explained(line: str, message: str) -> None:
         parse(line.split())
 
 
-def test_suggested_commands_exist() -> None:
-    for line in PCS_EQUIVALENTS.values():
-        parent, _, word = line.rpartition(" ")
-        if word not in list_subcommands(parent):
-            command = load_command(parent)
-            assert word in {one.syntax.split()[0] for one in (*command.options, *command.arguments)}, line
+def test_suggested_commands_are_primary() -> None:
+    names = {f"standfast {line}" for line in PCS_EQUIVALENTS.values()}
+    assert {name for name in names if get_recommended_name(name) != name} == set()
 
 
 def test_random_command_lines_are_read_as_getopt_reads_them() -> None:

@@ -12,7 +12,7 @@ from standfast.command_line.remote_access import (
     get_required_permission,
 )
 from standfast.command_line.remote_table import REMOTE_FORMS
-from standfast.command_line.table import list_subcommands
+from standfast.command_line.table import get_canonical_name, get_primary_name, list_forms, list_subcommands
 from standfast.wire.ricci import Right
 
 REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
@@ -100,6 +100,27 @@ REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
         ("standfast lock a -- true", None),
         ("mkqdisk -c sdb -l q", None),
         ("standfast fence drill disk", Right.NODE_CMD),
+        ("standfast service move web", Right.SERVICE_CMD),
+        ("standfast node start", Right.NODE_CMD),
+        ("standfast node pair", None),
+        ("standfast why web vapp1", Right.VIEW),
+        ("standfast report --events", Right.VIEW),
+        ("standfast report --json --events --output web", Right.SERVICE_CMD),
+        ("standfast report --bundle", None),
+        ("standfast report --since 1h --bundle", None),
+        ("standfast report --bund", None),
+        ("standfast forecast --file -", Right.VIEW),
+        ("standfast forecast --file=cluster.conf", None),
+        ("standfast fence check --file -", Right.CONFIG),
+        ("standfast fence check --last --file -", Right.CONFIG),
+        ("standfast fence --file check -", None),
+        ("standfast config apply --full-stop -", Right.CONFIG),
+        ("standfast config --show-secrets check", None),
+        ("standfast lock list", Right.VIEW),
+        ("standfast lock list true", None),
+        ("standfast lock list -- true", None),
+        ("standfast lock run a -- true", None),
+        ("standfast alert test", None),
         ("standfast", None),
         ("/bin/clustat", None),
         ("bash", None),
@@ -113,11 +134,12 @@ def test_command_needs_the_right_to_what_it_does(command: str, right: Right | No
 def iter_commands(parent: str = "") -> Iterator[str]:
     for word in list_subcommands(parent, with_hidden=True):
         yield (name := f"{parent} {word}".lstrip())
+        yield from list_forms(name)
         yield from iter_commands(name)
 
 
 def test_undeclared_commands_are_denied() -> None:
-    undeclared = set(iter_commands()) - set(REMOTE_COMMANDS)
+    undeclared = {name for name in iter_commands() if get_canonical_name(name) not in REMOTE_COMMANDS}
     assert "standfast fence device list" in undeclared
     assert [name for name in undeclared if get_required_permission(name.split())] == []
 
@@ -182,6 +204,19 @@ def test_any_command_line_gets_a_verdict_that_its_dry_run_shares(name: str, rest
     words = [*name.split(), *rest]
     if (right := get_required_permission(words)) and (dry_run := convert_to_dry_run(words)):
         assert get_required_permission(dry_run) is right
+
+
+@given(
+    st.sampled_from([name for name in REMOTE_COMMANDS if get_primary_name(name) != name]),
+    st.lists(
+        st.sampled_from(["--", "-", "a", "a/b", "-n", "--json", "--yes", "--force", "--last", "-f"]),
+        max_size=4,
+    ),
+)
+def test_both_names_of_a_command_get_the_same_verdict(name: str, rest: list[str]) -> None:
+    released, primary = ([*one.split(), *rest] for one in (name, get_primary_name(name)))
+    if name != "standfast locks" or "--" not in rest:  # `lock list --` begins to run a command
+        assert get_required_permission(primary) is get_required_permission(released)
 
 
 def test_only_a_file_argument_is_replaced_by_the_sent_text() -> None:

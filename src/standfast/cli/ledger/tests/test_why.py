@@ -292,7 +292,7 @@ def test_failed_service_is_told_step_by_step_and_its_reason_once(here: QueryCont
     assert "04:00:01  it failed on vapp2, and may still run there: the index is damaged" in out
 
 
-@pytest.mark.parametrize("argv", [("a", "b"), ("-y",), ("a", "--at")])
+@pytest.mark.parametrize("argv", [("a", "b", "c"), ("-y",), ("a", "--at")])
 def test_wrong_command_lines_are_answered_with_the_usage(here: QueryContext, argv: tuple[str, ...]) -> None:
     status, _, err = asked(here, *argv)
     assert (status, "usage: standfast why" in err) == (1, True)
