@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.contract.agents.power_socket import power_socket
+from tests.fencing import azure_cloud
 from tests.fencing.bmc import board
 from tests.fencing.sites import Loopback
 from tests.fencing.snmp_pdu import snmp_pdu
@@ -95,3 +96,12 @@ def test_fence_apc_logs_in_by_telnet_with_older_keys(tmp_path: Path) -> None:
         shared = f'agent="fence_apc" ipaddr="127.0.0.1" ipport="{pdu.port}" login="apc" passwd="{SECRET}" secure="0"'
         done = fence(tmp_path, victim(shared, 'port="2" option="off"'))
         assert (done.ok, power.power) == (True, {"vapp1": "on", "vapp2": "off"}), (done, power.asked)
+
+
+def test_azure_machine_stays_blocked_while_it_shuts_down(tmp_path: Path) -> None:
+    requests, agent = tmp_path / "requests", tmp_path / "fence_azure_arm"
+    requests.touch()
+    agent.write_text(f'#!/bin/sh\nexec /usr/bin/python3 -I {azure_cloud.__file__} {requests} "$@"\n')
+    agent.chmod(0o755)
+    done = fence(tmp_path, victim(f'agent="{agent}" network_fencing="1"', 'plug="vapp2"'))
+    assert (done.ok, requests.read_text().split()) == (True, ["block", "power-off"]), done

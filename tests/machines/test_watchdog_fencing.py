@@ -34,6 +34,12 @@ SERVES = "ip -o address | grep -q 10.1.4.150"
 BOTH_ONLINE = 'sleep 10; systemctl -q is-active standfastd; [ "$(clustat | grep -c rgmanager)" = 2 ]'
 HAS_WITNESS = "corosync-quorumtool -s | grep -q 'Total votes: *3'"
 START_WITNESS = "mkdir -p /run/corosync-qnetd; systemd-run --collect --unit witness corosync-qnetd -f -s off"
+FIND_DAEMON = "systemctl show --value --property=MainPID standfastd"
+FIND_WATCHER = "grep -la 'fencing[.]watcher' /proc/[0-9]*/cmdline | cut -d/ -f3 | grep ."
+ENABLE_RUNTIME_WATCHDOG = (
+    "mkdir -p /run/systemd/system.conf.d; "
+    "printf '[Manager]\\nRuntimeWatchdogSec=10\\n' >/run/systemd/system.conf.d/watchdog.conf; systemctl daemon-reexec"
+)
 
 
 def read_boot_id(machine: Machine) -> str:
@@ -86,3 +92,19 @@ def test_two_nodes_and_a_witness_need_no_fence_hardware() -> None:
         two.shell("standfast down")
         assert two.shell("cat /sys/class/watchdog/watchdog0/state") == "inactive"
         assert len(list_resets()) == 1
+
+
+def test_node_resets_when_its_watcher_dies_although_systemd_wants_the_watchdog() -> None:
+    with boot_storage_lab(1, ()) as lab:
+        (node,) = lab.machines
+        node.write_file("/etc/cluster/cluster.conf", CONF, 0o640)
+        node.write_file("/etc/app", SCRIPT, 0o755)
+        node.write_file("/etc/default/standfast", "STANDFAST_WATCHDOG=/dev/watchdog\n")
+        node.shell("sync -f /; systemctl --no-block start standfastd")
+        node.wait_until(f"{FIND_WATCHER} && ! ls -l /proc/$({FIND_DAEMON})/fd | grep -q /dev/watchdog")
+        node.shell(ENABLE_RUNTIME_WATCHDOG)
+        assert "systemd is also set to use /dev/watchdog" in node.run("standfast doctor").stdout
+        boot_id = read_boot_id(node)
+        node.shell(f"systemd-run --on-active=2 --timer-property=AccuracySec=1ms kill -KILL $({FIND_WATCHER})")
+        node.wait_until(f'[ "$(cat /proc/sys/kernel/random/boot_id)" != {boot_id} ]')
+        assert "sysrq: Resetting" in lab.read_console_output(node.name)
