@@ -1,6 +1,7 @@
 """Findings of cluster.conf validation, each with a severity, a position and a message."""
 
 import re
+from collections import Counter
 from collections.abc import Iterable
 from enum import StrEnum
 
@@ -70,3 +71,17 @@ def render_finding(name: str, finding: Finding) -> str:
     where = ":".join((name, *(str(number) for number in (finding.spot.line, finding.spot.column) if number)))
     word = "warning" if finding.level is Level.WARNING else "error"
     return f"{where}: {word}: {finding.text} [{finding.code}]"
+
+
+def split_new_findings(
+    findings: Iterable[Finding], earlier: Iterable[Finding]
+) -> tuple[tuple[Finding, ...], tuple[Finding, ...]]:
+    """Return the findings that an edit introduced, and those that the `earlier` file had too."""
+    known = Counter(strip_line_citations(one.text) for one in earlier)
+    new: list[Finding] = []
+    old: list[Finding] = []
+    for one in findings:
+        key = strip_line_citations(one.text)
+        known[key] -= 1
+        (new if known[key] < 0 else old).append(one)
+    return tuple(new), tuple(old)

@@ -28,6 +28,8 @@ from standfast.conf.service_elements import list_service_elements, service_name
 from standfast.conf.spelling import did_you_mean, find_closest_name
 from standfast.conf.values import parse_duration_s, read_flag, read_integer
 
+_UNMASK = "replace it with the real password, or start from: standfast config show --show-secrets"
+
 PACEMAKER = "fence_pcmk"
 """The agent that hands a fencing to Pacemaker: the cluster.conf of RHEL 6 had it where Pacemaker ran the services."""
 
@@ -138,7 +140,7 @@ def check_secrets(elements: Sequence[Element]) -> Iterator[Finding]:
                 yield error(
                     element.locate_attribute(name),
                     "I78",
-                    f"{element.name}/@{name} contains a masked password ({HIDDEN}); replace it with the real password",
+                    f"{element.name}/@{name} contains a masked password ({HIDDEN}); {_UNMASK}",
                 )
             elif any(embedded):
                 yield warning(
@@ -153,7 +155,7 @@ def check_secrets(elements: Sequence[Element]) -> Iterator[Finding]:
                     element.locate_attribute(name),
                     "I78",
                     f"{element.name}/@{name} is {value.strip()}, the password mask used in command output "
-                    "and support bundles; replace it with the real password",
+                    f"and support bundles; {_UNMASK}",
                 )
             if kind.source_of:
                 names = {name for name, _ in element.attributes}

@@ -1,7 +1,7 @@
-"""Bounded reads and atomic replacement of cluster.conf. The previous version is kept as FILE.old.
+"""Bounded reads and atomic replacement of cluster.conf, for commands and the daemon.
 
 The new file is written to the same directory, synced and then renamed. A reader therefore sees either the complete
-old file or the complete new one, even if the writer is killed.
+old file or the complete new one, even if the writer is killed. The previous version is kept as FILE.old.
 """
 
 import errno
@@ -9,19 +9,21 @@ import fcntl
 import os
 import stat
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from standfast.conf.redact import contains_secret
 from standfast.errors import StandfastError
+from standfast.linux.file_replacement import open_descriptor, remove_file
+from standfast.wire.paths import VERSION_SUFFIX, list_config_versions
 
-MODE = 0o640  # widest mode of a file that we write
+MODE_MAX = 0o640  # widest mode of a file that we write
 LOCK_WAIT_S = 10.0  # longest wait for another command that edits a file in the same directory
 
 _LOCK_PAUSE_S = 0.02
-_NAMES_MAX = 100  # tries to find a free name for the temporary file
 _NO_LOCKS = frozenset({errno.EBADF, errno.EINVAL, errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP})
+NO_SPACE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 _NO_LINKS = frozenset({errno.EPERM, errno.EMLINK, errno.ENOSYS, errno.EOPNOTSUPP, errno.EXDEV})
 
 
@@ -29,10 +31,24 @@ class FileError(StandfastError):
     """A file that could not be read or replaced; nothing of it was changed."""
 
 
+class BackupError(OSError):
+    """The previous content of a file could not be kept, so the file was not replaced."""
+
+
 def read_file(path: str, bytes_max: int) -> bytes:
     """Read at most `bytes_max` + 1 bytes, so that the caller can detect an oversized file. Raises OSError."""
     with Path(path).open("rb") as stream:
         return stream.read(bytes_max + 1)
+
+
+def list_archived_versions(directory: Path) -> dict[int, int]:
+    """Return the Unix time at which the daemon stored each version, oldest version first. Raises OSError."""
+    stored = {}
+    with suppress(FileNotFoundError):  # the daemon has not run yet
+        for version in list_config_versions(path.name for path in directory.iterdir()):
+            with suppress(FileNotFoundError):  # it was removed meanwhile
+                stored[version] = int((directory / f"{version}{VERSION_SUFFIX}").stat().st_mtime)
+    return stored
 
 
 def restrict_permissions(path: str, text: str) -> str | None:
@@ -42,56 +58,89 @@ def restrict_permissions(path: str, text: str) -> str | None:
     target = Path(os.path.realpath(path))
     try:
         mode = stat.S_IMODE(target.stat().st_mode)
-        if not stat.S_ISREG(target.stat().st_mode) or not mode & ~MODE & 0o777:
+        if not stat.S_ISREG(target.stat().st_mode) or not mode & ~MODE_MAX & 0o777:
             return None
-        target.chmod(mode & MODE)
+        target.chmod(mode & MODE_MAX)
     except OSError:
         return None  # the subsequent read or write reports the error
-    return f"{path} had mode {mode:04o}, which gave other users access; changed it to {mode & MODE:04o}"
+    return f"{path} had mode {mode:04o}, which gave other users access; changed it to {mode & MODE_MAX:04o}"
 
 
 def replace_file(path: str, data: bytes) -> None:
     """Replace the file with `data` and keep the previous content as FILE.old. Follows links. Raises FileError.
 
-    The new file's permissions are no wider than the old file's. A device or pipe is written to directly.
+    A device or pipe is written to directly.
     """
     target = Path(os.path.realpath(path))  # Path.resolve raises something else than OSError at a loop
     try:
-        before = target.stat() if os.path.lexists(target) else None
-        if before and not stat.S_ISREG(before.st_mode):
+        if os.path.lexists(target) and not stat.S_ISREG(target.stat().st_mode):
             target.write_bytes(data)
-            return
-        temporary = _write_temporary(target, data, before)
+        else:
+            install_file(target, data, writer=os.uname().nodename)
+    except BackupError as error:
+        raise FileError(
+            f"Can't move old config file out of the way: {path}.old: {error.strerror}",
+            code="file-not-written",
+        ) from error
     except OSError as error:
         raise _make_write_error(path, error) from error
+
+
+def install_file(
+    target: Path,
+    data: bytes,
+    *,
+    writer: str,
+    staged: Path | None = None,
+    backup_suffixes: Sequence[str] = ("old",),
+) -> None:
+    """Replace `target` atomically and durably, and keep it as TARGET.SUFFIX for each suffix. Raises OSError.
+
+    `writer` makes the temporary names unique among the nodes that share the directory. `staged` is a file from
+    `write_new_file` that already contains `data`; with it, no further disk space is needed.
+    """
+    fresh = _get_temporary_path(target, "new", writer)
     try:
-        if before:
-            _create_backup(path, target)
-        temporary.rename(target)
-        _sync_directory(target)
-    except OSError as error:
-        raise _make_write_error(path, error) from error
+        if staged is None:
+            write_new_file(fresh, data, like=target)
+        else:
+            staged.rename(fresh)
+        for suffix in backup_suffixes if target.exists() else ():
+            _create_backup(target, target.with_name(f"{target.name}.{suffix}"), data, writer)
+        fresh.rename(target)
     finally:
-        temporary.unlink(missing_ok=True)
+        remove_file(fresh)
+    _sync_directory(target)
+
+
+def write_new_file(path: Path, data: bytes, *, like: Path) -> None:
+    """Write and sync a file with the owner of `like`, and permissions no wider than its own or MODE_MAX. Raises OSError."""
+    before = like.stat() if like.exists() else None
+    remove_file(path)
+    with open_descriptor(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW) as descriptor:
+        os.fchmod(descriptor, _copy_ownership(descriptor, before))
+        rest = memoryview(data)
+        while rest:
+            rest = rest[os.write(descriptor, rest) :]
+        os.fsync(descriptor)
 
 
 def create_file(path: str, data: bytes) -> None:
     """Write a file that must not exist yet. Raises FileError."""
     if os.path.lexists(path):
         raise _make_exists_error(path)
+    target = Path(path).absolute()
+    temporary = _get_temporary_path(target, "new", os.uname().nodename)
     try:
-        temporary = _write_temporary(Path(path), data, None)
-    except OSError as error:
-        raise _make_write_error(path, error) from error
-    try:
-        link_to_final_name(temporary, Path(path))
-        _sync_directory(Path(path))
+        write_new_file(temporary, data, like=target)
+        link_to_final_name(temporary, target)
+        _sync_directory(target)
     except FileExistsError as error:
         raise _make_exists_error(path) from error
     except OSError as error:
         raise _make_write_error(path, error) from error
     finally:
-        temporary.unlink(missing_ok=True)
+        remove_file(temporary)
 
 
 def link_to_final_name(temporary: Path, path: Path) -> None:
@@ -141,39 +190,15 @@ def _try_lock(descriptor: int, path: str) -> bool:
     return True
 
 
-def _write_temporary(target: Path, data: bytes, before: os.stat_result | None) -> Path:
-    """Write and sync the data to a temporary file in the target's directory, and return its name."""
-    descriptor, temporary = _open_temporary(target)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            os.fchmod(descriptor, _copy_ownership(descriptor, before))
-            file.write(data)
-            file.flush()
-            os.fsync(descriptor)
-    except BaseException:
-        temporary.unlink(missing_ok=True)
-        raise
-    return temporary
-
-
-def _open_temporary(target: Path) -> tuple[int, Path]:
-    """Create a temporary file with a name unique to this node and process, since the directory may be shared."""
-    host = os.uname().nodename.replace("/", "_")
-    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-    for number in range(_NAMES_MAX):
-        temporary = target.with_name(f"{target.name}.tmp.{host}.{os.getpid()}.{number}")
-        try:
-            return os.open(temporary, flags, 0o600), temporary
-        except FileExistsError:
-            continue
-    raise FileExistsError(errno.EEXIST, f"remove the old {target}.tmp.* files first")
+def _get_temporary_path(target: Path, purpose: str, writer: str) -> Path:
+    return target.with_name(f".{target.name}.{purpose}.{writer.replace('/', '_')}.{os.getpid()}")
 
 
 def _copy_ownership(descriptor: int, before: os.stat_result | None) -> int:
     """Copy the old file's owner and group if permitted, and return a safe mode."""
     if before is None:
-        return MODE
-    mode = MODE & stat.S_IMODE(before.st_mode)
+        return MODE_MAX
+    mode = MODE_MAX & stat.S_IMODE(before.st_mode)
     mine = os.fstat(descriptor)
     if mine.st_gid != before.st_gid:
         try:
@@ -186,26 +211,23 @@ def _copy_ownership(descriptor: int, before: os.stat_result | None) -> int:
     return mode
 
 
-def _create_backup(path: str, target: Path) -> None:
-    """Make FILE.old another name of the file that is about to be replaced, or a copy where links do not exist."""
-    old = target.with_name(f"{target.name}.old")
-    link = target.with_name(f"{old.name}.{os.getpid()}")
+def _create_backup(target: Path, backup: Path, data: bytes, writer: str) -> None:
+    """Make `backup` another name of `target`, unless another node has already written `data` to it. Raises BackupError."""
+    kept = _get_temporary_path(target, "kept", writer)
+    remove_file(kept)
     try:
-        link.unlink(missing_ok=True)
         try:
-            os.link(target, link)
+            os.link(target, kept)
         except OSError as error:
-            if error.errno not in _NO_LINKS:
+            if error.errno in NO_SPACE or error.errno == errno.EROFS:
                 raise
-            _write_temporary(link, target.read_bytes(), target.stat()).rename(link)
-        link.rename(old)
-        link.unlink(missing_ok=True)  # a rename to another name of the same file does nothing and leaves it
+            write_new_file(kept, target.read_bytes(), like=target)  # the file system has no hard links
+        if kept.read_bytes() != data or not backup.exists():
+            kept.rename(backup)
     except OSError as error:
-        link.unlink(missing_ok=True)
-        raise FileError(
-            f"Can't move old config file out of the way: {path}.old: {error.strerror}",
-            code="file-not-written",
-        ) from error
+        raise BackupError(error.errno, error.strerror) from error
+    finally:
+        remove_file(kept)  # a rename does nothing if both names link to the same file
 
 
 def _open_directory(target: Path) -> int:
@@ -232,6 +254,6 @@ def _make_write_error(path: str, error: OSError) -> FileError:
     remedy = ""
     if error.errno == errno.ENOENT:
         remedy = f"; create the directory first: mkdir -p {Path(path).absolute().parent}"
-    elif error.errno in {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}:
+    elif error.errno in NO_SPACE:
         remedy = "; nothing was changed, free disk space first"
     return FileError(f"Error writing new config file {path}: {reason}{remedy}", code="file-not-written")

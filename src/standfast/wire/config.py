@@ -8,6 +8,16 @@ from msgspec import Struct
 from standfast.wire.config_plan import Plan
 
 CHECKED_CHARS_MAX = 256 * 1024  # limits the CPU time that a CheckConfig takes from the daemon
+LOCAL_FILE = 0  # in place of a version number: this node's cluster.conf
+
+
+class GetConfig(Struct, frozen=True, tag="get-config"):
+    """Request a version that this node has stored, or LOCAL_FILE. The response is StoredConfig.
+
+    Earlier releases respond with a Failure.
+    """
+
+    version: int
 
 
 class UpdateConfig(Struct, frozen=True, tag="update"):
@@ -71,6 +81,18 @@ class Updated(Struct, frozen=True, tag="updated", kw_only=True, omit_defaults=Tr
     warning: str = ""
 
 
+class StoredConfig(Struct, frozen=True, tag="stored-config", kw_only=True):
+    """The response to GetConfig. `document` is None if the node does not have it.
+
+    `is_masked` means that the caller may not change the configuration, so the secrets are replaced by asterisks.
+    `versions` has the Unix time at which the node stored each version, oldest version first.
+    """
+
+    document: str | None
+    versions: dict[int, int]
+    is_masked: bool = False
+
+
 class ConfigChecked(Struct, frozen=True, tag="config-checked", kw_only=True):
     """The response to CheckConfig. If `secrets` is set, the file must not be world-readable."""
 
@@ -92,7 +114,8 @@ class Changes(Struct, frozen=True, tag="changes", kw_only=True):
 class UpdateRejected(Struct, frozen=True, tag="update-rejected", kw_only=True):
     """An update failed on some or all nodes. `findings` are messages for the user.
 
-    `reason` is one of not-newer, not-quorate, lost-race, invalid, other-name, not-written, not-synced, moved.
+    `reason` is one of not-newer, not-quorate, lost-race, invalid, other-name, not-written, not-synced, moved,
+    and unknown, which means that the daemon is exiting and the update may still become active.
     """
 
     reason: str
@@ -105,4 +128,4 @@ class UpdateRejected(Struct, frozen=True, tag="update-rejected", kw_only=True):
 ConfigCall = (
     UpdateConfig | CheckConfig | GetPlan | GetChanges | Reconfigure | StopCluster | ReconfigureInMaintenance
 )
-ConfigAnswer = Updated | ConfigChecked | Changes | UpdateRejected | Plan
+ConfigAnswer = Updated | ConfigChecked | Changes | UpdateRejected | Plan | StoredConfig

@@ -58,7 +58,8 @@ class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     `id` identifies the cluster state that the plan assumes. `changes` lists the differences in the file,
     without secrets, and `messaging` their effects on corosync. `refusals` explains why the file cannot be
     applied live, and `needs` lists manual steps. `dependents` keep running while a dependency is interrupted;
-    `untouched` lists the other services that keep running.
+    `untouched` lists the other services that keep running. `overtaken` is true if the file is refused because
+    another update with its version number is ahead of it; earlier releases leave it null.
     """
 
     id: str
@@ -72,3 +73,4 @@ class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     needs: tuple[str, ...] = ()
     dependents: tuple[Dependent, ...] = ()
     decisions: tuple[DecisionPlan, ...] = ()
+    overtaken: bool | None = None

@@ -12,7 +12,7 @@ from standfast.decoding import from_json
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.attributes import AttributeCall, CommandOutput, NodeAttribute
 from standfast.wire.capacity import CapacityUsage
-from standfast.wire.config import ConfigAnswer, ConfigCall
+from standfast.wire.config import ConfigAnswer, ConfigCall, GetConfig
 from standfast.wire.daemon import DaemonCall, DaemonReport
 from standfast.wire.fencing import FenceAnswer, FenceCall
 from standfast.wire.forecast import Forecasts, GetForecast
@@ -160,6 +160,7 @@ OperatorCall = (
     | DrainNodes
     | SwitchManager
     | ConfigCall
+    | GetConfig
     | AcknowledgeFencing
     | GetHistory
     | GetAlternativeNodes

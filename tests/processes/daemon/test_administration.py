@@ -155,6 +155,25 @@ def test_command_that_is_killed_while_it_activates_can_be_repeated(cluster: Town
     eventually(lambda: first.conf.read_text() == second.conf.read_text())
 
 
+@pytest.mark.parametrize("daemon_returns", [True, False])
+def test_command_finds_out_the_result_after_it_has_lost_the_daemon(*, daemon_returns: bool) -> None:
+    with town(token_ms=60_000) as cluster:
+        cluster.start(cluster.conf(daemon='post_fail_delay="300"'))
+        first, second = cluster.nodes
+        second.freeze()  # holds the update after the first node has staged it
+        command = start(first, "config set token=7000 --json")
+        eventually(lambda: any(first.conf.parent.glob(".cluster.conf.proposed.*")))
+        first.kill()
+        second.thaw()
+        if not daemon_returns:
+            assert "not known whether version 2 is active" in finish(command, 1)
+            return
+        first.start()
+        result = json.loads(finish(command))
+        assert (result["changed"], result["old"], result["new"]) == (True, 1, 2)
+        eventually(lambda: all('token="7000"' in node.conf.read_text() for node in cluster.nodes))
+
+
 def test_apply_is_idempotent(cluster: Town) -> None:
     node, template = cluster.nodes[0], cluster.folder / "template.conf"
     assert "unchanged" in run(node, f"plan {node.conf}")

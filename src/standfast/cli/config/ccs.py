@@ -22,7 +22,7 @@ from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.document import Document
 from standfast.conf.edit import ccs_edits
 from standfast.conf.edit.versions import compute_next_version, increment_config_version, set_config_version
-from standfast.conf.findings import Level
+from standfast.conf.findings import Level, render_finding, split_new_findings
 from standfast.conf.load import load_document
 from standfast.conf.machine import FactCollector
 from standfast.conf.nodes import read_config_version
@@ -262,13 +262,10 @@ def _check_quorate(session: CcsContext) -> None:
 
 def _validate_edit(session: CcsContext, before: Document, edited: Document, verb: str) -> None:
     """Refuse an edit that introduces a validation error."""
-    known = {finding.text for finding in load_document(session.path, before).findings}
+    earlier = load_document(session.path, before).findings
     loaded = load_document(session.path, edited)
-    new = [
-        line
-        for line, finding in zip(loaded.lines, loaded.findings, strict=True)
-        if finding.level is not Level.WARNING and finding.text not in known
-    ]
+    found, _ = split_new_findings(loaded.findings, earlier)
+    new = [render_finding(session.path, one) for one in found if one.level is not Level.WARNING]
     if new:
         session.err.writelines(f"{line}\n" for line in new)
         if verb in ("addalt", "rmalt") and any(finding.code == "I44" for finding in loaded.findings):

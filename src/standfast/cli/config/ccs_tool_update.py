@@ -19,9 +19,15 @@ from standfast.conf.parse import BYTES_MAX, parse_or_report
 from standfast.conf.update import check_update, format_stale_version_error
 from standfast.errors import UnreachableError
 from standfast.linux.control_client import get_os_error_text
+from standfast.operations.configuration.submission import (
+    Rejected,
+    Undetermined,
+    describe_refusal,
+    submit_config,
+)
 from standfast.operations.daemon_client import Ask
 from standfast.this_machine.conf_file import read_file, restrict_permissions
-from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
+from standfast.wire.config import GetPlan, Updated, UpdateRejected
 from standfast.wire.config_plan import Plan
 from standfast.wire.control import Failure, GetStatus, Status
 
@@ -175,35 +181,24 @@ def _validate_proposed_config(
 
 def _propose(proposal: ProposedConfig, current: int, ask: Ask, err: TextIO) -> int:
     try:
-        answer = ask(UpdateConfig(proposal.document.text))
+        outcome = submit_config(ask, proposal.document.text)
     except UnreachableError as gone:
-        if _is_version_active(proposal.version, ask):
-            return proposal.version
-        raise StopError(
-            f"{PROGRAM}: {gone}",
-            f"{PROGRAM}: it is not known whether version {proposal.version} is active; check on another "
-            "node with: cman_tool version",
-        ) from gone
-    match answer:
+        raise StopError(f"{PROGRAM}: {gone}") from gone
+    match outcome:
         case Updated(new=new, warning=warning):
             if warning:
                 err.write(f"Warning: {warning}\n")
             return new
-        case UpdateRejected():
+        case Undetermined(cause=cause):
+            raise StopError(
+                f"{PROGRAM}: {cause}",
+                f"{PROGRAM}: it is not known whether version {proposal.version} is active; check on another "
+                "node with: cman_tool version",
+            )
+        case Rejected(UpdateRejected() as answer):
             raise StopError(*_describe_rejection(proposal, current, answer))
-        case Failure(text=text):
-            raise StopError(f"{PROGRAM}: {text}")
         case _:
-            raise StopError(f"{PROGRAM}: unexpected response from the daemon; restart it")
-
-
-def _is_version_active(version: int, ask: Ask) -> bool:
-    """Return True if a version became active although its proposer received no confirmation."""
-    try:
-        answer = ask(GetStatus())
-    except UnreachableError:
-        return False
-    return isinstance(answer, Status) and answer.config_version == version
+            raise StopError(*describe_refusal(PROGRAM, outcome.answer))
 
 
 def _describe_rejection(proposal: ProposedConfig, current: int, answer: UpdateRejected) -> Iterator[str]:

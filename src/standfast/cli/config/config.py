@@ -3,6 +3,7 @@
 import os
 from collections.abc import Mapping
 from difflib import unified_diff
+from functools import partial
 from pathlib import Path
 from time import localtime, strftime
 
@@ -16,14 +17,16 @@ from standfast.conf.edit.versions import set_config_version
 from standfast.conf.example import EXAMPLE
 from standfast.conf.findings import render_finding
 from standfast.conf.nodes import read_config_version
-from standfast.conf.parse import BYTES_MAX, parse_or_report
+from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import redact_document
 from standfast.conf.write import render_canonical_xml
-from standfast.errors import UnreachableError
+from standfast.errors import StandfastError
+from standfast.operations.configuration.archive import ConfigArchive
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.text import replace_unprintable
+from standfast.wire.config import LOCAL_FILE
 from standfast.wire.control import GetStatus
-from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, list_config_versions, paths_under
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "standfast config"
 ANSWER_S_MAX = 10.0
@@ -58,16 +61,16 @@ def main(args: Invocation, files: ConfigPaths | None = None, ask: DaemonRequestS
     try:
         if args.show_secrets and (args.subcommand != "show" or os.geteuid() != 0):
             raise StopError(f"{PROGRAM}: --show-secrets is for root only, and only for: {PROGRAM} show")
-        return args.run_subcommand(
-            files or get_config_paths(args.environ), ask or make_daemon_client(args.environ)
-        )
+        files, ask = files or get_config_paths(args.environ), ask or make_daemon_client(args.environ)
+        archive = ConfigArchive(partial(ask, timeout_s=ANSWER_S_MAX), files.cluster_conf, files.versions)
+        return args.run_subcommand(archive, ask)
     except StopError as stop:
         args.err.writelines(f"{line}\n" for line in stop.args)
     except OSError as failure:
         remedy = "; run this as root" if isinstance(failure, PermissionError) else ""
         args.print_error(f"{failure.filename}: {failure.strerror}{remedy}")
-    except UnreachableError as gone:
-        args.print_error(gone)
+    except StandfastError as error:
+        args.print_error(error)
     return 2 if args.subcommand == "diff" else 1
 
 
@@ -82,10 +85,9 @@ def _print_example(args: Invocation, *_: object) -> int:
     Argument("[<version>]", "The version to print (default: the active one)"),
     Option("--show-secrets", "Print the file verbatim, including passwords (root only)"),
 )
-def _print_stored_config(args: Invocation, files: ConfigPaths, _: DaemonRequestSender) -> int:
-    document = _read_stored_version(
-        files, _list_stored_versions(files)[-1] if args.version is None else _parse_version(args.version)
-    )
+def _print_stored_config(args: Invocation, archive: ConfigArchive, _: DaemonRequestSender) -> int:
+    version = max(_list_stored_versions(archive)) if args.version is None else _parse_version(args.version)
+    document = _read_stored_version(archive, version)
     args.out.write(document.text if args.show_secrets else _render_redacted(document))
     return 0
 
@@ -93,22 +95,21 @@ def _print_stored_config(args: Invocation, files: ConfigPaths, _: DaemonRequestS
 @Command(
     f"{PROGRAM} rollback", Argument("<version>"), Option("-n", "Show the plan and change nothing"), YES, JSON
 )
-def _roll_back(args: Invocation, files: ConfigPaths, ask: DaemonRequestSender) -> int:
+def _roll_back(args: Invocation, archive: ConfigArchive, ask: DaemonRequestSender) -> int:
     version = _parse_version(args.version)
     return activate_config(
-        args, f"rollback to version {version}", _renumber_version(files, version, ask), ask
+        args, f"rollback to version {version}", _renumber_version(archive, version, ask), ask
     )
 
 
 @Command(f"{PROGRAM} history", JSON)
-def _print_history(args: Invocation, files: ConfigPaths, _: DaemonRequestSender) -> int:
+def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSender) -> int:
     lines: list[StoredVersionInfo] = []
     readable: set[int] = set()
     before: Document | None = None
-    for version in _list_stored_versions(files):
-        since_s = int(_get_version_path(files, version).stat().st_mtime)
+    for version, since_s in _list_stored_versions(archive).items():
         try:
-            document = _read_stored_version(files, version)
+            document = _read_stored_version(archive, version)
         except StopError as damaged:  # e.g. after a power loss; the other versions remain usable
             lines.append(
                 StoredVersionInfo(version=version, since_s=since_s, changes=(f"damaged: {damaged}",))
@@ -148,14 +149,14 @@ def _print_history(args: Invocation, files: ConfigPaths, _: DaemonRequestSender)
     exit_status="0 if they are identical, 1 if they differ, 2 on failure.",
     usage_status=2,
 )
-def _print_diff(args: Invocation, files: ConfigPaths, ask: DaemonRequestSender) -> int:
+def _print_diff(args: Invocation, archive: ConfigArchive, ask: DaemonRequestSender) -> int:
     wanted = [_parse_version(text) for text in (args.old, args.new) if text is not None]
     after = wanted[1] if len(wanted) == 2 else _fetch_active_version(ask)
-    new = _read_stored_version(files, after)
+    new = _read_stored_version(archive, after)
     if wanted:
-        old, name = _read_stored_version(files, wanted[0]), f"version {wanted[0]}"
+        old, name = _read_stored_version(archive, wanted[0]), f"version {wanted[0]}"
     else:
-        old, name = _parse_file(files.cluster_conf), str(files.cluster_conf)
+        old, name = _read_stored_version(archive, LOCAL_FILE), str(archive.cluster_conf)
     lines = unified_diff(
         _render_redacted(old).splitlines(),
         _render_redacted(new).splitlines(),
@@ -177,9 +178,11 @@ def _list_hidden_differences(old: Document, new: Document) -> list[str]:
     return ["only comments, layout or the order of attributes differ"]
 
 
-def _renumber_version(files: ConfigPaths, version: int, ask: DaemonRequestSender) -> str:
+def _renumber_version(archive: ConfigArchive, version: int, ask: DaemonRequestSender) -> str:
     """Return an old version's text, numbered one above the active version so that it can be proposed."""
-    return set_config_version(_read_stored_version(files, version), _fetch_active_version(ask) + 1).text
+    return set_config_version(
+        _read_stored_version(archive, version, needs_secrets=True), _fetch_active_version(ask) + 1
+    ).text
 
 
 def _fetch_active_version(ask: DaemonRequestSender) -> int:
@@ -193,40 +196,33 @@ def _parse_version(text: str) -> int:
     return version
 
 
-def _list_stored_versions(files: ConfigPaths) -> list[int]:
-    """The versions that are kept, oldest first; there is at least one. Raises StopError, OSError."""
-    try:
-        kept = list_config_versions(path.name for path in files.versions.iterdir())
-    except FileNotFoundError:
-        kept = []
-    if not kept:
-        raise StopError(
-            f"{PROGRAM}: no versions are stored on this node yet; the daemon stores each active version, "
-            "start it with: standfast up"
-        )
-    return kept
-
-
-def _get_version_path(files: ConfigPaths, version: int) -> Path:
-    return files.versions / f"{version}{VERSION_SUFFIX}"
-
-
-def _read_stored_version(files: ConfigPaths, version: int) -> Document:
-    versions = _list_stored_versions(files)
-    if version not in versions:
-        listed = ", ".join(map(str, versions))
-        raise StopError(f"{PROGRAM}: version {version} is not stored on this node; stored versions: {listed}")
-    return _parse_file(_get_version_path(files, version))
-
-
-def _parse_file(path: Path) -> Document:
-    with path.open("rb") as file:
-        document = parse_or_report(file.read(BYTES_MAX + 1))
-    if not isinstance(document, Document):
-        raise StopError(render_finding(str(path), document))
-    return document
-
-
 def _render_redacted(document: Document) -> str:
     """Return the document in canonical form with secrets masked, so that layout does not affect a diff."""
     return render_canonical_xml(redact_document(document))
+
+
+def _list_stored_versions(archive: ConfigArchive) -> dict[int, int]:
+    """Return when each version was stored, oldest first; there is at least one. Raises StopError, OSError."""
+    if not (stored := archive.list_versions()):
+        raise StopError(
+            f"{PROGRAM}: no versions are stored on this node yet; the daemon stores each active version, "
+            "start it with: standfast node start"
+        )
+    return stored
+
+
+def _read_stored_version(archive: ConfigArchive, version: int, *, needs_secrets: bool = False) -> Document:
+    """Return a version, or LOCAL_FILE. Raises StopError, StandfastError, OSError."""
+    try:
+        stored = archive.read(version)
+    except FileNotFoundError:
+        if version == LOCAL_FILE:
+            raise
+        listed = ", ".join(map(str, _list_stored_versions(archive)))
+        raise StopError(
+            f"{PROGRAM}: version {version} is not stored on this node; stored versions: {listed}"
+        ) from None
+    document = parse_or_report(stored.require_secrets() if needs_secrets else stored.data)
+    if not isinstance(document, Document):
+        raise StopError(render_finding(str(archive.get_path(version)), document))
+    return document

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from standfast.conf.document import Document, walk
 from standfast.conf.edit.element_paths import find_element
-from standfast.conf.findings import Level
+from standfast.conf.findings import Level, render_finding, split_new_findings
 from standfast.conf.load import load
 from standfast.conf.machine import MachineFacts
 from standfast.conf.redact import redact_document
@@ -21,12 +21,11 @@ def list_edit_warnings(
     now = load(path, data).document
     # Reading fence agent metadata is slow, so do it only if the fencing has changed.
     machine = see(data if now and _collect_fence_attributes(now) - _collect_fence_attributes(before) else b"")
-    known = {finding.text for finding in load(path, before.text.encode(), machine=machine).findings}
-    loaded = load(path, data, machine=machine)
-    for line, finding in zip(loaded.lines, loaded.findings, strict=True):
-        is_shown = finding.code in LIKELY_MISTAKE_CODES or (all_codes and finding.level is Level.WARNING)
-        if is_shown and finding.text not in known:
-            yield f"{line}\n"
+    earlier = load(path, before.text.encode(), machine=machine).findings
+    new, _ = split_new_findings(load(path, data, machine=machine).findings, earlier)
+    for finding in new:
+        if finding.code in LIKELY_MISTAKE_CODES or (all_codes and finding.level is Level.WARNING):
+            yield f"{render_finding(path, finding)}\n"
 
 
 def list_removed_attributes(before: Document, after: Document, path: Sequence[str]) -> list[str]:

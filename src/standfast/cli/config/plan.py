@@ -1,6 +1,7 @@
 """Requests, prints and activates the plan for a new cluster.conf."""
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import TextIO
 
 from msgspec import json
@@ -9,11 +10,16 @@ from standfast.command_line.declaration import Argument, Invocation
 from standfast.conf.instances import is_primary
 from standfast.conf.machine import FactCollector
 from standfast.conf.model import Cluster
-from standfast.operations.configuration.submission import describe_refusal
+from standfast.operations.configuration.submission import (
+    Rejected,
+    Undetermined,
+    describe_refusal,
+    submit_config,
+)
 from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender
 from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import read_file
-from standfast.wire.config import GetPlan, UpdateConfig, Updated
+from standfast.wire.config import GetPlan
 from standfast.wire.config_plan import Plan, ServicePlan
 
 
@@ -44,9 +50,13 @@ def activate_config(args: Invocation, title: str, document: str, ask: DaemonRequ
         if not args.confirm("\nApply this plan?"):
             raise StopError(f"{program}: nothing was done")
         planned = found.id
-    answer = ask(UpdateConfig(document, planned), progress=None if args.json else args.print_line)
-    if not isinstance(answer, Updated):
-        raise StopError(*describe_refusal(program, answer))
+    answer = submit_config(
+        partial(ask, progress=None if args.json else args.print_line), document, plan_id=planned
+    )
+    if isinstance(answer, Undetermined):
+        raise answer.make_error()
+    if isinstance(answer, Rejected):
+        raise StopError(*describe_refusal(program, answer.answer))
     done = f"Version {answer.new} is active on every member (previously version {answer.old})"
     if answer.warning:
         done += f"\nWarning: {answer.warning}"

@@ -12,9 +12,20 @@ from standfast.cli.membership.cman_daemon_call import (
 from standfast.cli.membership.cman_options import Options
 from standfast.cli.membership.cman_text import VERSION
 from standfast.errors import StandfastError, UnreachableError
-from standfast.linux.control_client import make_protocol_error
-from standfast.wire.config import UpdateConfig, Updated, UpdateRejected
-from standfast.wire.control import GetStatus, KillNode, LeaveCluster, Progress, SetExpectedVotes, SetNodeVotes
+from standfast.linux.control_client import make_protocol_error, parse_answer
+from standfast.wire.config import Updated, UpdateRejected
+from standfast.wire.control import (
+    Answer,
+    Call,
+    Failure,
+    GetStatus,
+    KillNode,
+    LeaveCluster,
+    Progress,
+    SetExpectedVotes,
+    SetNodeVotes,
+    encode_call,
+)
 from standfast.wire.daemon import SetDebug
 
 AFTER_LEAVE = "--after-leave"  # option of standfast down: stop only corosync
@@ -85,19 +96,34 @@ def show_or_update_config_version(
         return 0
     limit_s = float(options.numbers["t"]) if options.numbers.get("t") else None
     try:
-        answer = None
-        for answer in daemon.stream_answers(UpdateConfig(text), limit_s):
-            if isinstance(answer, Progress):
-                out.write(f"{answer.text}\n")
-                out.flush()
+        _submit_config(daemon, text, limit_s, out, err)
     except StandfastError as error:
         if error.code == "daemon-timeout":
             raise StopError("Timed-out waiting for cluster", TIMED_OUT) from error
         raise StopError(f"{PROGRAM}: can't set version: {describe_refusal(error)}") from error
-    if isinstance(answer, Updated):
-        if answer.warning:
-            err.write(f"Warning: {answer.warning}\n")
-        return 0
+    return 0
+
+
+def _submit_config(daemon: DaemonClient, text: str, limit_s: float | None, out: TextIO, err: TextIO) -> None:
+    """Activate a configuration and print the daemon's progress. Raises StopError, StandfastError."""
+    from standfast.operations.configuration.submission import Undetermined, submit_config
+
+    def ask(call: Call) -> Answer:
+        lines = daemon.send(encode_call(call), limit_s)
+        while isinstance(answer := parse_answer(next(lines)), Progress):
+            print(answer.text, file=out, flush=True)
+        return answer
+
+    outcome = submit_config(ask, text)
+    if isinstance(outcome, Updated):
+        err.write(f"Warning: {outcome.warning}\n" if outcome.warning else "")
+        return
+    if isinstance(outcome, Undetermined):
+        if outcome.cause.code != "daemon-timeout":
+            err.write(f"{PROGRAM}: {outcome.make_error()}\n")
+        raise outcome.cause
+    if isinstance(answer := outcome.answer, Failure):
+        raise StandfastError(answer.text, code=answer.code)
     if not isinstance(answer, UpdateRejected):
         raise make_protocol_error("expected the result of an update")
     err.writelines(f"{line}\n" for line in answer.findings)

@@ -13,9 +13,14 @@ from standfast.conf.parse import parse
 from standfast.errors import StandfastError
 from standfast.linux.cluster_disks import ClusterDisks, raise_node_problems
 from standfast.operations.configuration.active import read_editable_conf
-from standfast.operations.configuration.submission import describe_refusal
+from standfast.operations.configuration.submission import (
+    Rejected,
+    Undetermined,
+    describe_refusal,
+    submit_config,
+)
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
-from standfast.wire.config import GetPlan, UpdateConfig, Updated
+from standfast.wire.config import GetPlan
 from standfast.wire.config_plan import Plan
 from standfast.wire.control import GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
@@ -120,11 +125,13 @@ class RunningCluster:
 
     def activate_config(self, document: Document) -> None:
         """Activate an edited configuration, unless somebody else has changed it since this command started."""
-        answer = self._ask(UpdateConfig(set_config_version(document, self._version + 1).text))
-        if not isinstance(answer, Updated):
-            if getattr(answer, "reason", "") in ("not-newer", "lost-race"):
+        answer = submit_config(self._ask, set_config_version(document, self._version + 1).text)
+        if isinstance(answer, Undetermined):
+            raise answer.make_error()
+        if isinstance(answer, Rejected):
+            if getattr(answer.answer, "reason", "") in ("not-newer", "lost-race"):
                 raise _build_rejection(_OUTDATED)
-            raise _build_rejection(*describe_refusal(document.file, answer))
+            raise _build_rejection(*describe_refusal(document.file, answer.answer))
         self._version = answer.new
         if answer.warning:
             self._args.print_error(f"warning: {answer.warning}")

@@ -8,7 +8,7 @@ from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.update import check_update
 from standfast.errors import UnreachableError
-from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
+from standfast.wire.config import GetConfig, GetPlan, StoredConfig, UpdateConfig, Updated, UpdateRejected
 from standfast.wire.config_plan import Plan
 from standfast.wire.control import Acknowledged, Answer, Call, Failure, GetStatus, NodeStatus, Status
 
@@ -39,6 +39,7 @@ class ConfigDaemon:
         assert mood in MOODS
         self.running = running
         self.mood = mood
+        self.document: str | None = None  # of the last update
 
     def __call__(self, call: Call) -> Answer:
         if self.mood == "absent":
@@ -50,6 +51,8 @@ class ConfigDaemon:
                 return self.plan(document)
             case UpdateConfig(document=document):
                 return self.update(document)
+            case GetConfig():
+                return StoredConfig(document=self.document, versions={})
             case _:
                 return Failure(code="not-known", text="this daemon knows only the configuration")
 
@@ -121,7 +124,7 @@ class ConfigDaemon:
             case "late-newer":
                 return UpdateRejected(reason="not-newer", current=new, proposed=new)
             case _:
-                self.running = loaded.cluster
+                self.running, self.document = loaded.cluster, document
         if self.mood == "dying":
             self.mood = "quorate"
             raise unreachable(ConnectionResetError(104, "Connection reset by peer"))
@@ -130,8 +133,7 @@ class ConfigDaemon:
 
 def unreachable(reason: OSError) -> UnreachableError:
     """What the client raises where a daemon does not answer, with the system's reason as its cause."""
-    error = UnreachableError(
-        f"/run/control.sock: {reason.strerror}: the daemon is not running", code="daemon-down"
-    )
+    code = "daemon-died" if isinstance(reason, ConnectionResetError) else "daemon-down"
+    error = UnreachableError(f"/run/control.sock: {reason.strerror}: the daemon is not running", code=code)
     error.__cause__ = reason
     return error

@@ -6,7 +6,7 @@ Pure.
 from collections.abc import Iterator, Mapping
 
 from standfast.conf.document import Document
-from standfast.conf.findings import Finding, Level, SourcePosition, error, strip_line_citations
+from standfast.conf.findings import Finding, Level, SourcePosition, error, split_new_findings
 from standfast.conf.model import ResourceElement, ResourceManager
 from standfast.conf.validate import ValidationResult, validate
 from standfast.resources.agent import AgentMetadata, Parameter
@@ -17,9 +17,8 @@ from standfast.resources.tree import build_trees
 
 def find_new_findings(old: Document, new: Document) -> tuple[Finding, ...]:
     """Return the errors and warnings that apply to the new file but not to the old one."""
-    before = {strip_line_citations(finding.text) for finding in _list_findings(old)}
-    found = {one.text: one for one in _list_findings(new) if strip_line_citations(one.text) not in before}
-    return tuple(found.values())
+    found, _ = split_new_findings(_list_findings(new), _list_findings(old))
+    return tuple({one.text: one for one in found}.values())
 
 
 def find_new_errors(old: Document, new: Document) -> tuple[str, ...]:

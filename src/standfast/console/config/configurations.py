@@ -10,13 +10,13 @@ from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.conf.document import Document
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.versions import set_config_version
-from standfast.conf.findings import Finding, Level, render_finding
+from standfast.conf.findings import Finding, Level, render_finding, split_new_findings
 from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import redact_document
 from standfast.conf.validate import validate
 from standfast.console.config.drafts import parse_draft_text
 from standfast.console.config.masks import mask_secrets, restore_secrets
-from standfast.console.config.review import parse_findings, split_new_findings
+from standfast.console.config.review import parse_findings
 from standfast.console.http_errors import ConflictError, NodeError, RequestError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.store.records import pin_released_name

@@ -5,7 +5,6 @@ Pure.
 
 import re
 from bisect import bisect_right
-from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from difflib import SequenceMatcher
 from itertools import islice
@@ -13,7 +12,7 @@ from itertools import islice
 from msgspec import Struct
 
 from standfast.conf.document import Document, Element, walk
-from standfast.conf.findings import NOWHERE, Finding, Level, SourcePosition, strip_line_citations
+from standfast.conf.findings import NOWHERE, Finding, Level, SourcePosition
 from standfast.conf.service_elements import iter_services_with_clones, service_name
 
 CONTEXT_LINES = 3
@@ -37,20 +36,6 @@ def parse_findings(output: str) -> tuple[tuple[Finding, ...], str]:
         else:
             rest.append(line)
     return tuple(findings), "\n".join(rest).strip()
-
-
-def split_new_findings(
-    findings: Iterable[Finding], earlier: Iterable[Finding]
-) -> tuple[tuple[Finding, ...], tuple[Finding, ...]]:
-    """Return the findings that an edit introduced, and those that the earlier file had too."""
-    known = Counter(strip_line_citations(one.text) for one in earlier)
-    new: list[Finding] = []
-    old: list[Finding] = []
-    for one in findings:
-        key = strip_line_citations(one.text)
-        known[key] -= 1
-        (new if known[key] < 0 else old).append(one)
-    return tuple(new), tuple(old)
 
 
 def assign_findings(document: Document, findings: Iterable[Finding]) -> dict[str, list[Finding]]:

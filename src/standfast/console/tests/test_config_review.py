@@ -3,7 +3,14 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.conf.findings import NOWHERE, SourcePosition, error, render_finding, warning
+from standfast.conf.findings import (
+    NOWHERE,
+    SourcePosition,
+    error,
+    render_finding,
+    split_new_findings,
+    warning,
+)
 from standfast.console.config.drafts import parse_draft_text
 from standfast.console.config.review import (
     DIFF_ROWS_MAX,
@@ -11,7 +18,6 @@ from standfast.console.config.review import (
     compare_texts,
     list_edited_services,
     parse_findings,
-    split_new_findings,
 )
 
 CONF = """<cluster name="c" config_version="1"><rm>

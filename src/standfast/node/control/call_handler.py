@@ -61,7 +61,15 @@ from standfast.node.files.event_history import NodeHistory
 from standfast.services.proposal import ServiceRequest
 from standfast.services.work import Phase, may_run_locally
 from standfast.wire import control
-from standfast.wire.config import CheckConfig, GetChanges, GetPlan, Reconfigure, StopCluster, UpdateConfig
+from standfast.wire.config import (
+    CheckConfig,
+    GetChanges,
+    GetConfig,
+    GetPlan,
+    Reconfigure,
+    StopCluster,
+    UpdateConfig,
+)
 from standfast.wire.daemon import DaemonReport, GetDaemon, RestartDaemon, SetDebug
 from standfast.wire.fencing import CheckFencing, ConfirmFenced, FenceNode, GetFencing
 from standfast.wire.forecast import GetForecast
@@ -169,7 +177,7 @@ class CallHandler:
         """Handle a call, possibly replying later."""
         needed = (
             AccessLevel.SERVICES
-            if isinstance(call, control.OperateService | control.PlanOperation)
+            if isinstance(call, control.OperateService | control.PlanOperation | GetConfig)
             else AccessLevel.ALL
         )
         match call:
@@ -196,6 +204,8 @@ class CallHandler:
                 reply(build_permission_failure(needed))
             case control.OperateService() | control.PlanOperation():
                 self._operate_service(call, reply)
+            case GetConfig():
+                self._config.handle_read(call, reply, with_secrets=access_level is AccessLevel.ALL)
             case UpdateConfig() | CheckConfig() | GetPlan() | GetChanges() | Reconfigure() | StopCluster():
                 self._config.handle_call(call, reply, self._build_and_submit, self._leave_waiters.append)
             case control.AcknowledgeFencing(nodename=nodename):

@@ -26,6 +26,7 @@ from standfast.conf.update import check_update, format_stale_version_error
 from standfast.ids import NodeId
 from standfast.node.agents.discovery import format_validator_version
 from standfast.node.agreed_timers import adapt_config_to_oldest_release, get_effective_config
+from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_check import BackgroundConfigValidator
 from standfast.node.control.config_plan import list_missing_journals, plan_config_update
 from standfast.node.control.control_socket import ReplyCallback
@@ -54,6 +55,7 @@ class ConfigHandler:
         tasks: asyncio.TaskGroup,
         reloader: CorosyncReloader | None,
         path: str,
+        archive: ConfigArchiveReader,
         boot_copy: BootServerConfigSync,
         is_solo: bool = False,
     ) -> None:
@@ -70,6 +72,7 @@ class ConfigHandler:
         self._reloader = reloader
         self._is_solo = is_solo
         self._boot_copy = boot_copy
+        self._archive = archive
         self._check = BackgroundConfigValidator(path)
 
     def handle_call(
@@ -98,6 +101,19 @@ class ConfigHandler:
             case _:
                 assert_never(call)
         self._tasks.create_task(work)
+
+    def handle_read(self, call: config.GetConfig, reply: ReplyCallback, *, with_secrets: bool) -> None:
+        """Reply with a stored version. Its secrets are masked unless `with_secrets` is set."""
+        state = self._get_participant().session.state
+        is_active = state is not None and state.config.config_version == call.version
+        active = state.document if state is not None and is_active else None  # the archive may lag behind
+
+        async def read() -> None:
+            reply(
+                await asyncio.to_thread(self._archive.read, call.version, active, with_secrets=with_secrets)
+            )
+
+        self._tasks.create_task(read())
 
     def propose_startup_config(self, document: str, reply: ReplyCallback, submit: SubmitRequest) -> None:
         """Propose the configuration that this node started with. It is validated like an operator's update."""
@@ -197,7 +213,8 @@ class ConfigHandler:
         )
         objection = self._check_live_update(cluster)
         if objection is not None:
-            plan = replace(plan, services=(), untouched=(), refusals=objection.findings)
+            overtaken = plan.overtaken or objection.reason == "not-newer"
+            plan = replace(plan, services=(), untouched=(), refusals=objection.findings, overtaken=overtaken)
         reply(plan)
 
     async def _reply_with_changes(self, document: str, reply: ReplyCallback) -> None:
@@ -341,7 +358,7 @@ class ConfigHandler:
             return config.Updated(old=outcome.old_version, new=outcome.new_version)
         current = self._get_participant().session.config.config_version
         return config.UpdateRejected(
-            reason=outcome.reason or "invalid",
+            reason=outcome.reason or ("unknown" if outcome.code is Code.AGAIN else "invalid"),
             current=outcome.old_version or current,
             proposed=proposed,
             winning=current,

@@ -71,7 +71,10 @@ def plan_config_update(
         )
         for each in plan.services
     )
-    return replace(plan, changes=lines, messaging=messaging, needs=needs, services=services)
+    overtaken = bool(forecast.obstacle) and forecast.after.config.config_version >= cluster.config_version
+    return replace(
+        plan, changes=lines, messaging=messaging, needs=needs, services=services, overtaken=overtaken
+    )
 
 
 def list_missing_journals(state: ClusterState | None, new: Cluster) -> list[str]:

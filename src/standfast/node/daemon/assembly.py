@@ -21,6 +21,7 @@ from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.control.call_handler import CallHandler, can_leave_gracefully
+from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.control_socket import ControlServer
 from standfast.node.control.forecaster import Forecaster
@@ -189,6 +190,7 @@ class Daemon:
                 tasks=tasks,
                 reloader=reloader,
                 path=setup.path,
+                archive=ConfigArchiveReader(setup.paths.cluster_conf, setup.paths.versions),
                 boot_copy=self._boot_copy,
                 is_solo=setup.engine == "solo",
             ),

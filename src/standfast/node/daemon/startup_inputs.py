@@ -27,13 +27,13 @@ from standfast.node.daemon.start_signals import EarlySignalHandlers
 from standfast.node.files import conf_versions, node_paths
 from standfast.node.files.attribute_file import read_saved_attributes
 from standfast.node.files.boot_and_epoch import read_boot_id, read_epoch, reserve_epoch_space
-from standfast.node.files.cluster_conf import MODE_MAX
 from standfast.node.files.lock_holders import read_holders
 from standfast.node.files.store_files import read_store
 from standfast.node.services.dbus import BUS_DEFAULT, BUS_VARIABLE
 from standfast.node.services.trees import TreeStore
 from standfast.node.startstop.unit_handover import acquire_daemon_lock
 from standfast.release import release
+from standfast.this_machine.conf_file import MODE_MAX
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.this_machine.node_settings import find_name_override
 from standfast.wire.paths import PREFIX_VARIABLE

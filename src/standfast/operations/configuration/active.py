@@ -9,12 +9,14 @@ from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.nodes import read_config_version
 from standfast.conf.parse import BYTES_MAX, parse
 from standfast.errors import ConfError, StandfastError
+from standfast.operations.configuration.archive import ConfigArchive, StoredVersion
 from standfast.operations.configuration.documents import CONF_NAME
 from standfast.operations.daemon_client import ANSWER_S_MAX, Ask, extract_status
 from standfast.operations.operation import Context
 from standfast.this_machine.conf_file import read_file
+from standfast.wire.config import LOCAL_FILE
 from standfast.wire.control import GetStatus
-from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, Paths, paths_under
+from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
 
 STORE_S_MAX = 5.0  # how long a node may take to store a version that has just become active
 
@@ -44,19 +46,20 @@ def get_node_paths(context: Context) -> Paths:
 
 
 def read_running_conf(ask: Ask, paths: Paths) -> bytes:
-    """Return the running configuration's bytes. Raises NotRunningError, OSError."""
-    return _read_active_version(ask, paths)[0]
+    """Return the active configuration, masked if the caller may not change it. Raises StandfastError, OSError."""
+    return _read_active_version(ConfigArchive(ask, Path(paths.cluster_conf), Path(paths.versions)))[0].data
 
 
 def read_editable_conf(ask: Ask, paths: Paths) -> bytes:
-    """Return the active configuration for editing. Refuse if the local cluster.conf has been modified since."""
-    data, version = _read_active_version(ask, paths)
-    if read_file(paths.cluster_conf, BYTES_MAX) != data:
+    """Return the active configuration with its secrets. Refuse if the local cluster.conf has been modified since."""
+    archive = ConfigArchive(ask, Path(paths.cluster_conf), Path(paths.versions))
+    active, version = _read_active_version(archive)
+    if active.require_secrets() != archive.read(LOCAL_FILE).data:
         text = (
             f"{paths.cluster_conf} was edited and differs from the active configuration (version {version})"
         )
         raise _make_not_running_error(f"{text}; activate it with: ccs --sync --activate")
-    return data
+    return active.data
 
 
 def _await_stored_config(context: Context, *, for_edit: bool) -> bytes:
@@ -72,23 +75,23 @@ def _await_stored_config(context: Context, *, for_edit: bool) -> bytes:
         sleep(0.1)
 
 
-def _read_active_version(ask: Ask, paths: Paths) -> tuple[bytes, int]:
+def _read_active_version(archive: ConfigArchive) -> tuple[StoredVersion, int]:
     try:
-        status = extract_status(ask(GetStatus()))
+        status = extract_status(archive.ask(GetStatus()))
     except StandfastError as error:
         raise _make_not_running_error(str(error)) from error
     version = status.config_version
     try:
-        return read_file(str(Path(paths.versions) / f"{version}{VERSION_SUFFIX}"), BYTES_MAX), version
+        return archive.read(version), version
     except FileNotFoundError:
-        return _read_if_version_matches(paths.cluster_conf, version), version
+        return _read_if_version_matches(archive, version), version
 
 
-def _read_if_version_matches(path: str, version: int) -> bytes:
+def _read_if_version_matches(archive: ConfigArchive, version: int) -> StoredVersion:
     """Return the local cluster.conf if it has the active version number. Used until the daemon stores a copy."""
-    data = read_file(path, BYTES_MAX)
+    path, local = str(archive.cluster_conf), archive.read(LOCAL_FILE)
     try:
-        found = read_config_version(parse(path, data).root.get("config_version") or "")
+        found = read_config_version(parse(path, local.data).root.get("config_version") or "")
     except ConfError as error:
         raise _make_not_running_error(str(error)) from error
     if found != version:
@@ -96,7 +99,7 @@ def _read_if_version_matches(path: str, version: int) -> bytes:
             f"version {version} is active, but the file has been changed to version {found}; activate it "
             f"with: ccs_tool update {path}"
         )
-    return data
+    return local
 
 
 def _make_not_running_error(text: str) -> NotRunningError:

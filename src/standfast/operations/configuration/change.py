@@ -16,10 +16,9 @@ from standfast.conf.document import Document
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import check_editable, set_config_version
-from standfast.conf.findings import Finding, Level, strip_line_citations
+from standfast.conf.findings import Finding, Level, split_new_findings
 from standfast.conf.load import load_document
 from standfast.conf.update import REFUSED_IN_EDITS
-from standfast.errors import UnreachableError
 from standfast.operations.configuration.active import read_config
 from standfast.operations.configuration.documents import (
     CONF_NAME,
@@ -27,23 +26,25 @@ from standfast.operations.configuration.documents import (
     has_same_content,
     render_redacted_diff,
 )
-from standfast.operations.configuration.submission import describe_refusal
+from standfast.operations.configuration.submission import (
+    Rejected,
+    Undetermined,
+    describe_refusal,
+    is_overtaken,
+    submit_config,
+)
 from standfast.operations.daemon_client import ANSWER_S_MAX
 from standfast.operations.operation import Context
 from standfast.this_machine.conf_file import lock_for_edit, replace_file
 from standfast.this_machine.facts import collect_machine_facts
-from standfast.wire.config import GetPlan, UpdateConfig, Updated, UpdateRejected
+from standfast.wire.config import GetPlan, Updated
 from standfast.wire.config_plan import Plan, ServicePlan
-from standfast.wire.control import Answer
-from standfast.wire.reasons import ReasonCode
 
 RETRY_S_MAX = 300.0  # how long to repeat an edit that loses against other changes
 UNKNOWN_OUTCOME = "the change is applied completely or not at all; it is safe to repeat the command"
 
 Edit = Callable[[Document], Document]
 """Returns the edited document, whose config_version is ignored. It is called again after a concurrent change."""
-
-_RETRIED_REASONS = frozenset({"not-newer", "lost-race", "moved", "not-synced"})
 
 
 class FollowUp(Protocol):
@@ -154,15 +155,18 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             return self._save(context, self.file, plan)
         deadline = monotonic() + RETRY_S_MAX
         while plan.plan is not None:
-            answer = _propose_config(context, plan.text, plan.plan)
-            if isinstance(answer, Updated):
-                warnings = answer.warning.splitlines() + (
+            outcome = submit_config(context.ask, plan.text, plan_id=plan.plan.id)
+            if isinstance(outcome, Undetermined):
+                raise outcome.make_error()
+            if isinstance(outcome, Updated):
+                warnings = outcome.warning.splitlines() + (
                     self.follow_up.run().splitlines() if self.follow_up else []
                 )
                 for warning in warnings:
                     context.reporter.warn(warning)
                 return replace(plan, warnings=(*plan.warnings, *warnings))
-            _pause_before_retry(answer, deadline)
+            _require_outdated(outcome)
+            _pause_before_retry(deadline)
             accepted, plan = plan, self._plan_on_cluster(context, deadline)
             if plan.changed and not plan.has_same_effects(accepted):
                 asked_at = monotonic()
@@ -185,25 +189,37 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             if not change.changed:
                 return change
             answer = context.ask(GetPlan(change.text), timeout_s=ANSWER_S_MAX)
-            if isinstance(answer, Plan) and not _is_overtaken(context, answer, change.old):
+            if not isinstance(answer, Plan):
+                _require_outdated(Rejected(answer))
+            elif not _has_lost_race(context, answer, change.old):
                 if answer.refusals:
                     raise make_edit_error("\n".join((*answer.refusals, "nothing was changed")))
                 return replace(
                     change, plan=_add_steps(answer, self.follow_up.plan() if self.follow_up else ())
                 )
-            _pause_before_retry(answer, deadline)
+            _pause_before_retry(deadline)
 
 
-def _pause_before_retry(answer: Answer, deadline: float) -> None:
-    """Wait briefly after a lost race. Raises ConfError for any other refusal, and after the deadline."""
-    is_outdated = isinstance(answer, UpdateRejected) and answer.reason in _RETRIED_REASONS
-    if not is_outdated and not isinstance(answer, Plan):
-        raise make_edit_error("\n".join(describe_refusal(CONF_NAME, answer)))
+def _require_outdated(rejected: Rejected) -> None:
+    """Raise ConfError unless repeating the edit can succeed."""
+    if not rejected.is_outdated:
+        raise make_edit_error("\n".join(describe_refusal(CONF_NAME, rejected.answer)))
+
+
+def _pause_before_retry(deadline: float) -> None:
+    """Wait briefly after a lost race. Raises ConfError after the deadline."""
     if monotonic() > deadline:
         raise make_edit_error(
             "the cluster keeps changing, so nothing was changed; retry after: standfast wait"
         )
     sleep(uniform(0.05, 0.5))
+
+
+def _has_lost_race(context: Context, plan: Plan, base: int) -> bool:
+    """Return True if another update has replaced version `base`, or is queued ahead of this one."""
+    if plan.old != base or is_overtaken(plan):
+        return True
+    return bool(plan.refusals) and get_config_version(read_config(context)) != base
 
 
 def _list_new_findings(context: Context, old: Document, new: Document) -> list[Finding]:
@@ -213,16 +229,7 @@ def _list_new_findings(context: Context, old: Document, new: Document) -> list[F
     if not findings:
         return []
     before = load_document(CONF_NAME, old, machine=collect_machine_facts(context.environ, old)).findings
-    known = {strip_line_citations(one.text) for one in before}
-    return [one for one in findings if strip_line_citations(one.text) not in known]
-
-
-def _is_overtaken(context: Context, plan: Plan, base: int) -> bool:
-    """Return True if another update has replaced version `base`, or is queued ahead of this one."""
-    not_newer = str(ReasonCode.CONFIG_NOT_NEWER(version=plan.new, current=0)).removesuffix("0")
-    if plan.old != base or any(text.startswith(not_newer) for text in plan.refusals):
-        return True
-    return bool(plan.refusals) and get_config_version(read_config(context)) != base
+    return list(split_new_findings(findings, before)[0])
 
 
 def _add_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
@@ -232,10 +239,3 @@ def _add_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
         services=plan.services + steps,
         untouched=tuple(name for name in plan.untouched if name not in names),
     )
-
-
-def _propose_config(context: Context, text: str, plan: Plan) -> Answer:
-    try:
-        return context.ask(UpdateConfig(text, plan.id))
-    except UnreachableError as error:
-        raise UnreachableError(str(error), remedy=UNKNOWN_OUTCOME, code=error.code) from error

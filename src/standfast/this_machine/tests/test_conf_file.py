@@ -79,11 +79,11 @@ def test_left_over_old_names_do_not_disturb(folder: Path) -> None:
     os.link(
         folder / "cluster.conf", folder / "cluster.conf.old"
     )  # killed between keeping the old and the rename
-    (folder / f"cluster.conf.tmp.{os.uname().nodename}.{os.getpid()}.0").write_bytes(b"half")
+    (folder / f".cluster.conf.new.{os.uname().nodename}.{os.getpid()}").write_bytes(b"half")
     replace_file(str(folder / "cluster.conf"), NEW)
     assert (folder / "cluster.conf").read_bytes() == NEW
     assert (folder / "cluster.conf.old").read_bytes() == OLD
-    assert not (folder / f"cluster.conf.old.{os.getpid()}").exists()
+    assert names(folder) == ["cluster.conf", "cluster.conf.old"]
 
 
 def test_device_or_pipe_is_written_into(tmp_path: Path) -> None:
