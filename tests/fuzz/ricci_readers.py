@@ -7,13 +7,13 @@ from tests.fuzz.reader import Reader, made
 from tests.fuzz.reading import from_file, plain
 
 from standfast.cli.acceptance import record
-from standfast.cli.cluster import backup_archive
 from standfast.conf import parse
 from standfast.conf.edit import definition
 from standfast.console.nodes import relay
 from standfast.console.nodes.pairing import PairedNode
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
+from standfast.operations.cluster import backup_archive
 from standfast.ricci import consoles, pairing_code, session
 from standfast.ricci.consoles import Console, TrustedConsoles
 from standfast.ricci.pairing_code import ActivePairingCode, read_active_code

@@ -7,10 +7,11 @@ from urllib.parse import urlsplit
 import tomlkit
 
 from standfast.cli.admin.arguments import REQUIRED_SETTINGS, SETTINGS, parse_settings, print_listing
-from standfast.cli.cluster import preflight, provisioning
-from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, describe_action, run_operation
+from standfast.cli.cluster.operation import OPERATION_OPTIONS, CommandRun, run_command
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, UsageError
 from standfast.monitoring.alert_settings import AlertSettings, parse_alert_settings, read_settings_text
+from standfast.operations.cluster import preflight
+from standfast.operations.cluster.context import describe_action
 from standfast.wire.node_steps import ALERTS_FILE, InstallAlerts
 from standfast.wire.paths import PREFIX_VARIABLE
 
@@ -83,7 +84,7 @@ def _remove_receiver(args: Invocation) -> int:
     return _change_alerts(args, lambda text: remove_receiver(text, args.kind, settings))
 
 
-@Command(f"{PROGRAM} sync", *OPERATION_OPTIONS, description="Run it after editing the file or adding a node.")
+@Command(f"{PROGRAM} sync", *OPERATION_OPTIONS, description="Run it after editing the file.")
 def _sync_receivers(args: Invocation) -> int:
     return _change_alerts(args, lambda text: text)
 
@@ -113,19 +114,19 @@ def _describe_receivers(args: Invocation, text: str) -> dict[str, str]:
 
 
 def _change_alerts(args: Invocation, edit: Callable[[str], str]) -> int:
-    return run_operation(args, lambda operation: _install_alerts(operation, edit))
+    return run_command(args, lambda operation: _install_alerts(operation, edit))
 
 
-def _install_alerts(operation: Operation, edit: Callable[[str], str]) -> str:
+def _install_alerts(operation: CommandRun, edit: Callable[[str], str]) -> str:
     args, access = operation.args, operation.access
     before = _describe_receivers(args, old := _read_text(args)).values()
     after = _describe_receivers(args, new := edit(old)).values()
     lines = [f"-{one}\n" for one in before if one not in after]
     operation.result.diff = "".join(lines + [f"+{one}\n" for one in after if one not in before])
-    cluster = provisioning.read_local_cluster(operation)
+    cluster = operation.context.coordinator.read_cluster()
     nodes = [node.name for node in cluster.nodes]
     preflight.refuse_problems(
-        preflight.list_foreign_nodes(preflight.inspect_nodes(operation, nodes), cluster.name)
+        preflight.list_foreign_nodes(preflight.inspect_nodes(operation.context, nodes), cluster.name)
     )
     replaces = None if args.subcommand == "sync" else old
     checks = access.map(nodes, lambda node: access.run_step(node, InstallAlerts(new, replaces, dry_run=True)))

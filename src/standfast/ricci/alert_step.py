@@ -6,11 +6,10 @@ from standfast.conf.toml_reader import TomlError, decode_file_text
 from standfast.errors import RefusedError
 from standfast.node.files.files import read_file, remove_file, replace_file_durably
 from standfast.node.files.node_paths import NodePaths
-from standfast.ricci.node_files import find_unit_manager
+from standfast.ricci.node_files import ALERTS_UNIT, find_unit_manager
 from standfast.wire.node_steps import ALERTS_FILE, InstallAlerts
 
-UNIT = "standfast-alerts.service"
-_LOADED_COPY = Path("/run/credentials", UNIT, "alerts.toml")
+_LOADED_COPY = Path("/run/credentials", ALERTS_UNIT, "alerts.toml")
 
 
 def install_alerts(paths: NodePaths, step: InstallAlerts) -> bool:
@@ -24,7 +23,7 @@ def install_alerts(paths: NodePaths, step: InstallAlerts) -> bool:
         )
     changed = current != step.text
     if manager is not None:
-        changed |= manager.is_enabled(UNIT) != bool(step.text) or _read_text(_LOADED_COPY) != step.text
+        changed |= manager.is_enabled(ALERTS_UNIT) != bool(step.text) or _read_text(_LOADED_COPY) != step.text
     if step.dry_run or not changed:
         return changed
     if step.text:
@@ -32,10 +31,10 @@ def install_alerts(paths: NodePaths, step: InstallAlerts) -> bool:
     else:
         remove_file(path)
     if manager is not None:
-        (manager.enable if step.text else manager.disable)(UNIT)
-        manager.stop(UNIT)
+        (manager.enable if step.text else manager.disable)(ALERTS_UNIT)
+        manager.stop(ALERTS_UNIT)
         if step.text:
-            manager.start(UNIT)
+            manager.start(ALERTS_UNIT)
     return True
 
 

@@ -3,7 +3,6 @@
 import shutil
 import socket
 import time
-from base64 import b64encode
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from standfast.node.corosync.corosync_process import CONF, SBIN, read_cluster
 from standfast.node.corosync.running_corosync import find_corosync_process
 from standfast.node.files.files import read_file, replace_file_durably
 from standfast.node.files.node_paths import NodePaths
-from standfast.ricci.cluster_files import decode_key, find_key_path
+from standfast.ricci.key_file import check_key_length, find_key_path
 from standfast.wire.boot_receipt import RECEIPT_PATH
 from standfast.wire.node_steps import CERTIFICATE_FILES, CheckQuorumServer, compute_key_digest
 
@@ -38,7 +37,7 @@ def check_key(paths: NodePaths) -> None:
 
 def write_key(paths: NodePaths, key: bytes) -> bool:
     """Replace the key file, and return whether it differed."""
-    decode_key(b64encode(key).decode())
+    check_key_length(key)
     path = find_key_path(paths, read_cluster(paths.cluster_conf))
     if path.exists() and read_file(path) == key:
         return False

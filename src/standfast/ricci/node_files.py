@@ -2,7 +2,6 @@
 
 import os
 import shutil
-from base64 import b64encode
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -13,21 +12,23 @@ from standfast.conf.load import load, load_cluster
 from standfast.conf.model import Cluster
 from standfast.conf.parse import parse_or_report
 from standfast.errors import RefusedError
+from standfast.node.corosync.corosync_process import KEY_BYTES_MOST
 from standfast.node.files.cluster_conf import write_config
-from standfast.node.files.files import read_file, remove_file, replace_file_durably
-from standfast.node.files.lock import take_lock
+from standfast.node.files.files import read_file, remove_file, replace_file_durably, sync_directory
+from standfast.node.files.lock import LINE_BYTES, take_lock
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.files.store_files import export_permanent_decisions, merge_into_disk_store
 from standfast.node.startstop.systemctl import DAEMON_UNIT, Systemd, find_systemd
-from standfast.ricci.cluster_files import (
-    decode_key,
-    find_key_path,
-    install_cluster_files,
-    remove_cluster_files,
-)
+from standfast.ricci.key_file import check_key_length, find_key_path, looks_like_key
 from standfast.wire import node_steps
 from standfast.wire.node_steps import FILES_BYTES_MAX, NodeFiles, SiteFile, compute_key_digest, is_site_path
-from standfast.wire.ricci import FoundCluster
+
+ALERTS_UNIT = "standfast-alerts.service"
+_ARCHIVE = "former-cluster"  # in the state directory
+_CLUSTER_ONLY = (
+    node_steps.ALERTS_FILE,
+    "etc/corosync/qdevice/net/nssdb",
+)  # site files that another cluster must not use
 
 
 def read_conf_and_key(paths: NodePaths) -> tuple[str, Cluster | None, bytes]:
@@ -64,14 +65,13 @@ def export_files(paths: NodePaths) -> NodeFiles:
 def install_files(paths: NodePaths, step: node_steps.InstallFiles) -> bool:
     """Install the files, and return whether anything changed. cluster.conf is written last. Raises StandfastError."""
     files, cluster = step.files, load_cluster("cluster.conf", step.files.conf.encode())
-    call = FoundCluster(cluster_conf=files.conf, key=b64encode(files.key).decode(), user="")
-    decode_key(call.key)
+    check_key_length(files.key)
     _check_site_paths(file.path for file in files.site_files)
     conf, current, key = read_conf_and_key(paths)
     if (conf, key) == (files.conf, files.key):
         return _write_site_files(paths, files.site_files) | _set_start_at_boot(paths, enabled=True)
     with _exclude_daemon(paths):
-        has_conf = paths.cluster_conf.exists()
+        has_conf = os.path.lexists(paths.cluster_conf)
         if has_conf and not step.overwrite:
             text = f"{paths.cluster_conf} already exists; remove this node from its current cluster first"
             raise RefusedError(text, code="ricci-has-cluster")
@@ -85,7 +85,7 @@ def install_files(paths: NodePaths, step: node_steps.InstallFiles) -> bool:
         if has_conf:
             _overwrite_conf_and_key(paths, files, cluster)
         else:
-            install_cluster_files(paths, call, os.uname().nodename)
+            _create_conf_and_key(paths, files, cluster)
     _set_start_at_boot(paths, enabled=True)
     return True
 
@@ -105,7 +105,8 @@ def revert_files(paths: NodePaths, step: node_steps.RevertFiles) -> bool:
         return False
     if not previous.conf:
         if previous.decisions:  # the state is older than the installation
-            remove_cluster_files(paths)
+            with _exclude_daemon(paths):
+                _remove_conf_and_key(paths)
             _set_start_at_boot(paths, enabled=False)
         else:
             remove_files(paths)
@@ -130,7 +131,8 @@ def remove_files(paths: NodePaths) -> bool:
     with _exclude_daemon(paths):
         _set_start_at_boot(paths, enabled=False)
         _archive_state(paths)
-    remove_cluster_files(paths)
+        _archive_cluster_only_files(paths)
+        _remove_conf_and_key(paths)
     return True
 
 
@@ -141,7 +143,44 @@ def _exclude_daemon(paths: NodePaths) -> Iterator[None]:
     try:
         yield
     finally:
+        # The file names this process, which a command would take for a starting daemon for as long as it lives.
+        with suppress(OSError):
+            os.pwrite(lock, b" " * LINE_BYTES, 0)
         os.close(lock)
+
+
+def _create_conf_and_key(paths: NodePaths, files: NodeFiles, cluster: Cluster) -> None:
+    """Write the key and the first cluster.conf. After an error, the key is as before."""
+    conf, key, path = paths.cluster_conf, files.key, find_key_path(paths, cluster)
+    before = read_file(path) if path.exists() else None
+    if before not in (None, key) and cluster.messaging.keyfile:
+        text = (
+            f"the keyfile {path} in cluster.conf already exists with different contents; choose another path"
+        )
+        raise RefusedError(text, code="key-exists")
+    conf.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    if before != key:
+        path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+        if before is not None:  # left over from another cluster, or made here and never used
+            replace_file_durably(path.with_name(f"{path.name}.old"), before, mode=0o400)
+        replace_file_durably(path, key, mode=0o400)
+    if fault := write_config(conf, files.conf, cluster.config_version, os.uname().nodename):
+        if before is None:
+            remove_file(path)
+        elif before != key:
+            replace_file_durably(path, before, mode=0o400)
+        raise RefusedError(fault, code="conf-not-written")
+
+
+def _remove_conf_and_key(paths: NodePaths) -> None:
+    conf = paths.cluster_conf
+    if not conf.exists():
+        return
+    key = find_key_path(paths, load(conf.name, read_file(conf)).cluster)
+    if key.exists() and looks_like_key(read_file(key, KEY_BYTES_MOST)):
+        key.unlink()
+    conf.rename(conf.with_name(f"{conf.name}.old"))
+    sync_directory(conf.parent)
 
 
 def _overwrite_conf_and_key(paths: NodePaths, files: NodeFiles, cluster: Cluster | None) -> None:
@@ -175,11 +214,26 @@ def _archive_state(paths: NodePaths) -> None:
     state = (paths.store, paths.epoch, paths.race_history, paths.versions, paths.ledger, paths.fencings)
     remove_file(paths.decisions)
     if existing := [path for path in state if path.exists()]:
-        archive = paths.state_dir / "former-cluster"
+        archive = paths.state_dir / _ARCHIVE
         shutil.rmtree(archive, ignore_errors=True)
         archive.mkdir(mode=0o700)
         for path in existing:
             shutil.move(path, archive)
+
+
+def _archive_cluster_only_files(paths: NodePaths) -> None:
+    """Stop sending alerts about a daemon that is down for good, and move the settings and certificates aside."""
+    manager = find_unit_manager(paths)
+    if manager is not None and manager.is_enabled(ALERTS_UNIT):
+        manager.disable(ALERTS_UNIT)
+        manager.stop(ALERTS_UNIT)
+    remove_file(paths.state_dir / node_steps.LIVE_CHANGE_MARKER)
+    for name in _CLUSTER_ONLY:
+        if (path := Path(paths.prefix or "/", name)).exists():
+            archived = paths.state_dir / _ARCHIVE / path.name
+            archived.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            shutil.rmtree(archived, ignore_errors=True)
+            shutil.move(path, archived)
 
 
 def _set_start_at_boot(paths: NodePaths, *, enabled: bool) -> bool:

@@ -8,6 +8,7 @@ from msgspec import json
 from standfast.command_line.declaration import Command, Invocation
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError, StandfastError
+from standfast.linux.control_client import send_daemon_request
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.startstop.daemon_call import call_daemon, describe_call_failure
 from standfast.ricci import (
@@ -99,6 +100,8 @@ def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResul
             return drbd_steps.run_step(step)
         case InspectTakeover() | InspectPacemaker() | RunTakeoverStage() | EditPacemaker():
             return takeover_steps.run_step(step, paths, name_override)
+        case node_steps.AskDaemon():
+            return StepResult(answer=_ask_daemon(step, paths))
         case node_steps.StopAllMembers():
             answer = call_daemon(paths.control_socket, StopCluster())
             if not isinstance(answer, Acknowledged):
@@ -106,3 +109,10 @@ def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResul
             return StepResult(changed=True)
         case _:
             assert_never(step)
+
+
+def _ask_daemon(step: node_steps.AskDaemon, paths: NodePaths) -> node_steps.RelayedAnswer:
+    answer = send_daemon_request(step.call, socket_path=str(paths.control_socket), timeout_s=step.timeout_s)
+    if not isinstance(answer, node_steps.RelayedAnswer):
+        raise RefusedError(describe_call_failure(answer), code="request-failed")
+    return answer

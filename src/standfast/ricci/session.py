@@ -10,14 +10,14 @@ from typing import assert_never
 from msgspec import Struct
 
 from standfast.decoding import UnreadableError
-from standfast.errors import EngineError, StandfastError
+from standfast.errors import StandfastError
 from standfast.node.files.node_paths import NodePaths
-from standfast.node.startstop.systemctl import DAEMON_UNIT, find_systemd
-from standfast.ricci.cluster_files import install_cluster_files, read_files, remove_cluster_files
+from standfast.ricci.cluster_files import install_cluster_files, read_files
 from standfast.ricci.commands import CommandRunner, Requester
 from standfast.ricci.connection import Client, Connection
 from standfast.ricci.consoles import TrustedConsoles
 from standfast.ricci.local_node import LocalNode
+from standfast.ricci.node_files import remove_files
 from standfast.ricci.pairing_code import ActivePairingCode, PairingVerifier
 from standfast.ricci.tls import NotTlsError
 from standfast.ricci.watch import NodeStatusWatcher
@@ -108,10 +108,7 @@ class Session:
             case ricci.RunCommand():
                 await self._run_command(call)
             case ricci.FoundCluster() | ricci.ReadFiles() | ricci.DropCluster():
-                answer = self._handle_cluster_files_call(call)
-                if isinstance(answer, Acknowledged):
-                    await self._set_start_at_boot(is_node=isinstance(call, ricci.FoundCluster))
-                await self._send_answer(answer)
+                await self._send_answer(await asyncio.to_thread(self._handle_cluster_files_call, call))
             case _:
                 assert_never(call)
         return True
@@ -171,7 +168,7 @@ class Session:
     def _handle_cluster_files_call(
         self, call: ricci.FoundCluster | ricci.ReadFiles | ricci.DropCluster
     ) -> ricci.Answer:
-        """Install, read or remove the cluster files. The I/O is blocking because the files are small."""
+        """Install, read or remove the cluster files."""
         agent = self._agent
         name = type(call).__name__
         fields = {"call": name, "user": call.user, "host": call.host, "console": self._client.address}
@@ -184,27 +181,19 @@ class Session:
                 text = f'{call.user or "this user"} lacks the "{ricci.Right.MEMBERSHIP}" permission'
                 return Failure(code="ricci-right", text=text)
             if isinstance(call, ricci.DropCluster):
-                remove_cluster_files(agent.place)
+                remove_files(agent.place)
                 logger.info("cluster.dropped", extra=fields)
                 return Acknowledged("this node no longer belongs to a cluster")
-            cluster = install_cluster_files(agent.place, call, agent.own().nodename)
+            install_cluster_files(agent.place, call)
         except StandfastError as failure:
             return Failure(code=failure.code, text=str(failure))
         except OSError as failure:
             text = f"{failure.filename}: {failure.strerror or failure}; nothing was changed"
             return Failure(code="ricci-files", text=text)
         logger.info("cluster.founded", extra=fields)
-        return Acknowledged(f"this node belongs to cluster {cluster.name} now; start it with: standfast up")
-
-    async def _set_start_at_boot(self, *, is_node: bool) -> None:
-        """Enable the daemon at boot on a cluster node, so that it rejoins after fencing; otherwise disable it."""
-        manager = None if self._agent.place.prefix else find_systemd()
-        if manager is None:
-            return
-        try:
-            await asyncio.to_thread(manager.enable if is_node else manager.disable, DAEMON_UNIT)
-        except EngineError as failure:
-            logger.warning("unit.unchanged", extra={"because": str(failure)})
+        return Acknowledged(
+            f"this node belongs to cluster {agent.own().cluster} now; start it with: standfast up"
+        )
 
     async def _run_while_connected(self, work: Callable[[], Awaitable[None]]) -> None:
         """Run `work`. If the client disconnects, cancel it and raise ClientDisconnectedError."""

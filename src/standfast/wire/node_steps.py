@@ -9,8 +9,11 @@ from hashlib import sha256
 from msgspec import Struct, json
 
 from standfast.decoding import from_json
-from standfast.wire.control import Status
+from standfast.wire.attributes import SetAttribute
+from standfast.wire.config import Changes, GetChanges, Reconfigure, ReconfigureInMaintenance, UpdateRejected
+from standfast.wire.control import Acknowledged, Failure, GetStatus, Status
 from standfast.wire.drbd_steps import CreateMirror, InspectMirrorDisk, MirrorFacts, RemoveMirror
+from standfast.wire.maintenance import ChangeMaintenance, MaintenancePlan
 from standfast.wire.postgresql_steps import (
     CheckPostgresqlTarget,
     InspectPostgresql,
@@ -27,6 +30,7 @@ FILES_BYTES_MAX = 8 * 1024 * 1024
 MESSAGE_BYTES_MAX = 2 * FILES_BYTES_MAX
 CONNECTION_FAILED = 255  # the exit status of ssh, and of the relay to a management agent
 PEERS_DIRECTORY = "peers"  # in the state directory: one NODE.json for each paired management agent
+LIVE_CHANGE_MARKER = "live-change"  # in the state directory: records a live change that has not finished
 
 ALERTS_FILE = "etc/cluster/alerts.toml"
 CERTIFICATE_FILES = ("cert9.db", "key4.db")
@@ -90,11 +94,24 @@ class RevertFiles(Struct, frozen=True, tag="revert", forbid_unknown_fields=True)
 
 
 class RemoveFiles(Struct, frozen=True, tag="remove", forbid_unknown_fields=True):
-    """Remove a stopped node's cluster.conf and key, archive its state, and disable the daemon at boot."""
+    """Remove a stopped node's cluster.conf and key, archive its state and alerts, and disable it at boot."""
 
 
 class StopAllMembers(Struct, frozen=True, tag="stop-all", forbid_unknown_fields=True):
     """Stop all services in dependency order, and then all members."""
+
+
+RelayedCall = (
+    GetStatus | GetChanges | Reconfigure | ReconfigureInMaintenance | ChangeMaintenance | SetAttribute
+)
+RelayedAnswer = Status | Changes | UpdateRejected | MaintenancePlan | Acknowledged | Failure
+
+
+class AskDaemon(Struct, frozen=True, tag="ask", forbid_unknown_fields=True):
+    """Send a request to this node's daemon for an operation that runs on another machine, and return `answer`."""
+
+    call: RelayedCall
+    timeout_s: float | None = None
 
 
 class CheckKey(Struct, frozen=True, tag="check-key", forbid_unknown_fields=True):
@@ -147,6 +164,7 @@ NodeStep = (
     | RestoreStep
     | RemoveFiles
     | StopAllMembers
+    | AskDaemon
     | CheckKey
     | WriteKey
     | ActivateKey
@@ -181,6 +199,9 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     status: Status | None = None
     addresses: dict[str, tuple[str, ...]] = {}  # of each node's links, as this machine resolves them
     problems: tuple[str, ...] = ()
+    has_steps: bool = (
+        True  # False if a console has derived these facts, because the node's release has no steps
+    )
 
 
 class StepResult(Struct, frozen=True, kw_only=True):
@@ -191,6 +212,7 @@ class StepResult(Struct, frozen=True, kw_only=True):
     error: str = ""
     facts: NodeFacts | None = None
     files: NodeFiles | None = None
+    answer: RelayedAnswer | None = None
     store: bytes = b""
     comparison: StoreComparison | None = None
     postgresql: PostgresqlServer | None = None

@@ -11,8 +11,7 @@ from msgspec import json
 from standfast.cli.acceptance.record import BYTES_MAX, RunRecord, Step, parse_record
 from standfast.cli.acceptance.report import describe_result, render_report
 from standfast.cli.acceptance.steps import StepRunner
-from standfast.cli.cluster.operation import OPERATION_OPTIONS, Operation, OperationResult, run_operation
-from standfast.cli.cluster.remote import NodeAccess
+from standfast.cli.cluster.operation import OPERATION_OPTIONS, CommandRun, OperationResult, run_command
 from standfast.cli.fencing.standfast_fence import REJOIN_S_MAX, FenceRefusedError
 from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.ledger.query_context import make_query_context
@@ -60,9 +59,9 @@ def _test_cluster(args: Invocation) -> int:
         raise UsageError("--timeout must be at least 1")
     result = AcceptanceResult(dry_run=args.dry_run)
     if args.peer:
-        _AcceptanceTest(Operation(args), result).serve_peer()
+        _AcceptanceTest(CommandRun(args), result).serve_peer()
         return 0
-    return run_operation(
+    return run_command(
         args, lambda operation: _AcceptanceTest(operation, result).run(), result, is_query=args.result
     )
 
@@ -70,7 +69,7 @@ def _test_cluster(args: Invocation) -> int:
 class _AcceptanceTest:
     """This node's part of a test."""
 
-    def __init__(self, operation: Operation, result: AcceptanceResult) -> None:
+    def __init__(self, operation: CommandRun, result: AcceptanceResult) -> None:
         self._operation, self._args, self._result = operation, operation.args, result
         self._here = make_query_context(self._args.environ)
         self._path = Path(paths_under(self._here.prefix).state_dir, "cluster-test.json")
@@ -157,9 +156,9 @@ class _AcceptanceTest:
         if not peer:
             raise StandfastError(f"no other node is online to fence {local}", code="request-failed")
         try:
-            with NodeAccess(self._args) as access:
-                access.connect([peer])
-                access.run(peer, "cluster", "test", "--peer=record", "--help")  # an agent refuses --peer
+            with CommandRun(self._args) as run:
+                run.access.connect([peer])
+                run.access.run(peer, "cluster", "test", "--peer=record", "--help")  # an agent refuses --peer
         except StandfastError as error:
             error.add_note(
                 f"fencing {local} needs ssh to {peer}; use --ssh-user, or skip it: --without {local}"
@@ -222,10 +221,10 @@ class _AcceptanceTest:
         self._operation.report(f"{peer} now fences this node. Log in again, and run: {PROGRAM} --result")
         command = ("cluster", "test", "--peer=resume", "--json", f"--timeout={self._args.timeout}")
         try:
-            with NodeAccess(self._args) as access:  # the peer has rebooted since the first connection
-                access.connect([peer])
+            with CommandRun(self._args) as run:  # the peer has rebooted since the first connection
+                run.access.connect([peer])
                 return parse_record(
-                    access.run(peer, *command, stdin=json.encode(record).decode(), timeout_s=None)
+                    run.access.run(peer, *command, stdin=json.encode(record).decode(), timeout_s=None)
                 )
         except (StandfastError, KeyboardInterrupt) as error:
             error.add_note(f"{peer} may still fence this node; see: {PROGRAM} --result")

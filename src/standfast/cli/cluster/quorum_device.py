@@ -1,28 +1,18 @@
 """standfast quorum device add|remove: changes the quorum server while the services keep running."""
 
-from msgspec.structs import replace
-
 from standfast.cli.admin.change import (
     CHANGE_OPTIONS,
+    ChangeResult,
     change_config,
-    prepare_change,
-    read_config,
     report_change,
 )
-from standfast.cli.cluster import live_change
-from standfast.cli.cluster.maintenance import fetch_status, print_progress
-from standfast.cli.cluster.quorum_certificates import issue_certificate, start_quorum_server
-from standfast.cli.cluster.remote import ACCESS_OPTIONS, NodeAccess, parse_node_name
+from standfast.cli.cluster.operation import ACCESS_OPTIONS, CommandRun
 from standfast.command_line.declaration import Argument, Command, Invocation, Option
 from standfast.conf.edit.quorum_device_edits import add_quorum_device, remove_quorum_device
-from standfast.conf.load import load_cluster
-from standfast.conf.messaging import QuorumDevice, Tls
-from standfast.conf.model import Cluster
+from standfast.operations.cluster.quorum_device import ChangeQuorumDevice
+from standfast.operations.cluster.shell_transport import parse_node_name
 from standfast.operations.configuration.change import Edit
-from standfast.wire import node_steps
-from standfast.wire.control import Status
 
-VOTE_S_MAX = 90.0
 _SETTINGS = ("port", "algorithm", "tls", "tie_breaker")
 
 Command("standfast quorum")
@@ -66,53 +56,24 @@ def _remove_device(args: Invocation) -> int:
 def _change_device(args: Invocation, edit: Edit) -> int:
     if args.conf_file is not None:
         return change_config(args, edit)
-    with NodeAccess(args) as access:
-        is_resumed = live_change.finish_interrupted_change(args, access)
-        text, result = prepare_change(args, read_config(args, for_edit=True), edit, ())
-        cluster = load_cluster("cluster.conf", text.encode())
-        nodes, device = [node.name for node in cluster.nodes], cluster.messaging.device
-        if result.changed:
-            live_change.check_stack_restart(fetch_status(args), cluster)
-            access.connect(nodes)
-            for line in (*result.changes, *(f"warning: {warning}" for warning in result.warnings)):
-                print_progress(args, line)
-        if result.changed and not args.dry_run:
-            if device is not None:
-                _prepare_nodes(args, access, cluster, device)
-            live_change.apply_with_stack_restart(args, access, text, "changing the quorum device")
-        if is_resumed and not result.changed:
-            result = replace(result, changed=True, old=result.new - 1)
-        if result.changed and not args.dry_run:
-            if device is None:
-                access.map(
-                    nodes, lambda node: access.run_step(node, node_steps.InstallQuorumCertificates({}))
-                )
-            else:
-                live_change.await_status(args, _describe_missing_vote, VOTE_S_MAX)
+    with CommandRun(args) as run:
+        is_resumed = run.finish_interrupted_change()
+        operation = ChangeQuorumDevice(
+            edit=edit, ssh=run.transport, keeps_certificates=bool(args.values.get("keep_certificates"))
+        )
+        change = operation.plan(run.context)
+        for line in (*change.changes, *(f"warning: {warning}" for warning in change.warnings)):
+            run.report(line)
+        changed = change.changed or is_resumed
+        if changed and not args.dry_run:
+            operation.execute(run.context, change)
+    result = ChangeResult(
+        changed=changed,
+        old=change.new - 1 if changed else change.old,
+        new=change.new,
+        dry_run=bool(args.dry_run),
+        diff=change.diff,
+        changes=change.changes,
+        warnings=change.warnings,
+    )
     return report_change(args, result)
-
-
-def _prepare_nodes(args: Invocation, access: NodeAccess, cluster: Cluster, device: QuorumDevice) -> None:
-    nodes = [node.name for node in cluster.nodes]
-    uses_tls = device.tls is not Tls.OFF
-    must_issue = uses_tls and not args.keep_certificates
-    if must_issue:
-        print_progress(args, f"Starting corosync-qnetd on {device.host}")
-        start_quorum_server(access, device.host)
-    check = node_steps.CheckQuorumServer(
-        device.host, device.port, needs_certificates=uses_tls and not must_issue
-    )
-    access.map(nodes, lambda node: access.run_step(node, check))
-    if must_issue:
-        print_progress(args, f"Installing a certificate on {', '.join(nodes)}")
-        install = node_steps.InstallQuorumCertificates(issue_certificate(access, device.host, cluster.name))
-        access.map(nodes, lambda node: access.run_step(node, install))
-
-
-def _describe_missing_vote(status: Status) -> str:
-    if status.election is not None and status.election.device_votes:
-        return ""
-    return (
-        "the quorum device is configured but gives no vote; see: journalctl -u corosync-qdevice, "
-        "or undo this with: standfast quorum device remove"
-    )

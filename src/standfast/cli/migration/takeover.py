@@ -3,10 +3,7 @@
 from msgspec.structs import replace
 
 from standfast.cli.admin.change import DRY_RUN
-from standfast.cli.cluster import maintenance
-from standfast.cli.cluster.operation import Operation, run_operation
-from standfast.cli.cluster.provisioning import wait_for_members
-from standfast.cli.cluster.remote import ACCESS_OPTIONS
+from standfast.cli.cluster.operation import ACCESS_OPTIONS, CommandRun, run_command
 from standfast.cli.migration.takeover_preflight import run_preflight, translate_running_cluster
 from standfast.cli.migration.takeover_revert import revert_takeover
 from standfast.cli.migration.takeover_session import (
@@ -21,7 +18,9 @@ from standfast.cli.migration.takeover_session import (
 from standfast.cli.services.wait import TIMEOUT
 from standfast.command_line.declaration import YES, Invocation, Option, UsageError
 from standfast.errors import StandfastError
-from standfast.operations.daemon_client import describe_unexpected_response, make_daemon_client
+from standfast.operations.cluster import maintenance
+from standfast.operations.cluster.provisioning import wait_for_members
+from standfast.operations.daemon_client import describe_unexpected_response
 from standfast.pacemaker import handover
 from standfast.wire.attributes import AttributeKind, SetAttribute
 from standfast.wire.control import Acknowledged
@@ -59,7 +58,7 @@ def is_requested(args: Invocation) -> bool:
 
 def run(args: Invocation) -> int:
     """Take the local Pacemaker cluster over or hand it back, and return the exit status."""
-    return run_operation(args, _take_over if args.takeover else revert_takeover)
+    return run_command(args, _take_over if args.takeover else revert_takeover)
 
 
 def list_remaining_stages(last: Stage, *, pacemaker_runs_everywhere: bool) -> list[Stage]:
@@ -69,7 +68,7 @@ def list_remaining_stages(last: Stage, *, pacemaker_runs_everywhere: bool) -> li
     return TAKEOVER_STAGES[TAKEOVER_STAGES.index(last) :]
 
 
-def _take_over(operation: Operation) -> str:
+def _take_over(operation: CommandRun) -> str:
     session = TakeoverSession(operation)
     if session.journal.stage is not Stage.REVERTED:
         session.inspect_nodes(session.journal.nodes)
@@ -120,26 +119,27 @@ def _pause_pacemaker(session: TakeoverSession) -> None:
 
 
 def _resume_standfast(session: TakeoverSession) -> None:
-    args, nodes = session.operation.args, session.journal.nodes
-    wait_for_members(session.operation, nodes)
-    if maintenance.fetch_status(args).maintenance is None:
+    context, nodes = session.operation.context, session.journal.nodes
+    wait_for_members(context, nodes)
+    if maintenance.fetch_status(context).maintenance is None:
         return
     session.inspect_nodes(nodes)
     state = handover.drop_stale_attributes(session.journal.handover, session.boot_ids)
-    ask = make_daemon_client(args.environ)
     for attribute in state.attributes:
         if attribute.kind is not AttributeKind.DURABLE:
-            answer = ask(SetAttribute(attribute), timeout_s=maintenance.STATUS_S_MAX)
+            answer = context.ask(SetAttribute(attribute), timeout_s=maintenance.STATUS_S_MAX)
             if not isinstance(answer, Acknowledged):
                 raise StandfastError(describe_unexpected_response(answer), code="request-failed")
-    plan = maintenance.send_request(args, ChangeMaintenance(action=MaintenanceAction.PROBE))
+    plan = maintenance.send_request(context, ChangeMaintenance(action=MaintenanceAction.PROBE))
     if not isinstance(plan, MaintenancePlan):
         raise StandfastError(describe_unexpected_response(plan), code="request-failed")
     if problems := handover.compare_probes(state.places, plan):
         problems.append("to accept this, run: standfast maintenance off --force; then repeat the takeover")
         summary = "maintenance mode is still on, because the probes differ from Pacemaker's last state"
         refuse_problems(summary, problems, "in-maintenance")
-    maintenance.leave_maintenance(args, plan, force=False, must_ask=False)
+    leave = maintenance.LeaveMaintenance()
+    leave.accept(plan, None)
+    leave.execute(context, plan)
 
 
 def _describe_places(state: Handover) -> str:

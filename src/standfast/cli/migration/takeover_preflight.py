@@ -5,12 +5,12 @@ import secrets
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 
-from standfast.cli.cluster.preflight import assess_nodes
 from standfast.cli.migration.takeover_session import TakeoverSession, refuse_problems
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.load import load, load_cluster
 from standfast.conf.model import Cluster
 from standfast.errors import StandfastError
+from standfast.operations.cluster.preflight import assess_nodes
 from standfast.pacemaker import handover
 from standfast.pacemaker.cib import Cib
 from standfast.pacemaker.corosync import parse_corosync_conf
@@ -43,7 +43,7 @@ def run_preflight(session: TakeoverSession) -> Journal:
     operation.report(f"Checking names, agents and fence devices on {', '.join(nodes)}")
     session.inspect_nodes(nodes, translation.text)
     refuse_live_takeover(cluster, session.facts)
-    problems, _ = assess_nodes(session.nodes, {}, is_new_cluster=True)
+    problems, _ = assess_nodes(session.nodes, {}, needs_same_release=True)
     problems += _list_node_problems(session)
     problems += _list_pacemaker_problems(facts, translation)
     refuse_problems(REFUSAL, problems or list(handover.list_takeover_problems(cib, translation)))

@@ -5,9 +5,7 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from standfast.cli.cluster import maintenance
-from standfast.cli.cluster.operation import Operation
-from standfast.cli.cluster.provisioning import read_local_cluster
+from standfast.cli.cluster.operation import CommandRun
 from standfast.cli.migration.takeover_session import (
     DESCRIPTIONS,
     REVERT,
@@ -17,6 +15,7 @@ from standfast.cli.migration.takeover_session import (
 )
 from standfast.conf.load import load_cluster
 from standfast.errors import StandfastError
+from standfast.operations.cluster import maintenance
 from standfast.pacemaker import handover
 from standfast.pacemaker.cib import Cib
 from standfast.wire.bans import list_bans
@@ -53,7 +52,7 @@ def _may_have_managed(last: Stage, nodes: Collection[NodeFacts]) -> bool:
     )
 
 
-def revert_takeover(operation: Operation) -> str:
+def revert_takeover(operation: CommandRun) -> str:
     """Undo a complete or partial takeover, or resume doing so, and return a summary. Raises StandfastError."""
     session = TakeoverSession(operation)
     if session.journal.stage is not Stage.REVERTED:
@@ -85,7 +84,7 @@ def _check_standfast(session: TakeoverSession) -> None:
         return
     imported, current = (
         load_cluster("cluster.conf", session.journal.conf.encode()),
-        read_local_cluster(operation),
+        operation.context.coordinator.read_cluster(),
     )
     problems = list(handover.list_revert_problems(imported, current, status))
     if status.maintenance is not None and status.maintenance.purpose != MAINTENANCE_PURPOSE:
@@ -100,11 +99,11 @@ def _check_standfast(session: TakeoverSession) -> None:
 
 
 def _pause_standfast(session: TakeoverSession) -> None:
-    args, journal = session.operation.args, session.journal
-    maintenance.enter_maintenance(args, MAINTENANCE_PURPOSE)
+    context, journal = session.operation.context, session.journal
+    maintenance.enter_maintenance(context, MAINTENANCE_PURPOSE)
     session.inspect_nodes(journal.nodes)
     imported = load_cluster("cluster.conf", journal.conf.encode())
-    state = handover.build_revert_handover(journal, imported, maintenance.fetch_status(args))
+    state = handover.build_revert_handover(journal, imported, maintenance.fetch_status(context))
     session.journal = replace(journal, handover=replace(state, boot_ids=session.boot_ids))
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from standfast.cli.cluster.operation import Operation
+from standfast.cli.cluster.operation import CommandRun
 from standfast.errors import StandfastError
 from standfast.pacemaker.cib import Cib
 from standfast.pacemaker.parse import parse_cib
@@ -41,7 +41,7 @@ STAGE_S_MAX = 900.0
 class TakeoverSession:
     """One command's access to the nodes and to the journal. Methods raise StandfastError."""
 
-    def __init__(self, operation: Operation) -> None:
+    def __init__(self, operation: CommandRun) -> None:
         self.operation = operation
         self.state_directory = Path(paths_under(operation.args.environ.get(PREFIX_VARIABLE, "")).state_dir)
         self.local = find_node_name(operation.args.environ)

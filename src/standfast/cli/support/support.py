@@ -7,7 +7,7 @@ from pathlib import Path
 from textwrap import wrap
 
 from standfast.cli.ledger.query_context import QueryContext, make_query_context
-from standfast.cli.support.archive import ArchiveEntry, build_archive, check_destination, write_new_file
+from standfast.cli.support.archive import ArchiveEntry, build_archive
 from standfast.cli.support.gathering import BundleContents, TimeWindow, collect_bundle, identify_local_node
 from standfast.cli.support.passwords import Passwords, collect_local_passwords
 from standfast.cli.times import TimeError, format_local_time, parse_past_time
@@ -16,6 +16,7 @@ from standfast.command_line.interruption import interrupt_on_termination
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.text import replace_unprintable
+from standfast.this_machine.new_file import check_destination, write_new_file
 from standfast.wire.ledger import DAY_MS
 from standfast.wire.paths import PREFIX_VARIABLE
 

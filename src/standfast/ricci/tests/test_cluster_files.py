@@ -8,7 +8,9 @@ from standfast.errors import StandfastError
 from standfast.node.files.conf_versions import archive_version
 from standfast.node.files.lock import take_lock
 from standfast.node.files.node_paths import NodePaths, build_node_paths
-from standfast.ricci.cluster_files import install_cluster_files, read_files, remove_cluster_files
+from standfast.node.startstop.daemon_call import find_lock_holder
+from standfast.ricci.cluster_files import install_cluster_files, read_files
+from standfast.ricci.node_files import remove_files
 from standfast.wire.paths import paths_under
 from standfast.wire.ricci import FoundCluster, Right
 
@@ -27,7 +29,7 @@ def found(place: NodePaths, conf: str = CONF.format(""), key: bytes = KEY) -> st
     """Found a cluster, and return the code with which that is refused."""
     call = FoundCluster(cluster_conf=conf, key=b64encode(key).decode(), user="anna")
     try:
-        install_cluster_files(place, call, "a")
+        install_cluster_files(place, call)
     except StandfastError as refusal:
         return refusal.code
     return ""
@@ -47,7 +49,7 @@ def test_key_of_an_earlier_cluster_gives_way_and_is_kept(place: NodePaths) -> No
 
 
 def test_where_cluster_conf_cannot_be_written_the_key_is_as_before(place: NodePaths) -> None:
-    in_the_way = place.cluster_conf.with_name(f".cluster.conf.new.a.{os.getpid()}")
+    in_the_way = place.cluster_conf.with_name(f".cluster.conf.new.{os.uname().nodename}.{os.getpid()}")
     in_the_way.mkdir(parents=True)
     assert found(place) == "conf-not-written"
     assert files(place) == {}
@@ -70,14 +72,13 @@ def test_key_that_corosync_would_not_take_is_refused(place: NodePaths, key: byte
 
 def test_cluster_is_not_taken_from_a_node_whose_daemon_runs(place: NodePaths) -> None:
     found(place)
-    place.run_dir.mkdir(parents=True)
     lock = take_lock(place.lock)
     with pytest.raises(StandfastError) as refusal:
-        remove_cluster_files(place)
+        remove_files(place)
     assert refusal.value.code == "daemon-running"
     os.close(lock)
-    remove_cluster_files(place)
-    remove_cluster_files(place)  # nothing is left to take
+    remove_files(place)
+    remove_files(place)  # nothing is left to take
     assert list(files(place)) == ["cluster.conf.old"]
 
 
@@ -106,5 +107,25 @@ def test_file_that_cluster_conf_only_calls_a_key_is_neither_read_nor_removed(
     place.cluster_conf.write_text(CONF.format(f' keyfile="{other}"'))
     with pytest.raises(StandfastError, match="looks like text"):
         read_files(place, frozenset(Right))
-    remove_cluster_files(place)
+    remove_files(place)
     assert other.exists()
+
+
+def test_process_that_has_removed_the_files_is_not_taken_for_a_daemon(place: NodePaths) -> None:
+    found(place)
+    assert remove_files(place)
+    assert find_lock_holder(place.lock) is None
+
+
+def test_alerts_and_certificates_of_a_former_cluster_are_archived(place: NodePaths, tmp_path: Path) -> None:
+    found(place)
+    names = ("etc/cluster/alerts.toml", "etc/corosync/qdevice/net/nssdb/key4.db", "etc/cluster/password.sh")
+    for name in names:
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(name)
+    remove_files(place)
+    assert [(tmp_path / name).exists() for name in names] == [False, False, True]
+    assert sorted(path.name for path in (place.state_dir / "former-cluster").iterdir()) == [
+        "alerts.toml",
+        "nssdb",
+    ]

@@ -10,8 +10,6 @@ import pytest
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.cli.cluster.backup_archive import BYTES_MAX, decode_backup, encode_backup
-from standfast.cli.cluster.preflight import assess_nodes, list_foreign_nodes
 from standfast.cluster.store.durable_store import (
     ABSENT,
     DISABLED,
@@ -25,6 +23,8 @@ from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.edit.node_edits import render_initial_conf
 from standfast.errors import StandfastError
 from standfast.node.files.node_paths import build_node_paths
+from standfast.operations.cluster.backup_archive import BYTES_MAX, decode_backup, encode_backup
+from standfast.operations.cluster.preflight import assess_nodes, list_foreign_nodes
 from standfast.ricci.node_checks import inspect_node
 from standfast.wire import node_steps as steps
 from standfast.wire.restore_steps import CompareStores, ExportStore, MergeStore
@@ -205,7 +205,7 @@ def test_clocks_and_releases_are_compared(
     *, release: str, offset_s: int, is_new: bool, counts: tuple[int, int]
 ) -> None:
     facts = {"a": FACTS, "b": replace(FACTS, release=release)}
-    assert tuple(map(len, assess_nodes(facts, {"b": offset_s}, is_new_cluster=is_new))) == counts
+    assert tuple(map(len, assess_nodes(facts, {"b": offset_s}, needs_same_release=is_new))) == counts
 
 
 def test_machine_that_may_still_run_services_of_a_former_cluster_is_unfit(tmp_path: Path) -> None:

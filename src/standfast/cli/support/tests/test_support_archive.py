@@ -10,14 +10,12 @@ import pytest
 from standfast.cli.ledger.query_context import QueryContext
 from standfast.cli.support.archive import (
     ArchiveEntry,
-    ArchiveError,
     build_archive,
-    check_destination,
-    write_new_file,
 )
 from standfast.cli.support.node_diagnostics import filter_log_since, read_tail
 from standfast.cli.support.passwords import collect_local_passwords
 from standfast.command_line.dispatch import dispatch_command
+from standfast.this_machine.new_file import ArchiveError, check_destination, write_new_file
 from standfast.wire.paths import paths_under
 
 CONF = """<cluster name="c" config_version="2"><fencedevices>

@@ -3,8 +3,8 @@
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from standfast.cli.cluster.operation import Operation
 from standfast.errors import StandfastError
+from standfast.operations.cluster.context import ClusterContext
 from standfast.wire.control import NodeStatus, Status
 from standfast.wire.node_steps import Inspect, NodeFacts, ProbeLinks
 
@@ -14,44 +14,50 @@ CLOCK_OFFSET_S_MAX = 300
 Facts = Mapping[str, NodeFacts]
 
 
-def inspect_nodes(operation: Operation, nodes: Collection[str]) -> Facts:
+def inspect_nodes(context: ClusterContext, nodes: Collection[str]) -> Facts:
     """Connect to the nodes and return their state. Raises StandfastError."""
-    operation.access.connect(nodes)
-    return operation.access.map(nodes, lambda node: _inspect_node(operation, node, "")[0])
+    context.access.connect(nodes)
+    return context.access.map(nodes, lambda node: _inspect_node(context, node, "")[0])
 
 
 def run_preflight(
-    operation: Operation, nodes: Collection[str], conf: str, *, is_new_cluster: bool = False
+    context: ClusterContext, nodes: Collection[str], conf: str, *, needs_same_release: bool = False
 ) -> None:
     """Raise StandfastError with every problem that prevents these connected nodes from running `conf` together."""
-    operation.report(f"Checking names, ports, clocks and versions on {', '.join(nodes)}")
-    inspected = operation.access.map(nodes, lambda node: _inspect_node(operation, node, conf))
+    context.reporter.report(f"Checking names, ports, clocks and versions on {', '.join(nodes)}")
+    inspected = context.access.map(nodes, lambda node: _inspect_node(context, node, conf))
     facts = {node: found for node, (found, _) in inspected.items()}
     offsets = {node: offset_s for node, (_, offset_s) in inspected.items()}
-    problems, warnings = assess_nodes(facts, offsets, is_new_cluster=is_new_cluster)
+    problems, warnings = assess_nodes(facts, offsets, needs_same_release=needs_same_release)
     for warning in warnings:
-        operation.warn(warning)
+        context.reporter.warn(warning)
     refuse_problems(problems)
+    nodes = [node for node in nodes if facts[node].has_steps]
     if stopped := tuple(node for node in nodes if not facts[node].has_corosync):
         probes = {
             node: ProbeLinks(node, conf, tuple(nodes) if node in stopped else stopped) for node in nodes
         }
         try:
-            operation.access.map(nodes, lambda node: operation.access.run_step(node, probes[node]))
+            context.access.map(nodes, lambda node: context.access.run_step(node, probes[node]))
         except StandfastError as error:
             refuse_problems(str(error).splitlines())
 
 
 def assess_nodes(
-    facts: Facts, clock_offsets_s: Mapping[str, float], *, is_new_cluster: bool
+    facts: Facts, clock_offsets_s: Mapping[str, float], *, needs_same_release: bool
 ) -> tuple[list[str], list[str]]:
     """Compare the nodes with each other, and return the errors and the warnings."""
     problems = [f"{node}: {problem}" for node, found in facts.items() for problem in found.problems]
     warnings = [
         f"{node}: the systemd unit is not installed, so the node will not start at boot"
         for node, found in facts.items()
-        if found.is_enabled is None
+        if found.is_enabled is None and found.has_steps
     ]
+    warnings += (
+        f"{node}: its release cannot check names and ports; upgrade it to have them checked"
+        for node, found in facts.items()
+        if not found.has_steps
+    )
     for name in facts:
         seen = {
             " and ".join(one.addresses[name]): node for node, one in facts.items() if name in one.addresses
@@ -61,7 +67,7 @@ def assess_nodes(
             problems.append(f"{name} resolves to {views}; use the same address in every /etc/hosts")
     if len({found.release for found in facts.values()}) > 1:
         releases = ", ".join(f"{node} has {found.release}" for node, found in facts.items())
-        (problems if is_new_cluster else warnings).append(
+        (problems if needs_same_release else warnings).append(
             f"{releases}; install the same release on all nodes"
         )
     for node, offset_s in clock_offsets_s.items():
@@ -117,9 +123,9 @@ def find_node_status(status: Status, name: str) -> NodeStatus | None:
     return next((one for one in status.nodes if one.name.lower() == name.lower() and not one.estranged), None)
 
 
-def _inspect_node(operation: Operation, node: str, conf: str) -> tuple[NodeFacts, float]:
+def _inspect_node(context: ClusterContext, node: str, conf: str) -> tuple[NodeFacts, float]:
     """Return a node's facts, and the part of its clock offset that the round trip cannot explain."""
     sent_s = time.time()
-    facts = operation.access.run_step(node, Inspect(node, conf)).facts
+    facts = context.access.run_step(node, Inspect(node, conf)).facts
     assert facts is not None
     return facts, facts.time_s - min(max(facts.time_s, sent_s), time.time())

@@ -1,7 +1,7 @@
 """Changes corosync's configuration or key beneath running services, in maintenance mode.
 
-A marker file records the period of maintenance in which a change has begun on this node. The next command in that
-period brings all nodes to the local key and the newest stored cluster.conf, and ends the maintenance.
+A marker file records the period of maintenance in which a change has begun on this node or console. The next operation
+in that period brings all nodes to the coordinator's key and the newest stored cluster.conf, and ends the maintenance.
 """
 
 import fcntl
@@ -12,35 +12,21 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
 
-from standfast.cli.cluster.maintenance import (
-    enter_maintenance,
-    fetch_status,
-    leave_maintenance,
-    print_progress,
-    probe_services,
-)
-from standfast.cli.cluster.remote import NodeAccess
-from standfast.command_line.declaration import Invocation
 from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
-from standfast.conf.parse import BYTES_MAX
 from standfast.conf.stack_restart import describe_stack_dependency
 from standfast.errors import RefusedError, StandfastError, UnreachableError
+from standfast.operations.cluster.context import ClusterContext
+from standfast.operations.cluster.maintenance import LeaveMaintenance, enter_maintenance, fetch_status
+from standfast.operations.cluster.transport import NodeAccess
 from standfast.operations.configuration.submission import describe_refusal
-from standfast.operations.daemon_client import make_daemon_client
-from standfast.this_machine.conf_file import read_file
-from standfast.this_machine.node_settings import find_node_name
 from standfast.wire import node_steps
 from standfast.wire.config import ReconfigureInMaintenance, UpdateRejected
 from standfast.wire.control import Acknowledged, Status
 from standfast.wire.maintenance import DifferenceKind
-from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 JOIN_S_MAX = 300.0
 POLL_S = 0.5
-_RESUME = (
-    "the services keep running in maintenance mode; repeat this command on this node to finish the change"
-)
 
 
 def check_stack_restart(status: Status, cluster: Cluster) -> None:
@@ -62,55 +48,56 @@ def check_stack_restart(status: Status, cluster: Cluster) -> None:
         raise RefusedError(f"this change restarts corosync on all nodes, but {obstacle}", code="live-change")
 
 
-def apply_with_stack_restart(args: Invocation, access: NodeAccess, document: str, purpose: str) -> None:
+def apply_with_stack_restart(context: ClusterContext, document: str, purpose: str) -> None:
     """Store the next cluster.conf on all members, and restart the stack on all its nodes. Raises StandfastError.
 
     A new node must have its files and be stopped. A removed node must have left. `purpose` reads like "adding node3".
     """
-    cluster, status = load_cluster("cluster.conf", document.encode()), fetch_status(args)
+    cluster, status = load_cluster("cluster.conf", document.encode()), fetch_status(context)
     check_stack_restart(status, cluster)
-    access.connect(node.name for node in cluster.nodes)
-    with hold_maintenance(args, purpose):
-        print_progress(args, f"Storing version {cluster.config_version} on all members")
-        answer = make_daemon_client(args.environ)(ReconfigureInMaintenance(document))
+    context.access.connect(node.name for node in cluster.nodes)
+    with hold_maintenance(context, purpose):
+        context.reporter.report(f"Storing version {cluster.config_version} on all members")
+        answer = context.ask(ReconfigureInMaintenance(document))
         if not isinstance(answer, UpdateRejected):
-            _restart_outdated_nodes(args, access)
+            _restart_outdated_nodes(context)
     if not isinstance(answer, Acknowledged):
         raise RefusedError("\n".join(describe_refusal("cluster.conf", answer)), code="live-change")
 
 
-def finish_interrupted_change(args: Invocation, access: NodeAccess) -> bool:
-    """Finish a live change that was interrupted on this node, and return whether there was one. Raises StandfastError."""
-    marker = _get_marker_path(args)
-    if args.values.get("dry_run") or not marker.exists():
+def finish_interrupted_change(context: ClusterContext) -> bool:
+    """Finish a live change that was interrupted here, and return whether there was one. Raises StandfastError."""
+    access, marker = context.access, context.coordinator.marker
+    if not marker.exists():
         return False
     with _lock_marker(marker) as file:
-        if not _is_change_pending(args, access, file.readline()):
+        if not _is_change_pending(context, file.readline()):
             marker.unlink()
             return False
-        print_progress(args, "Finishing an interrupted change")
-        nodes = list_configured_nodes(args)
+        context.reporter.report("Finishing an interrupted change")
+        nodes = _list_configured_nodes(context)
         access.connect(nodes)
         files = access.run_step(
             next(filter(access.is_local, nodes), nodes[0]), node_steps.ExportFiles()
         ).files
         if files is not None and files.key:
             distribute_key(access, nodes, files.key)
-        _restart_outdated_nodes(args, access)
-        _end_own_maintenance(args, is_resumed=True)
+        _restart_outdated_nodes(context)
+        _end_own_maintenance(context, is_resumed=True)
         marker.unlink()
     return True
 
 
 @contextmanager
-def hold_maintenance(args: Invocation, purpose: str) -> Iterator[None]:
+def hold_maintenance(context: ClusterContext, purpose: str) -> Iterator[None]:
     """Run a change in maintenance mode. The mode stays on after an exception, or if an operator has turned it on."""
-    marker = _get_marker_path(args)
-    purpose += _describe_origin(fetch_status(args))
+    marker = context.coordinator.marker
+    purpose += _describe_origin(context, fetch_status(context))
+    resume = f"the services keep running in maintenance mode; {context.coordinator.retry_hint} to finish the change"
     with _lock_marker(marker) as file:
-        print_progress(args, "Entering maintenance mode")
-        enter_maintenance(args, purpose)
-        if (current := fetch_status(args).maintenance) is None:
+        context.reporter.report("Entering maintenance mode")
+        enter_maintenance(context, purpose)
+        if (current := fetch_status(context).maintenance) is None:
             raise RefusedError(
                 "maintenance mode was turned off meanwhile; repeat the command", code="live-change"
             )
@@ -125,15 +112,15 @@ def hold_maintenance(args: Invocation, purpose: str) -> Iterator[None]:
             file.write(b"%d" % current.since_s)
             os.fsync(file)
         except OSError as error:
-            raise RefusedError(f"{marker}: {error.strerror}; {_RESUME}", code="live-change") from error
+            raise RefusedError(f"{marker}: {error.strerror}; {resume}", code="live-change") from error
         try:
             yield
         except StandfastError as error:
-            raise StandfastError(f"{error}\n{_RESUME}", code=error.code) from error
+            raise StandfastError(f"{error}\n{resume}", code=error.code) from error
         except KeyboardInterrupt:
-            args.print_error(f"interrupted; {_RESUME}")
+            context.reporter.warn(f"interrupted; {resume}")
             raise
-        _end_own_maintenance(args, is_resumed=False)
+        _end_own_maintenance(context, is_resumed=False)
         marker.unlink()
 
 
@@ -144,18 +131,14 @@ def distribute_key(access: NodeAccess, nodes: Sequence[str], key: bytes) -> None
         access.run_step(node, node_steps.ActivateKey(node_steps.compute_key_digest(key)))
 
 
-def list_configured_nodes(args: Invocation) -> list[str]:
-    """Return the node names in the local cluster.conf. Raises ConfError."""
-    path = paths_under(args.environ.get(PREFIX_VARIABLE, "")).cluster_conf
-    return [node.name for node in load_cluster(path, read_file(path, BYTES_MAX)).nodes]
-
-
-def await_status(args: Invocation, describe_problem: Callable[[Status], str], timeout_s: float) -> None:
+def await_status(
+    context: ClusterContext, describe_problem: Callable[[Status], str], timeout_s: float
+) -> None:
     """Wait until the local status has no problem. Raises StandfastError with the last problem after the timeout."""
     deadline = time.monotonic() + timeout_s
     while True:
         try:
-            problem = describe_problem(fetch_status(args))
+            problem = describe_problem(fetch_status(context))
         except UnreachableError as error:
             problem = str(error)
         if not problem:
@@ -165,28 +148,32 @@ def await_status(args: Invocation, describe_problem: Callable[[Status], str], ti
         time.sleep(POLL_S)
 
 
-def _describe_origin(status: Status) -> str:
-    return f" from {next(node.name for node in status.nodes if node.local)}"
+def _list_configured_nodes(context: ClusterContext) -> list[str]:
+    return [node.name for node in context.coordinator.read_cluster().nodes]
 
 
-def _is_change_pending(args: Invocation, access: NodeAccess, period: bytes) -> bool:
+def _describe_origin(context: ClusterContext, status: Status) -> str:
+    return f" from {context.coordinator.describe_origin(status)}"
+
+
+def _is_change_pending(context: ClusterContext, period: bytes) -> bool:
     """Return True if the marker, which contains `period`, belongs to the current period of maintenance."""
     try:
-        status = fetch_status(args)
+        status = fetch_status(context)
     except UnreachableError:
-        access.connect([node := find_node_name(args.environ)])
-        facts = access.run_step(node, node_steps.Inspect()).facts
+        context.access.connect([node := context.coordinator.name])
+        facts = context.access.run_step(node, node_steps.Inspect()).facts
         return bool(period and facts and facts.in_maintenance)
     if (current := status.maintenance) is None:
         return False
     if current.purpose:
-        return current.purpose.endswith(_describe_origin(status))
+        return current.purpose.endswith(_describe_origin(context, status))
     return period == b"%d" % current.since_s
 
 
-def _restart_outdated_nodes(args: Invocation, access: NodeAccess) -> None:
+def _restart_outdated_nodes(context: ClusterContext) -> None:
     """Stop every stack that does not run the newest stored configuration, and only then start all of them."""
-    nodes = list_configured_nodes(args)
+    access, nodes = context.access, _list_configured_nodes(context)
     results = access.map(nodes, lambda node: access.run_step(node, node_steps.Inspect()))
     facts = {node: result.facts for node, result in results.items() if result.facts is not None}
     newest = max(one.config_version for one in facts.values())
@@ -194,7 +181,7 @@ def _restart_outdated_nodes(args: Invocation, access: NodeAccess) -> None:
         node for node, one in facts.items() if one.status is None or one.status.config_version < newest
     ]
     if outdated:
-        print_progress(args, f"Restarting corosync and the daemon on {', '.join(outdated)}")
+        context.reporter.report(f"Restarting corosync and the daemon on {', '.join(outdated)}")
     access.map(
         outdated,
         lambda node: access.run(node, "down", *(["--keep-services"] if facts[node].is_running else [])),
@@ -203,8 +190,8 @@ def _restart_outdated_nodes(args: Invocation, access: NodeAccess) -> None:
     former = [node for node in outdated if facts[node].in_maintenance]
     for group in (former, [node for node in outdated if node not in former]):
         access.map(group, lambda node: access.run(node, "up", "--no-wait", timeout_s=JOIN_S_MAX))
-    print_progress(args, "Waiting for all nodes to join")
-    await_status(args, _describe_missing_nodes, JOIN_S_MAX)
+    context.reporter.report("Waiting for all nodes to join")
+    await_status(context, _describe_missing_nodes, JOIN_S_MAX)
 
 
 def _describe_missing_nodes(status: Status) -> str:
@@ -214,26 +201,24 @@ def _describe_missing_nodes(status: Status) -> str:
     return f"{', '.join(missing)} did not join; run there: standfast doctor" if missing else ""
 
 
-def _end_own_maintenance(args: Invocation, *, is_resumed: bool) -> None:
-    maintenance = fetch_status(args).maintenance
+def _end_own_maintenance(context: ClusterContext, *, is_resumed: bool) -> None:
+    maintenance = fetch_status(context).maintenance
     if maintenance is not None and not maintenance.purpose:
-        print_progress(args, "Maintenance mode stays on; end it with: standfast maintenance off")
+        context.reporter.report("Maintenance mode stays on; end it with: standfast maintenance off")
         return
-    plan = probe_services(args)
+    plan = LeaveMaintenance().plan(context)
     # Unless the change was interrupted, a duplicate comes from an agent that reports "running" on every node.
     force = not is_resumed and all(one.kind is not DifferenceKind.ABSENT for one in plan.differences)
     interrupts = any(not action.startswith("start ") for action in plan.actions)
     must_ask = interrupts or (is_resumed and bool(plan.differences))
     try:
-        leave_maintenance(args, plan, force=force, must_ask=must_ask)
+        leave = LeaveMaintenance(force=force)
+        leave.accept(plan, context.confirm if must_ask else None)
+        leave.execute(context, plan)
     except StandfastError as error:
         if error.code == "in-maintenance":
-            enter_maintenance(args)  # the change is complete, so the mode passes to the operator
+            enter_maintenance(context)  # the change is complete, so the mode passes to the operator
         raise
-
-
-def _get_marker_path(args: Invocation) -> Path:
-    return Path(paths_under(args.environ.get(PREFIX_VARIABLE, "")).state_dir, "live-change")
 
 
 @contextmanager
@@ -249,6 +234,6 @@ def _lock_marker(marker: Path) -> Iterator[BinaryIO]:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             raise RefusedError(
-                "another change is in progress on this node; wait for it", code="live-change"
+                "another change is in progress here; wait for it", code="live-change"
             ) from error
         yield file

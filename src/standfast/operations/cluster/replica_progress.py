@@ -3,11 +3,10 @@
 import time
 from collections.abc import Sequence
 
-from standfast.cli.cluster.operation import Operation
-from standfast.command_line.declaration import Invocation
 from standfast.errors import StandfastError
-from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
-from standfast.wire.control import GetStatus, Status
+from standfast.operations.cluster.context import ClusterContext
+from standfast.operations.cluster.maintenance import fetch_status
+from standfast.wire.control import Status
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replicas import CopyStatus, FailoverRisk
 
@@ -15,9 +14,9 @@ STALL_S_MAX = 300.0  # longest wait without a change, unless a seed is running
 _BAR_WIDTH = 20
 
 
-def fetch_status(args: Invocation) -> Status:
+def fetch_service_status(context: ClusterContext) -> Status:
     """Return the status of a cluster that can run services. Raises StandfastError."""
-    status = _request_status(args)
+    status = fetch_status(context)
     if status.services is None:
         raise StandfastError(
             f"cannot read the replicas: {status.unavailable}; see: standfast status", code="request-failed"
@@ -25,24 +24,20 @@ def fetch_status(args: Invocation) -> Status:
     return status
 
 
-def _request_status(args: Invocation) -> Status:
-    return extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
-
-
-def wait_for_standbys(operation: Operation, service: str, dependents: Sequence[str]) -> None:
+def wait_for_standbys(context: ClusterContext, service: str, dependents: Sequence[str]) -> None:
     """Show each copy's progress until all stream, a failover is possible and the dependent services run."""
-    operation.report(
+    context.reporter.report(
         "The cluster continues even if you interrupt this command; see: standfast replica status"
     )
-    args, shown, changed_at = operation.args, set[str](), time.monotonic()
+    shown, changed_at = set[str](), time.monotonic()
     while time.monotonic() - changed_at < STALL_S_MAX:
-        status = _request_status(args)
+        status = fetch_status(context)
         started = {one.name for one in status.services or () if one.state == "started"}
         has_dependents = all(f"service:{name}" in started for name in dependents)
         for clone in (one for one in status.replicas if one.service == f"service:{service}"):
             for copy in clone.copies:
                 if (line := _format_progress(copy)) not in shown:
-                    operation.report(line)
+                    context.reporter.report(line)
                     shown.add(line)
                     changed_at = time.monotonic()
                 if copy.report and copy.report.state is ReplicaState.SEEDING and not copy.report.problem:

@@ -5,10 +5,10 @@ from collections.abc import Collection, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cli.cluster import preflight, provisioning
-from standfast.cli.cluster.operation import Operation, describe_action
 from standfast.conf.load import load_cluster
 from standfast.errors import StandfastError
+from standfast.operations.cluster import preflight, provisioning
+from standfast.operations.cluster.context import ClusterContext, describe_action
 from standfast.wire.node_steps import NodeFiles, RemoveFiles, compute_key_digest
 from standfast.wire.restore_steps import CompareStores, ExportStore, MergeStore, StoreComparison
 
@@ -24,16 +24,16 @@ class StateRestore(Struct, frozen=True, kw_only=True):
 
 
 def plan_state_restore(
-    operation: Operation,
+    context: ClusterContext,
     cluster: str,
     files: NodeFiles,
     facts: preflight.Facts,
     current: Mapping[str, NodeFiles],
 ) -> StateRestore:
     """Compare a backup with its stopped nodes, and print what stays different. Raises StandfastError."""
-    exported = _export_stores(operation, facts)
+    exported = _export_stores(context, facts)
     if not exported:
-        return _plan_for_earlier_release(operation, cluster, files, facts)
+        return _plan_for_earlier_release(context, cluster, files, facts)
     keys = {"", compute_key_digest(files.key)}
     stores = {n: store for n, store in exported.items() if facts[n].cluster or facts[n].key_digest in keys}
     newest = max(facts, key=lambda node: facts[node].config_version)
@@ -44,18 +44,18 @@ def plan_state_restore(
         stores=tuple(sorted(set(stores.values()))),
         in_maintenance=any(found.in_maintenance for node, found in facts.items() if node not in stores),
     )
-    comparison = _compare_stores(operation, min(exported), step)
-    reached = _inspect_omitted_nodes(operation, comparison, cluster)
+    comparison = _compare_stores(context, min(exported), step)
+    reached = _inspect_omitted_nodes(context, comparison, cluster)
     if reached:
-        comparison = _compare_stores(operation, min(exported), replace(step, stopped=tuple(reached)))
-    _warn_of_differences(operation, comparison)
+        comparison = _compare_stores(context, min(exported), replace(step, stopped=tuple(reached)))
+    _warn_of_differences(context, comparison)
 
     keys.update(found.key_digest for found in facts.values() if found.cluster)
     stop = [node for node, found in reached.items() if found.cluster in ("", cluster)]
     remove = [node for node in stop if reached[node].has_conf and reached[node].key_digest in keys]
     for node in comparison.omitted:
         if node not in reached or (node in stop and node not in remove and reached[node].has_conf):
-            operation.warn(f"{node} keeps its current files; do not start it with them")
+            context.reporter.warn(f"{node} keeps its current files; do not start it with them")
     plan = [f"restore the decision that {text}" for text in comparison.restored]
     plan += [
         f"remove {node} from the cluster, with its attributes, bans and standby"
@@ -73,80 +73,84 @@ def plan_state_restore(
     )
 
 
-def restore_state(operation: Operation, restore: StateRestore) -> None:
+def restore_state(context: ClusterContext, restore: StateRestore) -> None:
     """Update the nodes' stores. This precedes the files, so that a repeated restore still sees what was removed."""
-    access = operation.access
-    provisioning.stop_nodes(operation, restore.stop)  # it fails if a daemon has left services behind
+    access = context.access
+    provisioning.stop_nodes(context, restore.stop)  # it fails if a daemon has left services behind
     access.map(restore.merge_on, lambda node: access.run_step(node, MergeStore(restore.store)))
 
 
-def remove_omitted_nodes(operation: Operation, restore: StateRestore) -> None:
+def remove_omitted_nodes(context: ClusterContext, restore: StateRestore) -> None:
     """Delete the cluster's files on the omitted nodes, which could otherwise form a cluster of their own."""
-    operation.access.map(restore.remove, lambda node: operation.access.run_step(node, RemoveFiles()))
+    context.access.map(restore.remove, lambda node: context.access.run_step(node, RemoveFiles()))
 
 
 def _plan_for_earlier_release(
-    operation: Operation, cluster: str, files: NodeFiles, facts: preflight.Facts
+    context: ClusterContext, cluster: str, files: NodeFiles, facts: preflight.Facts
 ) -> StateRestore:
     """Plan for nodes that cannot compare stores, and that would neither wait for an omitted node nor keep the mode."""
     names = {node.name for node in load_cluster("cluster.conf", files.conf.encode()).nodes}
     omitted = tuple(sorted({node for found in facts.values() for node in found.nodes} - names))
-    _inspect_omitted_nodes(operation, StoreComparison(omitted=omitted), cluster)
+    _inspect_omitted_nodes(context, StoreComparison(omitted=omitted), cluster)
     for node in omitted:
-        operation.warn(
+        context.reporter.warn(
             f"{node} keeps its current files; make sure that it is off, and do not start it with them"
         )
     key = compute_key_digest(files.key)
     if any(found.in_maintenance and found.key_digest != key for found in facts.values()):
-        operation.warn("maintenance mode ends, because the nodes' release discards it with their key")
+        context.reporter.warn("maintenance mode ends, because the nodes' release discards it with their key")
     return StateRestore(store=files.decisions)
 
 
-def _export_stores(operation: Operation, nodes: Collection[str]) -> dict[str, bytes]:
+def _export_stores(context: ClusterContext, nodes: Collection[str]) -> dict[str, bytes]:
     """Return the stores of the nodes, except those whose release cannot export one."""
 
     def export(node: str) -> bytes | None:
         try:
-            return operation.access.run_step(node, ExportStore()).store
+            return context.access.run_step(node, ExportStore()).store
         except StandfastError as error:
             if error.code != "call-unreadable":
                 raise
-        operation.warn(f"{node} runs an earlier release, so its decisions are not compared with the backup's")
+        context.reporter.warn(
+            f"{node} runs an earlier release, so its decisions are not compared with the backup's"
+        )
         return None
 
-    return {node: store for node, store in operation.access.map(nodes, export).items() if store is not None}
+    return {node: store for node, store in context.access.map(nodes, export).items() if store is not None}
 
 
-def _compare_stores(operation: Operation, node: str, step: CompareStores) -> StoreComparison:
-    comparison = operation.access.run_step(node, step).comparison
+def _compare_stores(context: ClusterContext, node: str, step: CompareStores) -> StoreComparison:
+    comparison = context.access.run_step(node, step).comparison
     assert comparison is not None
     return comparison
 
 
-def _warn_of_differences(operation: Operation, comparison: StoreComparison) -> None:
+def _warn_of_differences(context: ClusterContext, comparison: StoreComparison) -> None:
     for text in comparison.kept:
-        operation.warn(f"the nodes' later decision is kept: {text}")
+        context.reporter.warn(f"the nodes' later decision is kept: {text}")
     if comparison.in_maintenance:
-        operation.warn("maintenance mode stays on; after the start, end it with: standfast maintenance off")
+        context.reporter.warn(
+            "maintenance mode stays on; after the start, end it with: standfast maintenance off"
+        )
     if comparison.in_maintenance and comparison.redefined:
-        operation.warn(
+        context.reporter.warn(
             f"the backup changes or removes {', '.join(comparison.redefined)}; stop any instance that was started "
             "manually, because the cluster may not find it"
         )
 
 
 def _inspect_omitted_nodes(
-    operation: Operation, comparison: StoreComparison, cluster: str
+    context: ClusterContext, comparison: StoreComparison, cluster: str
 ) -> preflight.Facts:
     """Return the state of the omitted nodes that can be reached. Raises StandfastError if one may be running services."""
-    errors = operation.access.try_connect(comparison.omitted)
+    errors = context.access.try_connect(comparison.omitted)
     for name in errors:
         if name in comparison.unconfirmed:
-            operation.warn(
+            context.reporter.warn(
                 f"{name} is not in the backup and cannot be reached; unless the cluster saw it stop, no service "
                 f"starts until you power it off and run: fence_ack_manual {name}"
             )
-    facts = preflight.inspect_nodes(operation, [name for name in comparison.omitted if name not in errors])
+    facts = preflight.inspect_nodes(context, [name for name in comparison.omitted if name not in errors])
     problems = []
     for name, found in facts.items():
         if found.cluster not in ("", cluster):

@@ -9,9 +9,9 @@ import tempfile
 from base64 import b64decode, b64encode
 from pathlib import Path
 
-from standfast.cli.cluster.remote import NodeAccess
 from standfast.decoding import collapse_to_line
 from standfast.errors import StandfastError
+from standfast.operations.cluster.shell_transport import ShellTransport
 from standfast.wire.node_steps import CERTIFICATE_FILES
 
 _DATABASE = "/etc/corosync/qnetd/nssdb"
@@ -30,19 +30,19 @@ for name in qnetd-cacert "cluster-$1"; do echo; base64 -w 0 "{_DATABASE}/$name.c
 """
 
 
-def start_quorum_server(access: NodeAccess, host: str) -> None:
+def start_quorum_server(ssh: ShellTransport, host: str) -> None:
     """Create the server's certificate authority and start corosync-qnetd, as far as necessary. Raises StandfastError."""
-    access.run_script(host, _START)
+    ssh.run_script(host, _START)
 
 
-def issue_certificate(access: NodeAccess, host: str, cluster: str) -> dict[str, bytes]:
+def issue_certificate(ssh: ShellTransport, host: str, cluster: str) -> dict[str, bytes]:
     """Return the files of an NSS database for corosync-qdevice. Raises StandfastError."""
     with tempfile.TemporaryDirectory(prefix="standfast-") as name:
         directory = Path(name)
         (directory / "noise").write_bytes(os.urandom(64))
         _run_certutil(directory, "-N", "--empty-password")
         _run_certutil(directory, "-R", "-s", f"CN={cluster}", "-z", "noise", "-o", "request")
-        output = access.run_script(
+        output = ssh.run_script(
             host, _SIGN, cluster, b64encode((directory / "request").read_bytes()).decode()
         )
         try:

@@ -1,0 +1,274 @@
+"""Turns the PostgreSQL server of this node into a replicated clone."""
+
+import ipaddress
+import secrets
+import socket
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from msgspec import Struct
+
+from standfast.conf.document import Document
+from standfast.conf.edit import postgresql_edits
+from standfast.conf.edit.resource_edits import list_resources, set_resource
+from standfast.conf.edit.service_edits import clone_service, list_services
+from standfast.errors import StandfastError
+from standfast.operations.cluster.context import (
+    ClusterContext,
+    ClusterPlan,
+    ClusterResult,
+    describe_action,
+    undo_on_failure,
+)
+from standfast.operations.cluster.coordinator import LocalCoordinator
+from standfast.operations.cluster.replica_progress import fetch_service_status, wait_for_standbys
+from standfast.operations.configuration.change import ChangeConfig, ConfigChange, Edit
+from standfast.operations.daemon_client import ANSWER_S_MAX
+from standfast.wire.config import GetPlan
+from standfast.wire.config_plan import Plan
+from standfast.wire.postgresql_steps import (
+    CheckPostgresqlTarget,
+    InspectPostgresql,
+    PostgresqlServer,
+    ReleaseAction,
+    ReleasePostgresql,
+)
+
+RELEASE_S_MAX = 900.0  # includes a checkpoint and the server's shutdown
+
+
+class AdoptionPlan(ClusterPlan, frozen=True, kw_only=True):
+    """The nodes, with this one first, and the edit that adds or updates the clone. `server` is None if the clone exists."""
+
+    nodes: tuple[str, ...]
+    edit: Edit
+    server: PostgresqlServer | None = None
+
+
+class AdoptPostgresql(Struct, frozen=True, kw_only=True):
+    """Restart the local server under the cluster and seed its standbys, or apply the options to an adopted one.
+
+    A failure before the clone exists is rolled back. `review` raises StandfastError to reject a configuration change.
+    """
+
+    name: str  # of the service
+    replicas: tuple[str, ...]
+    review: Callable[[ConfigChange], None]
+    data: str = ""  # the data directory, if several servers are running
+    address: str | None = None
+    read_address: str | None = None
+    replication: str | None = None
+    health_port: str | None = None
+
+    def plan(self, context: ClusterContext) -> AdoptionPlan:
+        """Check the nodes, the server and the new configuration."""
+        nodes = _choose_nodes(context, self)
+        _check_addresses(context, self)
+        is_new = self.name not in list_services(context.coordinator.read_config())
+        return (_plan_handover if is_new else _plan_update)(context, self, nodes)
+
+    def execute(self, context: ClusterContext, plan: AdoptionPlan) -> ClusterResult:
+        """Configure the clone, and wait until its standbys are in sync."""
+        if plan.server is not None:
+            _hand_over_server(context, self, plan, plan.server)
+        elif plan.changes:
+            _apply_edit(context, self, plan.edit)
+        if self.replication == "strict":
+            context.reporter.report(
+                "The policy becomes strict after the seeds; repeat this command if it is interrupted"
+            )
+        wait_for_standbys(context, self.name, list(_list_addresses(self)))
+        if self.replication == "strict":  # any earlier, it would block all writes during the seeds
+            _apply_edit(
+                context, self, lambda document: clone_service(document, self.name, {"replication": "strict"})
+            )
+            wait_for_standbys(context, self.name, ())  # an asynchronous standby has yet to become synchronous
+        replicas = fetch_service_status(context).replicas
+        (outcome,) = (one.text for one in replicas if one.service == f"service:{self.name}")
+        return ClusterResult(f"{self.name} is replicated on {', '.join(plan.nodes)}; {outcome}")
+
+
+def _choose_nodes(context: ClusterContext, request: AdoptPostgresql) -> tuple[str, ...]:
+    """Return this node, then the standbys. Raises StandfastError unless they all can run services."""
+    status = fetch_service_status(context)
+    others = {node.name.lower(): node for node in status.nodes if node.manager and not node.local}
+    names = dict.fromkeys(name.strip().lower() for name in request.replicas)
+    for name in names:
+        if name not in others:
+            text = f'"{name}" is not another online node; choose from: {", ".join(others)}'
+            raise StandfastError(text, code="nodes-unfit")
+    nodes = [next(node for node in status.nodes if node.local), *(others[name] for name in names)]
+    if status.maintenance:
+        text = "the cluster is in maintenance mode, so it would not start the server; end that first"
+        raise StandfastError(text, code="request-failed")
+    if idle := [node.name for node in nodes if node.drained or node.manager_stopped]:
+        text = f"{idle[0]} is drained or runs no services; see: standfast status"
+        raise StandfastError(text, code="nodes-unfit")
+    return tuple(node.name for node in nodes)
+
+
+def _check_addresses(context: ClusterContext, request: AdoptPostgresql) -> None:
+    """Raise StandfastError if a virtual IP is a node's own address, which the cluster would remove from it."""
+    virtual = {str(ipaddress.ip_interface(address).ip) for address in _list_addresses(request).values()}
+    for node in fetch_service_status(context).nodes if virtual else ():
+        with suppress(OSError, UnicodeError):
+            if taken := virtual & {str(entry[4][0]) for entry in socket.getaddrinfo(node.name, None)}:
+                text = f"{min(taken)} is the address of {node.name}; choose an unused address"
+                raise StandfastError(text, code="request-failed")
+
+
+def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tuple[str, ...]) -> AdoptionPlan:
+    access = context.access
+    own, *replicas = nodes
+    access.connect(nodes)
+    server = access.run_step(own, InspectPostgresql(request.data)).postgresql
+    assert server is not None
+    password = secrets.token_hex(16)
+
+    def edit(document: Document) -> Document:
+        return _apply_options(request, _add_clone(document, request.name, server, nodes, password))
+
+    change = _validate_edit(context, edit)
+    targets = access.map(replicas, lambda node: access.run_step(node, CheckPostgresqlTarget(server)))
+    for warning in server.warnings:
+        context.reporter.warn(warning)
+    changes = _describe_plan(request, server, nodes, [node for node in replicas if targets[node].changed])
+    return AdoptionPlan(
+        summary="",
+        changes=changes,
+        consequence="restarts PostgreSQL",
+        diff=change.diff,
+        nodes=nodes,
+        edit=edit,
+        server=server,
+    )
+
+
+def _hand_over_server(
+    context: ClusterContext, request: AdoptPostgresql, plan: AdoptionPlan, server: PostgresqlServer
+) -> None:
+    """Take the server away from systemd, and configure it."""
+    access, nodes = context.access, plan.nodes
+    own, *replicas = nodes
+
+    def run_on(names: Sequence[str], action: ReleaseAction) -> None:
+        access.map(
+            names, lambda node: access.run_step(node, ReleasePostgresql(server, action), RELEASE_S_MAX)
+        )
+
+    def undo() -> None:
+        if request.name not in list_services(context.coordinator.read_config()):
+            run_on(nodes, ReleaseAction.UNDO)
+
+    with undo_on_failure(context, "restoring the servers and their units", undo):
+        run_on(replicas, ReleaseAction.STANDBY)
+        context.reporter.report(f"Restarting PostgreSQL on {own}")
+        run_on([own], ReleaseAction.PRIMARY)
+        _apply_edit(context, request, plan.edit)
+    try:
+        run_on(nodes, ReleaseAction.COMMIT)
+    except StandfastError as error:
+        context.reporter.warn(f"the rollback record was not deleted, which is harmless: {error}")
+
+
+def _plan_update(context: ClusterContext, request: AdoptPostgresql, nodes: tuple[str, ...]) -> AdoptionPlan:
+    """Plan to apply the options to a server that is already adopted."""
+    clones = (
+        one for one in fetch_service_status(context).replicas if one.service == f"service:{request.name}"
+    )
+    holders = [copy.node for clone in clones for copy in clone.copies]
+    resources = list_resources(list_services(context.coordinator.read_config())[request.name])
+    directories = [
+        one.element.get("directory") for one in resources if one.element.name == postgresql_edits.AGENT
+    ]
+    if not directories or (request.data and request.data.rstrip("/") not in directories):
+        text = f'service "{request.name}" already exists for something else; choose another --name'
+        raise StandfastError(text, code="request-failed")
+    if set(holders) != set(nodes):
+        text = f'service "{request.name}" already exists on {", ".join(holders)}; this command cannot change its nodes'
+        raise StandfastError(text, code="request-failed")
+
+    def edit(document: Document) -> Document:
+        return _apply_options(request, document)
+
+    def edit_with_policy(document: Document) -> Document:
+        return clone_service(_apply_options(request, document), request.name, {"replication": "strict"})
+
+    change = _validate_edit(context, edit_with_policy if request.replication == "strict" else edit)
+    changes = change.changes
+    if request.health_port and not any(
+        one.element.get("health_port") == request.health_port for one in resources
+    ):
+        changes += ("restart PostgreSQL on each node in turn, which interrupts its clients",)
+    return AdoptionPlan(summary="", changes=changes, diff=change.diff, nodes=nodes, edit=edit)
+
+
+def _validate_edit(context: ClusterContext, edit: Edit) -> ConfigChange:
+    """Return the change that an edit makes. Raises StandfastError if the cluster would refuse it."""
+    change = ChangeConfig(edit=edit).validate(context, context.coordinator.read_config(for_edit=True))
+    plan = context.ask(GetPlan(change.text), timeout_s=ANSWER_S_MAX) if change.changed else None
+    if isinstance(plan, Plan) and plan.refusals:
+        raise StandfastError("\n".join((*plan.refusals, "nothing was changed")), code="request-failed")
+    for warning in change.warnings:
+        context.reporter.warn(warning)
+    return change
+
+
+def _apply_edit(context: ClusterContext, request: AdoptPostgresql, edit: Edit) -> None:
+    LocalCoordinator(context, request.review).submit(edit)
+
+
+def _describe_plan(
+    request: AdoptPostgresql, server: PostgresqlServer, nodes: Sequence[str], with_unused: Sequence[str]
+) -> tuple[str, ...]:
+    own, names = nodes[0], ", ".join(nodes[1:])
+    return (
+        *describe_action(f"prevent systemd from starting {server.unit or 'the server'} on", nodes),
+        *describe_action(
+            f"stop the unused database and rename it to {server.directory}.unused on", with_unused
+        ),
+        f"restart PostgreSQL {server.version} on {own} as service {request.name}, listening on all addresses",
+        "add the role standfast_replication, and allow it in pg_hba.conf over TLS",
+        *([f"add the virtual IP {request.address} to the primary"] if request.address else []),
+        *([f"add the virtual IP {request.read_address} to a standby"] if request.read_address else []),
+        *([f"answer health checks on port {request.health_port}"] if request.health_port else []),
+        f"copy {server.directory} ({server.size >> 20} MiB, owned by {server.user}) and its settings to {names}",
+        {
+            "degrade": "replicate synchronously; without a standby, writes continue",
+            "strict": "replicate synchronously; without a standby, writes block",
+            "async": "replicate asynchronously; a failover can lose acknowledged writes",
+        }[request.replication or "degrade"],
+    )
+
+
+def _add_clone(
+    document: Document, name: str, server: PostgresqlServer, nodes: Sequence[str], password: str
+) -> Document:
+    settings = {
+        "directory": server.directory,
+        "config_file": server.config_file,
+        "bindir": server.bindir,
+        "port": str(server.port),
+        "user": server.user,
+        "password": password,
+    }
+    return postgresql_edits.add_database(document, name, settings, nodes)
+
+
+def _apply_options(request: AdoptPostgresql, document: Document) -> Document:
+    """Add the virtual IPs, the health port, and any policy other than strict to an existing clone."""
+    if request.replication in {"degrade", "async"}:
+        document = clone_service(document, request.name, {"replication": request.replication})
+    if request.health_port:
+        resources = list_resources(list_services(document)[request.name])
+        server = next(one for one in resources if one.element.name == postgresql_edits.AGENT)
+        if request.health_port == (server.element.get("port") or "5432"):
+            text = f"PostgreSQL itself uses port {request.health_port}; choose another --health-port, such as 8008"
+            raise StandfastError(text, code="request-failed")
+        document = set_resource(document, server, {"health_port": request.health_port})
+    return postgresql_edits.add_addresses(document, request.name, request.address, request.read_address)
+
+
+def _list_addresses(request: AdoptPostgresql) -> dict[str, str]:
+    """Return the requested virtual IPs by the name of their service."""
+    return postgresql_edits.name_address_services(request.name, request.address, request.read_address)

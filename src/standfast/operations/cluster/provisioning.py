@@ -1,0 +1,136 @@
+"""Installs a cluster's files on machines, and starts and stops nodes."""
+
+import time
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
+
+from standfast.errors import StandfastError
+from standfast.operations.cluster.context import ClusterContext, undo_on_failure
+from standfast.operations.cluster.preflight import Facts, find_node_status, inspect_nodes
+from standfast.wire.control import Status
+from standfast.wire.node_steps import (
+    ALERTS_FILE,
+    ExportFiles,
+    InstallAlerts,
+    InstallFiles,
+    NodeFiles,
+    RevertFiles,
+    compute_key_digest,
+)
+
+POLL_S = 0.5
+SETTLE_S = 2.0  # covers the gap between two steps of the scheduler
+
+
+def export_files(context: ClusterContext, node: str) -> NodeFiles:
+    """Return a node's files. Raises StandfastError."""
+    context.access.connect([node])
+    files = context.access.run_step(node, ExportFiles()).files
+    assert files is not None
+    return files
+
+
+@contextmanager
+def install_files(
+    context: ClusterContext, nodes: Collection[str], files: NodeFiles, *, overwrite: bool = False
+) -> Iterator[None]:
+    """Install files on stopped nodes. If that or the block fails, put the previous files back.
+
+    The service that sends alerts is started after the block, so that it does not report a daemon that has yet to start.
+    """
+    if not nodes:
+        yield
+        return
+    access, paths = context.access, tuple(file.path for file in files.site_files)
+    previous = access.map(nodes, lambda node: export_files(context, node))
+
+    def revert(node: str) -> None:
+        access.run_step(node, RevertFiles(previous[node], compute_key_digest(files.key), paths))
+
+    with undo_on_failure(
+        context, f"restoring the files of {', '.join(nodes)}", lambda: access.map(nodes, revert)
+    ):
+        context.reporter.report(f"Installing the configuration and key on {', '.join(nodes)}")
+        access.map(nodes, lambda node: access.run_step(node, InstallFiles(files, overwrite)))
+        yield
+    if alerts := next((file.data for file in files.site_files if file.path == ALERTS_FILE), b""):
+        try:
+            access.map(
+                nodes, lambda node: access.run_step(node, InstallAlerts(alerts.decode(errors="replace")))
+            )
+        except StandfastError as error:
+            context.reporter.warn(f"a new node sends no alerts ({error}); run: standfast alert sync")
+
+
+def enable_nodes(context: ClusterContext, nodes: Collection[str]) -> None:
+    """Make configured nodes start at boot, by repeating the installation of their own files."""
+    access = context.access
+    access.map(nodes, lambda node: access.run_step(node, InstallFiles(export_files(context, node))))
+
+
+def list_stopped_nodes(facts: Facts) -> list[str]:
+    """Return the nodes on which `standfast up` has something to start."""
+    return [
+        node
+        for node, found in facts.items()
+        if found.status is None or any(one.local and one.manager_stopped for one in found.status.nodes)
+    ]
+
+
+def start_nodes(context: ClusterContext, facts: Facts) -> None:
+    """Start the stopped nodes together, and wait until all nodes of `facts` are members. Raises StandfastError."""
+
+    def start(node: str) -> None:
+        engine = (
+            () if facts[node].is_enabled is None else ("--engine", "corosync")
+        )  # as the unit does at boot
+        context.access.run(node, "up", "--no-wait", *engine)
+
+    if stopped := list_stopped_nodes(facts):
+        context.reporter.report(f"Starting {', '.join(stopped)}")
+        context.access.map(stopped, start)
+    wait_for_members(context, facts)
+
+
+def stop_nodes(context: ClusterContext, nodes: Collection[str]) -> None:
+    """Run `standfast down` on the nodes. Raises StandfastError."""
+    context.access.map(nodes, lambda node: context.access.run(node, "down", timeout_s=None))
+
+
+def wait_for_members(
+    context: ClusterContext,
+    nodes: Collection[str],
+    list_pending: Callable[[Status], list[str] | None] = lambda _: None,
+) -> None:
+    """Wait until the nodes are members of a quorate cluster. Raises StandfastError.
+
+    Then wait until `list_pending` returns None. An empty list from it means that the status must settle first.
+    """
+    observer = min(nodes, key=lambda node: not context.access.is_local(node))
+    deadline, shown = time.monotonic() + context.timeout_s, ""
+    while True:
+        status = inspect_nodes(context, [observer])[observer].status
+        if status is None:
+            pending: list[str] | None = [f"the daemon on {observer} does not respond"]
+        else:
+            pending = _list_missing_members(status, nodes) or list_pending(status)
+        if pending is None:
+            return
+        text = ", ".join(pending)
+        if text and time.monotonic() >= deadline:
+            raise StandfastError(
+                f'timed out after {context.timeout_s} s: {text}; check the firewalls ("standfast ports") and '
+                '"journalctl -u standfastd", or raise --timeout',
+                code="step-failed",
+            )
+        if text and text != shown:
+            context.reporter.report(f"Waiting: {text}")
+        shown = text
+        time.sleep(POLL_S if text else SETTLE_S)
+
+
+def _list_missing_members(status: Status, nodes: Collection[str]) -> list[str]:
+    absent = [name for name in nodes if not ((node := find_node_status(status, name)) and node.manager)]
+    return [f"{name} has not joined" for name in absent] + (
+        [] if status.quorate else ["the cluster has no quorum"]
+    )

@@ -1,0 +1,146 @@
+"""Starts or stops all nodes together."""
+
+from collections.abc import Collection
+
+from msgspec import Struct
+
+from standfast.command_line.declaration import UsageError
+from standfast.conf.model import Cluster
+from standfast.errors import UnreachableError
+from standfast.operations.cluster import preflight, provisioning
+from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult, describe_action
+from standfast.wire.node_steps import StopAllMembers
+
+
+class StartPlan(ClusterPlan, frozen=True, kw_only=True):
+    """The state of the nodes that are to run."""
+
+    facts: preflight.Facts
+
+
+class StopPlan(ClusterPlan, frozen=True, kw_only=True):
+    """The nodes to stop. `leader` is the member that first stops the services in order, or "" if none can or should."""
+
+    running: tuple[str, ...]
+    leader: str
+
+
+class StartCluster(Struct, frozen=True, kw_only=True):
+    """Start all nodes at the same time, except those of `without`, which are down."""
+
+    without: tuple[str, ...] = ()
+
+    def plan(self, context: ClusterContext) -> StartPlan:
+        """Check that all nodes have the files of this cluster."""
+        cluster = context.coordinator.read_cluster()
+        facts = inspect_cluster(context, cluster, self.without)
+        newest = max(facts.values(), key=lambda found: (found.cluster == cluster.name, found.config_version))
+        preflight.refuse_problems(preflight.list_foreign_nodes(facts, cluster.name, newest.key_digest))
+        preflight.refuse_problems(
+            f"{node}: it has no cluster.conf; start with --without {node}, then run: standfast node replace {node}"
+            for node, found in facts.items()
+            if not found.has_conf
+        )
+        if all(found.in_maintenance for found in facts.values()):
+            context.reporter.warn(
+                "maintenance mode is on, so no service is started or recovered; end it with: standfast maintenance off"
+            )
+        return StartPlan(
+            summary=f"Cluster {cluster.name} is running on {', '.join(facts)}",
+            changes=tuple(describe_action("start", provisioning.list_stopped_nodes(facts))),
+            consequence="".join(describe_action("may fence", self.without)),
+            members=tuple(facts),
+            facts=facts,
+        )
+
+    def execute(self, context: ClusterContext, plan: StartPlan) -> ClusterResult:
+        """Start the nodes, and wait until they have joined."""
+        provisioning.start_nodes(context, plan.facts)
+        return ClusterResult(plan.summary)
+
+
+class StopCluster(Struct, frozen=True, kw_only=True):
+    """Stop all services in dependency order, and then all nodes except those of `without`, which are down."""
+
+    without: tuple[str, ...] = ()
+
+    def plan(self, context: ClusterContext) -> StopPlan:
+        """Find the running nodes and services."""
+        cluster = context.coordinator.read_cluster()
+        return plan_stop(context, cluster.name, inspect_cluster(context, cluster, self.without))
+
+    def execute(self, context: ClusterContext, plan: StopPlan) -> ClusterResult:
+        """Stop the services and the nodes."""
+        stop_services(context, plan)
+        stop_running_nodes(context, plan)
+        return ClusterResult(plan.summary)
+
+
+def inspect_cluster(context: ClusterContext, cluster: Cluster, without: Collection[str]) -> preflight.Facts:
+    """Return the state of all nodes but those of `without`. Raises StandfastError if one is unreachable."""
+    nodes = list_nodes_except(cluster, without)
+    context.reporter.report(f"Connecting to {', '.join(nodes)}")
+    if errors := context.access.try_connect(nodes):
+        options = " ".join(f"--without {node}" for node in errors)
+        lines = (*errors.values(), f"nothing was changed; to continue anyway, add: {options}")
+        raise UnreachableError("\n".join(lines), code="node-access")
+    return preflight.inspect_nodes(context, nodes)
+
+
+def list_nodes_except(cluster: Cluster, without: Collection[str]) -> list[str]:
+    """Return the other nodes of the cluster. Raises UsageError if a name is unknown, or if no node remains."""
+    names = {node.name.lower(): node.name for node in cluster.nodes}
+    skipped = {name.lower() for name in without}
+    if not skipped < names.keys():
+        raise UsageError(f"--without takes some, but not all, of the nodes: {', '.join(names.values())}")
+    return [name for key, name in names.items() if key not in skipped]
+
+
+def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> StopPlan:
+    """Return the plan that stops these nodes, which must include all members. Raises StandfastError."""
+    preflight.refuse_problems(
+        preflight.list_foreign_nodes({n: f for n, f in facts.items() if f.cluster}, cluster)
+    )
+    running = tuple(node for node, found in facts.items() if found.is_running or found.has_corosync)
+    preflight.refuse_problems(
+        f'{node}: its daemon does not respond; try again, or run "standfast down --force" there'
+        for node, found in facts.items()
+        if found.is_running and found.status is None
+    )
+    quorate = {node: found.status for node, found in facts.items() if found.status and found.status.quorate}
+    leader = min(
+        quorate, key=lambda node: (not quorate[node].synced, not context.access.is_local(node)), default=""
+    )
+    stops_services = bool(leader) and quorate[leader].maintenance is None
+    services = [one for one in quorate[leader].services or () if one.owner] if stops_services else []
+    if stops_services:
+        preflight.refuse_problems(
+            f"{one.name}: it is a member and would stop too; omit --without, or use standfast down on single nodes"
+            for one in quorate[leader].nodes
+            if one.manager and one.name not in facts
+        )
+    keeps_services = not stops_services and any(found.in_maintenance for found in facts.values())
+    note = "; services keep running in maintenance mode" if keeps_services else ""
+    return StopPlan(
+        summary=f"Cluster {cluster} is stopped on {', '.join(facts)}{note}",
+        changes=(*(f"stop {one.name} on {one.owner}" for one in services), *describe_action("stop", running)),
+        consequence="stops all services" if services else "",
+        running=running,
+        leader=leader if stops_services else "",
+    )
+
+
+def stop_services(context: ClusterContext, plan: StopPlan) -> None:
+    """Stop all services where they run, in dependency order. Raises StandfastError."""
+    if plan.leader:
+        context.reporter.report(
+            "Stopping the services in dependency order; this continues if you interrupt it"
+        )
+        context.access.run_step(plan.leader, StopAllMembers(), timeout_s=None)
+
+
+def stop_running_nodes(context: ClusterContext, plan: StopPlan) -> None:
+    """Stop the daemon and corosync on the running nodes. Raises StandfastError."""
+    if plan.running:
+        context.reporter.report(f"Stopping {', '.join(plan.running)}")
+        provisioning.stop_nodes(context, plan.running)
