@@ -49,6 +49,7 @@ def test_cluster_life_cycle(tmp_path: Path) -> None:
         check_fourth_node(machines[0], vapp4)
         check_replacement(machines[0], vapp4)
         check_restore_without_a_node(machines[0], vapp4)
+        check_destruction(*machines)
 
 
 def assert_unconfigured(*machines: BootedMachine) -> None:
@@ -129,6 +130,13 @@ def check_preflight(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMac
 
 
 def check_rollback(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine) -> None:
+    interrupt(vapp1, f"{SETUP} --dry-run", "Checking", signal.SIGKILL)
+    eventually("ssh has ended", lambda: ":22" not in vapp1.must("ss", "-Htn", "state", "established"))
+    eventually("its sockets are gone", lambda: not list(vapp1.seen("/tmp").glob("standfast-*")))
+    eventually(
+        "the checks have ended",
+        lambda: all(":5405" not in one.must("ss", "-Huln") for one in (vapp1, vapp2, vapp3)),
+    )
     assert "Rolling back" in interrupt(vapp1, SETUP, "Installing", signal.SIGINT)
     assert_unconfigured(vapp1, vapp2, vapp3)
     vapp3.must("systemctl", "mask", "--now", "corosync")
@@ -235,3 +243,25 @@ def check_restore_without_a_node(vapp1: BootedMachine, vapp4: BootedMachine) -> 
     assert_unconfigured(vapp4)
     run_json(vapp1, "cluster start --wait")
     assert "rack" not in vapp1.must("standfast", "attribute", "list")
+
+
+def check_destruction(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine) -> None:
+    """A new cluster with the same names inherits no decision."""
+    run_json(vapp1, "service disable app --yes")
+    run_json(vapp1, "node standby vapp2 --yes")
+    take_actions(vapp1, vapp2, vapp3)
+    vapp2.must("systemctl", "stop", "ssh")
+    assert "standfast cluster destroy --without vapp2" in run_refused(vapp1, "cluster destroy --yes")
+    vapp2.must("systemctl", "start", "ssh")
+    assert "stops all services and destroys the cluster shop" in run_refused(vapp1, "cluster destroy")
+    plan = run_json(vapp1, "cluster destroy --dry-run")["changes"]
+    assert plan[-1] == "delete the configuration and key on vapp1, vapp2, vapp3"
+    assert take_actions(vapp1, vapp2, vapp3) == []
+    change_once(vapp1, "cluster destroy --yes")
+    assert take_actions(vapp1, vapp2, vapp3) == ["stop db"]
+    assert_unconfigured(vapp1, vapp2, vapp3)
+
+    run_json(vapp1, "cluster setup shop vapp1 vapp2")
+    run_json(vapp1, "service create app --wait --resource script name=app file=/etc/cluster/app")
+    assert take_actions(vapp1, vapp2) == ["start app"]
+    assert run_json(vapp1, "node standby vapp2 --dry-run")["changed"]

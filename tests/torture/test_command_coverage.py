@@ -37,8 +37,8 @@ EXCUSES = {
     "it overrides a safety rule, so that the guarantees do not apply": (
         "service debug-*, fence confirm, /fence_tool, /rg_test, /cman_tool expected, /cman_tool votes"
     ),
-    "it creates the cluster, which the test does itself; tests/corosync and tests/machines run it": (
-        "cluster setup, replica adopt, replica mirror, lab *"
+    "it creates or destroys the cluster, which the test does itself; tests/corosync and tests/machines run it": (
+        "cluster setup, cluster destroy, replica adopt, replica mirror, lab *"
     ),
     "it needs machines that reboot themselves; tests/corosync runs it": "reboot, rollout",
     "it needs further links, a quorum server, cluster storage or a boot server, which the test lacks": (

@@ -33,6 +33,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("cluster setup", "Check machines, and make them a running cluster", "standfast.cli.cluster.setup"),
         ("cluster start", "Start all nodes", "standfast.cli.cluster.start_stop"),
         ("cluster stop", "Stop all services in dependency order, then all nodes", "standfast.cli.cluster.start_stop"),
+        ("cluster destroy", "Stop the cluster, and remove it from all nodes", "standfast.cli.cluster.start_stop"),
         ("cluster rotate-key", "Replace the cluster key without interrupting services", "standfast.cli.cluster.rotate_key"),
         ("cluster test", "Run every service on every node, fence each node, and report", "standfast.cli.acceptance.command"),
         ("cluster backup", "Save the configuration and key in an archive", "standfast.cli.cluster.backup"),

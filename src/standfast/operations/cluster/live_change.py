@@ -234,6 +234,6 @@ def _lock_marker(marker: Path) -> Iterator[BinaryIO]:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             raise RefusedError(
-                "another change is in progress here; wait for it", code="live-change"
+                "another change is in progress on this node; wait for it", code="live-change"
             ) from error
         yield file

@@ -4,8 +4,8 @@ Keys, passwords and configurations travel on standard input, never as arguments.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from threading import Event
+from concurrent.futures import Future, wait
+from threading import Event, Thread
 from typing import Protocol, TypeVar
 
 from msgspec import Struct, json
@@ -71,17 +71,27 @@ class NodeAccess:
     def map(self, nodes: Iterable[str], work: Callable[[str], T]) -> dict[str, T]:
         """Call `work` for all nodes in parallel and wait for all. Raises one StandfastError with every failure.
 
-        An interrupt abandons commands without a timeout, and lets the others finish so that they can be undone.
+        An interrupt abandons commands without a timeout. Others that have begun finish, so that they can be undone.
         """
-        names = list(nodes)
+        futures = {node: Future[T]() for node in nodes}
+
+        def run(node: str) -> None:
+            if futures[node].set_running_or_notify_cancel():
+                try:
+                    futures[node].set_result(work(node))
+                except BaseException as error:  # noqa: BLE001 - the caller raises it
+                    futures[node].set_exception(error)
+
         self._interrupted.clear()
-        with ThreadPoolExecutor(len(names) or 1) as pool:
-            try:
-                futures = {node: pool.submit(work, node) for node in names}
-                outcomes = [future.exception() for future in futures.values()]
-            except KeyboardInterrupt:
-                self._interrupted.set()
-                raise
+        try:
+            for node in futures:
+                Thread(target=run, args=(node,)).start()
+            outcomes = [future.exception() for future in futures.values()]
+        except KeyboardInterrupt:
+            # An executor would not wait for a thread that it was just starting, whose work then races with the rollback.
+            self._interrupted.set()
+            wait([future for future in futures.values() if not future.cancel()])
+            raise
         if errors := [error for error in outcomes if isinstance(error, StandfastError)]:
             raise StandfastError("\n".join(map(str, errors)), code=errors[0].code)
         return {node: future.result() for node, future in futures.items()}
