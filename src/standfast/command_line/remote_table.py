@@ -106,8 +106,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast fence test", RemoteForm(_CONFIG, f"<file> --node --device --may-be-off {_ANY_FENCE}")),
     ("standfast service clone", RemoteForm(_CONFIG, f"<service> <setting> {_CHANGE}", dry_run="-n")),
     ("standfast service unclone", RemoteForm(_CONFIG, f"<service> {_CHANGE}", dry_run="-n")),
-    ("standfast attribute set", RemoteForm(_CONFIG, "<name> <value> --node --cluster --transient")),
-    ("standfast attribute delete", RemoteForm(_CONFIG, "<name> --node --cluster --transient")),
+    ("standfast attribute set", RemoteForm(_CONFIG, "<name> <value> --node --cluster --transient", dry_run="-n")),
+    ("standfast attribute delete", RemoteForm(_CONFIG, "<name> --node --cluster --transient", dry_run="-n")),
     ("standfast replica adopt", RemoteForm(
         _CONFIG, "<server> --replicas --address --read-address --replication --health-port --name --data --yes --json",
         dry_run="-n",
@@ -115,8 +115,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast replica mirror", RemoteForm(
         _CONFIG, "<name> <node=disk> --mount --fstype --addresses --yes --json", dry_run="-n",
     )),
-    ("standfast replica promote", RemoteForm(_CONFIG, "<service> <node> --force --yes")),
-    ("standfast replica reseed", RemoteForm(_CONFIG, "<service> <node> --yes")),
+    ("standfast replica promote", RemoteForm(_CONFIG, "<service> <node> --force --yes", dry_run="-n")),
+    ("standfast replica reseed", RemoteForm(_CONFIG, "<service> <node> --yes", dry_run="-n")),
     ("standfast storage check", RemoteForm(_CONFIG, "<device>")),
     ("standfast storage create", RemoteForm(
         _CONFIG, "<name> <device> <mountpoint> --lvm --journals --options --overwrite --yes", dry_run="-n",

@@ -76,6 +76,13 @@ class PlanOperation(Struct, frozen=True, tag="plan-operation", kw_only=True):
     operation: Operation
     service: ServiceName
     target: str | None = None
+    by_domain: bool = False
+
+
+class PlanOperations(Struct, frozen=True, tag="plan-operations"):
+    """Request one dry run of several operations, each of which begins when the previous one has finished."""
+
+    operations: tuple[PlanOperation, ...]
 
 
 class PlanAttributes(Struct, frozen=True, tag="plan-attributes"):
@@ -152,6 +159,7 @@ OperatorCall = (
     | OperateService
     | OperatePermanently
     | PlanOperation
+    | PlanOperations
     | PlanAttributes
     | LockServices
     | ChangeMaintenance
@@ -366,6 +374,25 @@ class Moves(Struct, frozen=True, tag="moves"):
     objections: tuple[Objection, ...] = ()  # added by `standfast drain`: why the node must stay up
 
 
+class SkippedService(Struct, frozen=True):
+    """A service whose operation would be refused or would miss its aim."""
+
+    service: ServiceName
+    reason: str
+
+
+class OperationsPlan(Struct, frozen=True, tag="operations-plan", kw_only=True):
+    """The response to PlanOperations: the `order` in which the operations succeed, and their combined `moves`.
+
+    The `accompanying` services need no move of their own, because they follow another service.
+    """
+
+    order: tuple[ServiceName, ...]
+    moves: tuple[Move, ...]
+    accompanying: tuple[ServiceName, ...] = ()
+    skipped: tuple[SkippedService, ...] = ()
+
+
 class Acknowledged(Struct, frozen=True, tag="acknowledged"):
     """A success response without data."""
 
@@ -406,6 +433,7 @@ Answer = (
     | DaemonReport
     | ServiceOperationResult
     | Moves
+    | OperationsPlan
     | MaintenancePlan
     | ConfigAnswer
     | Acknowledged

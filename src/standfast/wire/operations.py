@@ -29,6 +29,28 @@ class Code(IntEnum):
     WARNING = -19
 
 
+RESULTS = {
+    Code.SUCCESS: "Success",
+    Code.FAIL: "Failure",
+    Code.ABORT: "Aborted; service failed",
+    Code.NO_SERVICE: "Service does not exist",
+    Code.DEADLOCK: "Operation would cause a deadlock",
+    Code.AGAIN: "Temporary failure; try again",
+    Code.DEPEND: "Operation violates dependency rule",
+    Code.INVALID: "Invalid operation for resource",
+    Code.NO_QUORUM: "Operation requires quorum",
+    Code.RUNNING: "Service is already running",
+    Code.FROZEN: "Failure: Service is frozen",
+    Code.NODE_DEAD: "Target node dead / nonexistent",
+    Code.FENCING: "Fencing operation pending; try again later",
+    Code.DOMAIN: "Service not runnable",
+    Code.EXCLUSIVE: "Service not runnable: cannot run exclusive",
+    Code.RELOCATE_FAILED: "Failed; service running on original owner",
+    Code.PERMISSION: "Permission denied",
+    Code.WARNING: "Warning; see system logs",
+}
+
+
 class Operation(StrEnum):
     """The operations that an operator can request for a service."""
 

@@ -17,11 +17,12 @@ from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.ledger.query_context import make_query_context
 from standfast.cli.ledger.report import build_report_document
 from standfast.cli.rollout.obstacles import TEST_ATTRIBUTE
-from standfast.cli.services.attribute import write_attribute
 from standfast.cli.services.clustat import fetch_raw_status
 from standfast.cli.services.wait import TIMEOUT
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.errors import StandfastError
+from standfast.operations.daemon_client import make_daemon_client
+from standfast.operations.services.attributes import write_attribute
 from standfast.this_machine.conf_file import replace_file
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.paths import paths_under
@@ -138,11 +139,17 @@ class _AcceptanceTest:
         """
         node = next(one.name for one in self._runner.cluster.fetch_status().nodes if one.local)
         try:
-            write_attribute(self._args, NodeAttribute(node, TEST_ATTRIBUTE, "running", AttributeKind.PRIVATE))
+            write_attribute(
+                make_daemon_client(self._args.environ),
+                NodeAttribute(node, TEST_ATTRIBUTE, "running", AttributeKind.PRIVATE),
+            )
             yield
         finally:
             try:
-                write_attribute(self._args, NodeAttribute(node, TEST_ATTRIBUTE, None, AttributeKind.PRIVATE))
+                write_attribute(
+                    make_daemon_client(self._args.environ),
+                    NodeAttribute(node, TEST_ATTRIBUTE, None, AttributeKind.PRIVATE),
+                )
             except StandfastError as error:
                 self._operation.report(f"Cannot delete the attribute {TEST_ATTRIBUTE}: {error}")
 

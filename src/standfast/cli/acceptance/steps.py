@@ -11,14 +11,14 @@ from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.ledger.query_context import make_query_context
 from standfast.cli.rollout import obstacles
 from standfast.cli.rollout.cluster_client import ANSWER_S_MAX, ClusterClient
-from standfast.cli.services.operation_plan import fetch_planned_moves
-from standfast.cli.services.service_state import resolve_node_name
 from standfast.cli.services.wait import assess_status, wait_until_settled
 from standfast.command_line.declaration import Invocation
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.report import build_report
 from standfast.operations.daemon_client import describe_unexpected_response, make_daemon_client
+from standfast.operations.services.selection import resolve_node_name
+from standfast.operations.services.service_operation import fetch_planned_moves
 from standfast.wire import control
 from standfast.wire.fencing import Fenced, FenceNode, FenceRecord
 from standfast.wire.forecast import Forecasts, GetForecast, ServiceForecast

@@ -2,8 +2,6 @@
 
 from collections.abc import Sequence
 
-from standfast.cli.services.clusvcadm import RESULTS
-from standfast.cli.services.operation_plan import fetch_planned_moves
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import Invocation
 from standfast.ids import ServiceName
@@ -13,6 +11,7 @@ from standfast.operations.daemon_client import (
     extract_status,
     make_daemon_client,
 )
+from standfast.operations.services.service_operation import fetch_planned_moves
 from standfast.text import match_node_name
 from standfast.wire.config_plan import ServicePlan
 from standfast.wire.control import (
@@ -23,7 +22,7 @@ from standfast.wire.control import (
     PlanOperation,
     ServiceOperationResult,
 )
-from standfast.wire.operations import Code, Operation
+from standfast.wire.operations import RESULTS, Code, Operation
 
 
 class PreferredMove:

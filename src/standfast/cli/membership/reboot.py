@@ -7,10 +7,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
-from standfast.cli.services.objections import fetch_shutdown_blockers, render_warnings
+from standfast.cli.services.objections import render_warnings
 from standfast.command_line.declaration import Command, Invocation
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import make_daemon_client
+from standfast.operations.services.standby import fetch_shutdown_blockers
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast reboot"

@@ -1,9 +1,9 @@
 """The requests that a rollout sends to the cluster through the local daemon."""
 
 from standfast.cli.rollout import machine, obstacles
-from standfast.cli.services.objections import fetch_shutdown_blockers
 from standfast.errors import StandfastError, UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
+from standfast.operations.services.standby import fetch_shutdown_blockers
 from standfast.wire.control import Answer, DrainNode, Failure, GetStatus, Moves, Status
 from standfast.wire.objections import Objection
 from standfast.wire.rollout import GetRollout, RolloutCall, RolloutOrder, RolloutStatus

@@ -6,9 +6,9 @@ A check returns the obstacle as a sentence, or "" if there is none. Pure.
 from collections import Counter
 from collections.abc import Collection, Iterator
 
-from standfast.cli.services.drain import SETTLED
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
+from standfast.operations.services.selection import SETTLED
 from standfast.wire.control import Moves, NodeState, NodeStatus, Status
 from standfast.wire.health import Check
 from standfast.wire.maintenance import MAINTENANCE_NOTE

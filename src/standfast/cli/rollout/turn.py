@@ -23,7 +23,7 @@ from standfast.cli.rollout.operator_command import (
     is_command_running,
     open_log,
 )
-from standfast.cli.services.drain import describe_move
+from standfast.cli.services.operation_plan import describe_move
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.instances import is_primary
 from standfast.errors import StandfastError, UnreachableError

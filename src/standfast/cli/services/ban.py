@@ -1,30 +1,18 @@
 """standfast service ban and clear: keep a service off a node, and allow it there again."""
 
-from collections.abc import Sequence
-
 from msgspec import json
 
-from standfast.cli.services.attribute import ANSWER_S_MAX, write_attribute
 from standfast.cli.services.operation_plan import render_moves
-from standfast.cli.services.service import DRY_RUN, PROGRAM
-from standfast.cli.services.service_state import qualify_service_name, resolve_node_name
+from standfast.cli.services.operation_runner import DRY_RUN, confirm_interruption, run_operation
+from standfast.cli.services.service import PROGRAM
+from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.services.status import describe_ban
-from standfast.cli.services.wait import WAIT_OPTIONS, require_services, select_services, wait_if_requested
+from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.cli.times import parse_duration_s
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
-from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, make_primary_name
-from standfast.errors import StandfastError
 from standfast.ids import ServiceName
-from standfast.operations.daemon_client import (
-    describe_unexpected_response,
-    extract_status,
-    make_daemon_client,
-)
+from standfast.operations.services.bans import BanPlan, BanService, ClearBans, NodeRequiredError
 from standfast.text import replace_unprintable
-from standfast.wire.attributes import NodeAttribute
-from standfast.wire.bans import Ban, build_ban_write, list_bans
-from standfast.wire.control import GetStatus, Moves, PlanAttributes, Status
-from standfast.wire.maintenance import MAINTENANCE_NOTE
 
 _SERVICE = Argument("<service>", "A service, a clone, or the primary role of a clone such as primary:db")
 _OPTIONS = (DRY_RUN, YES, JSON, *WAIT_OPTIONS)
@@ -45,77 +33,53 @@ _OPTIONS = (DRY_RUN, YES, JSON, *WAIT_OPTIONS)
     "The ban survives a cold start.",
 )
 def _ban_service(args: Invocation) -> int:
-    status, name, node = _read_arguments(args)
-    require_services(status, [name])
-    if node is None:
-        owners = {one.owner for one in select_services(status, [name]) if one.owner}
-        if len(owners) != 1:
-            raise UsageError(f"{name} runs on {len(owners)} nodes; specify the node")
-        (node,) = owners
-    ban = Ban(
-        _get_ban_subject(name),
-        resolve_node_name(status, node),
-        status.time_s + args.duration_s if args.duration_s else 0,
-    )
-    writes = [] if ban in list_bans(status.attributes) else [build_ban_write(ban)]
-    return _change_bans(args, name, writes, describe_ban(ban))
+    name = ServiceName(qualify_service_name(args.service))
+    try:
+        return _change_bans(args, BanService(service=name, node=args.node, duration_s=args.duration_s or 0))
+    except NodeRequiredError as error:
+        raise UsageError(str(error)) from error
 
 
 @Command(f"{PROGRAM} clear", _SERVICE, Argument("[<node>]", "Clear only the ban from this node"), *_OPTIONS)
 def _clear_bans(args: Invocation) -> int:
-    status, name, node = _read_arguments(args)
-    subject = _get_ban_subject(name)
-    bans = [
-        one
-        for one in list_bans(status.attributes)
-        if subject in (one.service, get_configured_name(ServiceName(one.service)))
-    ]
-    if not bans:  # a ban can outlive its service and its node
-        require_services(status, [name])
-    if node is not None:
-        node = node if any(one.node == node for one in bans) else resolve_node_name(status, node)
-        bans = [one for one in bans if one.node == node]
-    text = "; ".join(f"{one.service}: no longer banned from {one.node}" for one in bans)
-    writes = [build_ban_write(one, is_cleared=True) for one in bans]
-    return _change_bans(args, name, writes, text or f"{subject}: no ban to clear")
+    return _change_bans(
+        args, ClearBans(service=ServiceName(qualify_service_name(args.service)), node=args.node)
+    )
 
 
-def _read_arguments(args: Invocation) -> tuple[Status, ServiceName, str | None]:
-    """Return the cluster's status, and the service and node that the arguments name."""
-    status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
-    if status.maintenance is not None:
-        raise StandfastError(MAINTENANCE_NOTE, code="in-maintenance")
-    if status.services is None:
-        raise StandfastError(f"{status.unavailable}; see: standfast status", code="request-failed")
-    name = ServiceName(qualify_service_name(args.service))
-    return status, name, get_copy_node(name) if args.node is None else args.node
+def _change_bans(args: Invocation, request: BanService | ClearBans) -> int:
+    return run_operation(
+        args,
+        request,
+        show_plan=_show_plan,
+        confirm=_confirm_moves,
+        show_result=_show_result,
+        list_affected=lambda plan: [request.service, *(move.service for move in plan.moves)],
+    )
 
 
-def _get_ban_subject(name: ServiceName) -> ServiceName:
-    return make_primary_name(name) if is_primary(name) else get_configured_name(name)
+def _show_plan(args: Invocation, plan: BanPlan) -> int:
+    (args.err if args.json else args.out).write(render_moves(plan.moves))
+    if args.dry_run:
+        args.print_line(_encode_plan(plan) if args.json else "Dry run: nothing was changed")
+    return 0
 
 
-def _change_bans(args: Invocation, name: ServiceName, writes: Sequence[NodeAttribute], result: str) -> int:
-    """Show the plan, ask if it interrupts a service, and write the attributes."""
-    plan = make_daemon_client(args.environ)(PlanAttributes(tuple(writes)), timeout_s=ANSWER_S_MAX)
-    if not isinstance(plan, Moves):
-        raise StandfastError(describe_unexpected_response(plan), code="request-failed")
-    if plan.refusal:
-        raise StandfastError(plan.refusal, code="request-failed")
-    out = args.err if args.json else args.out
-    out.write(render_moves(plan.moves))
-    if not args.dry_run:
-        must_ask = not args.yes and any(move.source and not move.keeps_running for move in plan.moves)
-        if must_ask and (args.json or not args.confirm("Interrupt these services now?")):
-            raise StandfastError(
-                "nothing was changed; confirm the interruption, or use --yes", code="not-confirmed"
-            )
-        for write in writes:
-            write_attribute(args, write)
-    if args.json:
-        args.print_line(json.encode({"changed": bool(writes), "diff": "", "moves": plan.moves}).decode())
-    elif args.dry_run:
-        args.print_line("Dry run: nothing was changed")
+def _confirm_moves(args: Invocation, plan: BanPlan) -> None:
+    if any(move.source and not move.keeps_running for move in plan.moves):
+        confirm_interruption(args, "Interrupt these services now?")
+
+
+def _show_result(args: Invocation, plan: BanPlan, _result: None) -> int:
+    if args.subcommand == "ban":
+        text = describe_ban(plan.bans[0])
     else:
-        args.print_line(replace_unprintable(result if writes else f"{result} (unchanged)"))
-    return 0 if args.dry_run else wait_if_requested(args, [name, *(move.service for move in plan.moves)])
+        cleared = "; ".join(f"{one.service}: no longer banned from {one.node}" for one in plan.bans)
+        text = cleared or f"{plan.subject}: no ban to clear"
+    text = replace_unprintable(text if plan.writes else f"{text} (unchanged)")
+    args.print_line(_encode_plan(plan) if args.json else text)
+    return 0
+
+
+def _encode_plan(plan: BanPlan) -> str:
+    return json.encode({"changed": bool(plan.writes), "diff": "", "moves": plan.moves}).decode()

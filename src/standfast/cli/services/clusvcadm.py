@@ -6,21 +6,29 @@ from collections.abc import Sequence
 from io import StringIO
 from typing import TextIO
 
-from msgspec import Struct, json
+from msgspec import json
+from msgspec.structs import replace
 
 from standfast.cli.options import Option, OptionError, read_options, render_usage
+from standfast.cli.services.operation_plan import show_forecast
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED, run_cli_main
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
+from standfast.operations.operation import Context
+from standfast.operations.services.service_operation import (
+    STATUS_S_MAX,
+    ServiceAnswer,
+    ServiceOperation,
+    make_mismatch_error,
+)
 from standfast.release import release
 from standfast.text import match_node_name
 from standfast.wire import control
-from standfast.wire.operations import Code, Operation
+from standfast.wire.operations import RESULTS, Code, Operation
 
 PROGRAM = "clusvcadm"
-STATUS_S_MAX = 5.0  # longest wait for the member list; the operation itself may take as long as it takes
 
 OPERATIONS = {
     "-M": Operation.MIGRATE,
@@ -43,35 +51,19 @@ ACTIONS = {
     Operation.FREEZE: "freezing",
 }
 LOCKED = {True: "Resource groups locked\n", False: "Resource groups unlocked\n"}
-RESULTS = {
-    Code.SUCCESS: "Success",
-    Code.FAIL: "Failure",
-    Code.ABORT: "Aborted; service failed",
-    Code.NO_SERVICE: "Service does not exist",
-    Code.DEADLOCK: "Operation would cause a deadlock",
-    Code.AGAIN: "Temporary failure; try again",
-    Code.DEPEND: "Operation violates dependency rule",
-    Code.INVALID: "Invalid operation for resource",
-    Code.NO_QUORUM: "Operation requires quorum",
-    Code.RUNNING: "Service is already running",
-    Code.FROZEN: "Failure: Service is frozen",
-    Code.NODE_DEAD: "Target node dead / nonexistent",
-    Code.FENCING: "Fencing operation pending; try again later",
-    Code.DOMAIN: "Service not runnable",
-    Code.EXCLUSIVE: "Service not runnable: cannot run exclusive",
-    Code.RELOCATE_FAILED: "Failed; service running on original owner",
-    Code.PERMISSION: "Permission denied",
-    Code.WARNING: "Warning; see system logs",
-}
 
 
-class OperationRequest(Struct, frozen=True, kw_only=True):
-    """The service operation that the command line requests."""
+class ProgressPrinter:
+    """Prints the daemon's messages on standard error, below the unfinished line of progress."""
 
-    operation: Operation
-    service: ServiceName
-    member: str | None
-    by_domain: bool
+    def __init__(self, program: str, err: TextIO) -> None:
+        self._program, self._err = program, err
+
+    def report(self, text: str) -> None:
+        """Print a message."""
+        print(f"\n{self._program}: {text}", file=self._err, flush=True)
+
+    warn = report
 
 
 def main(argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO) -> int:
@@ -103,33 +95,22 @@ def main(argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO
     if order is None:
         out.write(render_usage(PROGRAM))
         return 1
-    if order.by_domain and order.member is not None:
+    if order.by_domain and order.target is not None:
         err.write("Cannot use '-F' with '-n' or '-m'\n")
         return 1
-    if order.operation is Operation.MIGRATE and order.member is None:
+    if order.operation is Operation.MIGRATE and order.target is None:
         err.write("Migration requires a target cluster member\n")
         return 1
     if order.by_domain and order.operation is not Operation.ENABLE:
         err.write(f"{PROGRAM}: -F requires -e; nothing was done\n")
         return 1
     names = {name for name, _ in options}
-    if "--plan" in names:
-        from standfast.cli.services.operation_plan import show_plan
-
-        call = control.PlanOperation(operation=order.operation, service=order.service, target=order.member)
-        return show_plan(
-            f"{PROGRAM}: nothing would be done", call, ask, (out, err), is_json="--json" in names
-        )
     is_json = "--json" in names
-    is_quiet = "-q" in names and not is_json
-    return run_operation(order, ask, StringIO() if is_quiet else out, err, is_json=is_json)
-
-
-def run_operation(
-    order: OperationRequest, ask: DaemonRequestSender, out: TextIO, err: TextIO, *, is_json: bool
-) -> int:
-    """Request the operation, print its outcome and return the exit status."""
-    status, answer = _execute_request(order, ask, StringIO() if is_json else out, err)
+    context = Context(ask=ask, environ=os.environ, reporter=ProgressPrinter(PROGRAM, err))
+    if "--plan" in names:
+        refused = f"{PROGRAM}: nothing would be done"
+        return show_forecast(refused, order.plan(context), (out, err), is_json=is_json)
+    status, answer = _execute_request(order, context, StringIO() if is_json or "-q" in names else out, err)
     if is_json and answer is not None:
         out.write(json.encode(answer).decode() + "\n")
     return status
@@ -167,7 +148,7 @@ def run() -> int:
     )
 
 
-def _parse_request(options: Sequence[Option]) -> OperationRequest | None:
+def _parse_request(options: Sequence[Option]) -> ServiceOperation | None:
     """Read the options, the last operation wins; None where there is none or its service has no name."""
     operation: Operation | None = None
     service = ""
@@ -179,20 +160,20 @@ def _parse_request(options: Sequence[Option]) -> OperationRequest | None:
             member = value
     if operation is None or not service:
         return None
-    return OperationRequest(
+    return ServiceOperation(
         operation=operation,
         service=ServiceName(qualify_service_name(service)),
-        member=member,
+        target=member,
         by_domain="-F" in {name for name, _ in options},
     )
 
 
 def _execute_request(
-    order: OperationRequest, ask: DaemonRequestSender, out: TextIO, err: TextIO
-) -> tuple[int, control.ServiceOperationResult | control.Failure | None]:
+    order: ServiceOperation, context: Context, out: TextIO, err: TextIO
+) -> tuple[int, ServiceAnswer | None]:
     """Run the operation and print its outcome. Return the exit status and the daemon's response."""
     try:
-        status = ask(control.GetStatus(local=True), timeout_s=STATUS_S_MAX)
+        status = context.ask(control.GetStatus(local=True), timeout_s=STATUS_S_MAX)
     except UnreachableError as error:
         err.write(f"Could not connect to cluster service\n{PROGRAM}: {error}\n")
         return 1, None
@@ -200,25 +181,24 @@ def _execute_request(
         err.write(f"{PROGRAM}: {status.text}\n")
         return 1, status
     if not isinstance(status, control.Status):
-        raise _make_protocol_error(status)
-    target: str | None = None
-    if order.member is not None:
-        target = match_node_name(order.member, (node.name for node in status.nodes))
+        raise make_mismatch_error(status)
+    if order.target is not None:
+        target = match_node_name(order.target, (node.name for node in status.nodes))
         if target is None:
-            err.write(_describe_unknown_member(order.member, [node.name for node in status.nodes]))
+            err.write(_describe_unknown_member(order.target, [node.name for node in status.nodes]))
             return 1, None
         is_online = any(node.name == target and node.online for node in status.nodes)
         if order.operation is Operation.MIGRATE and not is_online:
             err.write(f"'{target}' is offline\n")
             return 1, None
-    out.write(_format_progress(order, target))
+        order = replace(order, target=target)
+    out.write(format_progress(order))
     out.flush()
-    call = control.OperateService(
-        operation=order.operation, service=order.service, target=target, by_domain=order.by_domain
-    )
     try:
-        answer = ask(call, progress=lambda text: _print_progress(err, text))
+        answer = order.execute(context)
     except UnreachableError as error:
+        if error.code == "not-our-protocol" and error.__cause__ is None:  # readable, but not an outcome
+            raise
         never_began = error.code in {"daemon-down", "daemon-denied"}
         first = "Could not connect to resource group manager" if never_began else "Error receiving reply!"
         err.write(f"{first}\n{PROGRAM}: {error}\n")
@@ -230,40 +210,43 @@ def _execute_request(
             f"{order.service}\n"
         )
         return INTERRUPTED, None
+    return show_answer(PROGRAM, order, answer, (out, err)), answer
+
+
+def show_answer(
+    program: str, order: ServiceOperation, answer: ServiceAnswer, streams: tuple[TextIO, TextIO]
+) -> int:
+    """Finish the line of progress with the outcome, explain a failure, and return clusvcadm's exit status."""
+    out, err = streams
     if isinstance(answer, control.Failure):
         code = Code.PERMISSION if answer.code == "permission-denied" else Code.FAIL
-        out.write(f"{RESULTS[code]}\n")
-        out.flush()
-        err.write(f"{PROGRAM}: {answer.text}\n")
-        return _get_exit_status(code), answer
-    if not isinstance(answer, control.ServiceOperationResult):
-        raise _make_protocol_error(answer)
-    out.write(f"{RESULTS[answer.code]}\n")
-    out.write(_describe_new_owner(order, target, answer))
+        print(RESULTS[code], file=out, flush=True)
+        err.write(f"{program}: {answer.text}\n")
+        return _get_exit_status(code)
+    out.write(f"{RESULTS[answer.code]}\n{_describe_new_owner(order, answer)}")
     out.flush()
     is_not_started = order.operation is Operation.ENABLE and answer.owner is None  # such as a spare copy
     if answer.text and (answer.code is not Code.SUCCESS or answer.not_durable or is_not_started):
-        err.write(f"{PROGRAM}: {answer.text}\n")
-    return _get_exit_status(answer.code), answer
+        err.write(f"{program}: {answer.text}\n")
+    return _get_exit_status(answer.code)
 
 
-def _format_progress(order: OperationRequest, target: str | None) -> str:
+def format_progress(order: ServiceOperation) -> str:
     """Return the progress message, without a newline."""
+    target = order.target
     if order.operation in {Operation.RELOCATE, Operation.MIGRATE}:
         return f"Trying to {order.operation.value} {order.service}{f' to {target}' if target else ''}..."
     who = "Local machine" if target is None else f"Member {target}"
     return f"{who} {ACTIONS[order.operation]} {order.service}..."
 
 
-def _describe_new_owner(
-    order: OperationRequest, target: str | None, outcome: control.ServiceOperationResult
-) -> str:
+def _describe_new_owner(order: ServiceOperation, outcome: control.ServiceOperationResult) -> str:
     """Return the line that says where the service runs now, after a success that may have moved it."""
     if outcome.code is not Code.SUCCESS or outcome.owner is None:
         return ""
     if order.operation not in {Operation.ENABLE, Operation.RELOCATE}:
         return ""
-    is_elsewhere = target is not None and outcome.owner.lower() != target.lower()
+    is_elsewhere = order.target is not None and outcome.owner.lower() != order.target.lower()
     name = (
         f"{order.service.rpartition('@')[0]}@{outcome.owner}"
         if order.service.startswith("copy:")
@@ -288,15 +271,3 @@ def _describe_unknown_member(name: str, members: Sequence[str]) -> str:
 
 def _get_exit_status(code: Code) -> int:
     return 0 if code is Code.RUNNING else code % 256
-
-
-def _print_progress(err: TextIO, text: str) -> None:
-    err.write(f"\n{PROGRAM}: {text}\n")
-    err.flush()
-
-
-def _make_protocol_error(answer: control.Answer) -> UnreachableError:
-    return UnreachableError(
-        f"unexpected response {type(answer).__name__}: the daemon runs a different release; restart it",
-        code="not-our-protocol",
-    )

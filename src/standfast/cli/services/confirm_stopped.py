@@ -2,19 +2,13 @@
 
 from msgspec import json
 
-from standfast.cli.services.clusvcadm import STATUS_S_MAX
-from standfast.cli.services.service import describe_failure
-from standfast.cli.services.service_state import resolve_node_name
-from standfast.cli.services.wait import require_services, select_services
+from standfast.cli.services.operation_runner import run_operation
+from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
-from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
+from standfast.operations.services.stop_confirmation import ConfirmStopped, FailedStop
 from standfast.text import replace_unprintable
-from standfast.wire.control import Failure, GetStatus, OperateService, ServiceOperationResult, Status
-from standfast.wire.operations import CONFIRMATION_SINCE, Code, Operation
-
-_Stop = tuple[ServiceName, str]  # an instance, and a node that may still run it
 
 
 @Command(
@@ -30,49 +24,30 @@ _Stop = tuple[ServiceName, str]  # an instance, and a node that may still run it
     exit_status="0 on success, also if there is no failed stop; otherwise 1.",
 )
 def _confirm_stopped(args: Invocation) -> int:
-    ask = make_daemon_client(args.environ)
-    service = ServiceName(args.service if ":" in args.service else f"service:{args.service}")
-    status = extract_status(ask(GetStatus(local=True), timeout_s=STATUS_S_MAX))
-    stops = _list_failed_stops(status, service, args.values.get("node"))
-    if stops and not args.dry_run:
-        _require_consent(args, stops)
-        for stop in stops:
-            _send_confirmation(ask, stop)
+    return run_operation(
+        args,
+        ConfirmStopped(service=ServiceName(qualify_service_name(args.service)), node=args.node),
+        show_plan=lambda args, stops: _show_stops(args, stops) if args.dry_run else 0,
+        confirm=_require_consent,
+        show_result=lambda args, stops, _: _show_stops(args, stops),
+    )
+
+
+def _show_stops(args: Invocation, stops: tuple[FailedStop, ...]) -> int:
     if args.json:
-        stopped = [{"service": name, "node": node} for name, node in stops]
-        args.print_line(json.encode({"changed": bool(stops), "stopped": stopped}).decode())
+        args.print_line(json.encode({"changed": bool(stops), "stopped": stops}).decode())
         return 0
     verb = "would count" if args.dry_run else "counts"
-    lines = [f"{name} {verb} as stopped on {node}" for name, node in stops]
-    for line in lines or [f"{service} has no failed stop to confirm"]:
+    lines = [f"{stop.service} {verb} as stopped on {stop.node}" for stop in stops]
+    for line in lines or [f"{qualify_service_name(args.service)} has no failed stop to confirm"]:
         args.print_line(replace_unprintable(line))
     return 0
 
 
-def _list_failed_stops(status: Status, service: ServiceName, node: str | None) -> list[_Stop]:
-    """Return what the command confirms, with roles before their copies. Raises StandfastError."""
-    if status.services is None:
-        text = "this node does not know the state of the services; see why with: standfast status"
-        raise StandfastError(text, code="stop-not-confirmed")
-    if status.protocol < CONFIRMATION_SINCE:
-        text = (
-            "a node runs an earlier release, which cannot confirm a stop; upgrade all nodes, or fence the service's "
-            "node with: standfast fence node NODE"
-        )
-        raise StandfastError(text, code="upgrade-needed")
-    require_services(status, [service])
-    only = None if node is None else resolve_node_name(status, node)
-    rows = sorted(select_services(status, [service]), key=lambda row: row.is_copy)
-    return [
-        (row.name, host)
-        for row in rows
-        for host in row.unconfirmed_on
-        if row.state in ("failed", "disabled") and only in (None, host)
-    ]
-
-
-def _require_consent(args: Invocation, stops: list[_Stop]) -> None:
-    places = replace_unprintable(", ".join(f"{name} on {node}" for name, node in stops))
+def _require_consent(args: Invocation, stops: tuple[FailedStop, ...]) -> None:
+    if not stops:
+        return
+    places = replace_unprintable(", ".join(f"{stop.service} on {stop.node}" for stop in stops))
     can_ask = not args.json and args.stdin is not None and args.stdin.isatty()
     question = (
         f"A service that is still active would run twice. Have you verified that nothing is left of {places}?"
@@ -80,13 +55,3 @@ def _require_consent(args: Invocation, stops: list[_Stop]) -> None:
     if not (args.yes or (can_ask and args.confirm(question))):
         text = f"nothing was changed; verify that nothing is left of {places}, then repeat the command with --yes"
         raise StandfastError(text, code="not-confirmed")
-
-
-def _send_confirmation(ask: DaemonRequestSender, stop: _Stop) -> None:
-    name, node = stop
-    answer = ask(OperateService(operation=Operation.CONFIRM_STOPPED, service=name, target=node))
-    if not isinstance(answer, ServiceOperationResult | Failure):
-        raise StandfastError("unexpected response from the daemon; restart it", code="not-our-protocol")
-    if isinstance(answer, Failure) or answer.code is not Code.SUCCESS:
-        code = answer.code if isinstance(answer, Failure) else "stop-not-confirmed"
-        raise StandfastError(replace_unprintable(f"{name}: {describe_failure(answer)}"), code=code)

@@ -1,19 +1,31 @@
-"""standfast move: relocates a service like clusvcadm -r, but first prints what will move.
+"""standfast service move: relocates services like clusvcadm -r, but first prints what will move.
 
 A virtual machine is live-migrated, as with clusvcadm -M. The move leaves no location constraint behind.
 """
 
+from io import StringIO
+
 from msgspec import json
 
-from standfast.cli.services import clusvcadm
-from standfast.cli.services.drain import NEVER_ASKS
-from standfast.cli.services.operation_plan import fetch_planned_moves, render_moves, show_plan
+from standfast.cli.services.bulk import (
+    BULK_DESCRIPTION,
+    FROM_INPUT,
+    list_affected_services,
+    read_service_names,
+    run_bulk_operation,
+)
+from standfast.cli.services.clusvcadm import ProgressPrinter, format_progress, show_answer
+from standfast.cli.services.operation_plan import render_moves, show_forecast
+from standfast.cli.services.operation_runner import NEVER_ASKS, PLAN_ONLY, report_interruption, run_operation
 from standfast.cli.services.service_state import qualify_service_name
-from standfast.cli.services.wait import WAIT_OPTIONS, wait_if_requested
+from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
-from standfast.ids import ServiceName
-from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
-from standfast.wire.control import GetStatus, Moves, PlanOperation, ServiceOperationResult, Status
+from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
+from standfast.operations.services.control import ControlPlan, ControlResult, ControlServices
+from standfast.operations.services.selection import select_services
+from standfast.operations.services.service_operation import STATUS_S_MAX
+from standfast.text import match_node_name, replace_unprintable
+from standfast.wire.control import GetStatus, ServiceOperationResult
 from standfast.wire.operations import Code, Operation
 
 PROGRAM = "standfast move"
@@ -21,49 +33,81 @@ PROGRAM = "standfast move"
 
 @Command(
     PROGRAM,
-    Argument("<service>", "A service, a clone with one primary, or a copy such as copy:web@node1"),
+    Argument(
+        "<service>...",
+        "A service, a clone with one primary, or a copy such as copy:web@node1; "
+        "- reads names from standard input",
+    ),
     Argument("[<node>]", "The target node (default: the best other node)"),
     Option("-m <node>", "The target node, as for clusvcadm"),
-    Option("-n, --dry-run, --plan", "Show which services would move, and change nothing"),
+    PLAN_ONLY,
     NEVER_ASKS,
     JSON,
     *WAIT_OPTIONS,
-    description="A virtual machine is live-migrated. The move leaves no location constraint behind.",
+    description="A virtual machine is live-migrated. The move leaves no location constraint behind.\n\n"
+    f"{BULK_DESCRIPTION} A service that could not reach the target node is not interrupted.",
+    exit_status="0 on success. For one service, a failure has the exit status of clusvcadm; for several, it is 1.",
     getopt=True,
 )
 def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
-    """Move the service and return clusvcadm's exit status."""
+    """Move the services and return the exit status."""
     ask = ask or make_daemon_client(args.environ)
-    targets = [node for node in (args.node, args.m) if node is not None]
-    if len(targets) > 1:
-        raise UsageError("specify the target node only once")
-    name, is_json = qualify_service_name(args.service), args.json
-    status = ask(GetStatus(), timeout_s=clusvcadm.STATUS_S_MAX)
-    services = status.services if isinstance(status, Status) else None
-    names = (name, name.replace("service:", "primary:", 1))  # moving a clone moves its primary
-    service = next((service for service in services or () if service.name in names), None)
-    if service is not None and targets and (service.owner or "").lower() == targets[0].lower():
-        text = f"{service.name} is already running on {service.owner}"
-        there = ServiceOperationResult(code=Code.SUCCESS, owner=service.owner, text=text)
-        args.out.write(f"{json.encode(there).decode() if is_json else text}\n")
-        return 0 if args.plan else wait_if_requested(args, [service.name], ask)
-    order = clusvcadm.OperationRequest(
-        operation=Operation.MIGRATE if name.startswith("vm:") else Operation.RELOCATE,
-        service=ServiceName(name),
-        member=targets[0] if targets else None,
-        by_domain=False,
+    words, node = args.service, args.m
+    if len(words) > 1 and _is_target(words[-1], ask):
+        if node is not None:
+            raise UsageError("specify the target node only once")
+        *words, node = words
+    given = read_service_names(args, words)
+    if given.is_bulk:
+        return run_bulk_operation(args, Operation.RELOCATE, given.names, node, ask)
+    needs_forecast = args.dry_run or args.wait or not args.json
+    return run_operation(
+        args,
+        ControlServices(
+            operation=Operation.RELOCATE, services=given.names, node=node, needs_forecast=needs_forecast
+        ),
+        show_plan=_show_plan,
+        show_result=_show_result,
+        list_affected=list_affected_services,
+        ask=ask,
+        reporter=ProgressPrinter(args.command_name, args.err),
     )
-    call = PlanOperation(operation=order.operation, service=order.service, target=order.member)
-    if args.plan:
-        return show_plan(
-            f"{PROGRAM}: {name} would not move", call, ask, (args.out, args.err), is_json=is_json
-        )
-    plan = fetch_planned_moves(call, ask) if args.wait or not is_json else None
-    moves = (
-        plan.moves if isinstance(plan, Moves) else ()
-    )  # if planning fails, the operation itself reports why
-    if not is_json:
-        args.out.write(render_moves(moves))
-        args.out.flush()
-    exit_status = clusvcadm.run_operation(order, ask, args.out, args.err, is_json=is_json)
-    return exit_status or wait_if_requested(args, [name, *(move.service for move in moves)], ask)
+
+
+def _is_target(word: str, ask: DaemonRequestSender) -> bool:
+    """Return False if the last argument is one more service. A name that a node has too means the node."""
+    status = extract_status(ask(GetStatus(local=True), timeout_s=STATUS_S_MAX))
+    is_service = word == FROM_INPUT or bool(select_services(status, [qualify_service_name(word)]))
+    return not is_service or match_node_name(word, [node.name for node in status.nodes]) is not None
+
+
+def _show_plan(args: Invocation, plan: ControlPlan) -> int:
+    (step,) = plan.steps
+    if step.answer is not None:
+        args.print_line(json.encode(step.answer).decode() if args.json else step.answer.text)
+    elif args.dry_run:
+        refused = f"{args.command_name}: {step.service} would not move"
+        return show_forecast(refused, plan.forecast, (args.out, args.err), is_json=args.json)
+    elif not args.json:  # if planning has failed, the operation itself reports why
+        args.out.write(render_moves(plan.moves) + format_progress(step.request))
+    return 0
+
+
+def _show_result(args: Invocation, plan: ControlPlan, result: ControlResult) -> int:
+    (step,), out = plan.steps, StringIO() if args.json else args.out
+    if result.is_interrupted:
+        print(file=out, flush=True)
+        return report_interruption(args)
+    if step.answer is not None:
+        return 0
+    (answer,) = result.answers
+    if args.json:
+        args.print_line(json.encode(answer).decode())
+    status = show_answer(args.command_name, step.request, answer, (out, args.err))
+    is_elsewhere = isinstance(answer, ServiceOperationResult) and step.request.target not in (
+        None,
+        answer.owner,
+    )
+    if answer.code is Code.SUCCESS and answer.text and is_elsewhere:
+        args.print_error(replace_unprintable(answer.text))
+    return status

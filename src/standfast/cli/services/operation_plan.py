@@ -1,49 +1,31 @@
-"""Dry run of a service operation: fetches and prints its effects on the service and on other services."""
+"""Prints the predicted effects of an operation on services."""
 
 from collections.abc import Mapping, Sequence
 from typing import TextIO
 
 from msgspec import json, to_builtins
 
-from standfast.cli.services.drain import describe_move
-from standfast.errors import UnreachableError
-from standfast.operations.daemon_client import DaemonRequestSender, describe_unexpected_response
 from standfast.text import replace_unprintable
-from standfast.wire.control import Move, Moves, PlanOperation
-
-PLAN_S_MAX = 10.0  # longest wait for a plan
+from standfast.wire.control import Move, Moves
 
 
-def fetch_planned_moves(call: PlanOperation, ask: DaemonRequestSender) -> Moves | str:
-    """Return the service moves that the operation would cause, or an error message."""
-    try:
-        answer = ask(call, timeout_s=PLAN_S_MAX)
-    except UnreachableError as error:
-        return str(error)
-    if isinstance(answer, Moves):
-        return answer
-    return describe_unexpected_response(answer)
-
-
-def show_plan(
+def show_forecast(
     refused: str,
-    call: PlanOperation,
-    ask: DaemonRequestSender,
+    forecast: Moves | str,
     streams: tuple[TextIO, TextIO],
     *,
     is_json: bool,
     extra_fields: Mapping[str, object] | None = None,
 ) -> int:
-    """Print the plan and return the exit status. If it is refused, print `refused` and the reason, and return 1."""
+    """Print a dry run and return the exit status. If it is refused, print `refused` and the reason, and return 1."""
     out, err = streams
-    plan = fetch_planned_moves(call, ask)
-    if isinstance(plan, Moves):
+    if isinstance(forecast, Moves):
         out.write(
-            json.encode(to_builtins(plan) | dict(extra_fields or {})).decode() + "\n"
+            json.encode(to_builtins(forecast) | dict(extra_fields or {})).decode() + "\n"
             if is_json
-            else render_moves(plan.moves)
+            else render_moves(forecast.moves)
         )
-    why = plan if isinstance(plan, str) else plan.refusal
+    why = forecast if isinstance(forecast, str) else forecast.refusal
     if why:
         err.write(f"{refused}: {why}\n")
     return 1 if why else 0
@@ -52,3 +34,14 @@ def show_plan(
 def render_moves(moves: Sequence[Move]) -> str:
     """Return a line for each service."""
     return "".join(replace_unprintable(f"{move.service}: {describe_move(move)}") + "\n" for move in moves)
+
+
+def describe_move(move: Move) -> str:
+    """Describe one service's move, with its source and target."""
+    if not move.source:
+        return f"starts on {move.target}"
+    if move.target is None:
+        return f"{move.source}: {move.because}"
+    if move.target == move.source:
+        return move.because
+    return f"{move.source} -> {move.target}{f', {move.because}' if move.because else ''}"

@@ -4,32 +4,29 @@ from collections.abc import Iterator
 
 from msgspec import json
 
+from standfast.cli.services.operation_runner import run_operation
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
-from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import (
-    describe_unexpected_response,
-    extract_status,
     make_daemon_client,
 )
+from standfast.operations.services.replicas import ChangeCopy, CopyPlan, fetch_replicated_clones
 from standfast.text import (
     align_columns,
-    describe_unknown_node,
-    list_matching_nodes,
-    match_node_name,
     replace_unprintable,
 )
-from standfast.wire.control import Acknowledged, GetStatus
-from standfast.wire.reasons import ReasonCode
 from standfast.wire.replica_agent import ReplicaReport
-from standfast.wire.replicas import ChangeReplica, CopyStatus, ReplicaAction, ReplicaStatus
+from standfast.wire.replicas import ReplicaAction, ReplicaStatus
 
 PROGRAM = "standfast replica"
-ANSWER_S_MAX = 30.0
-_COPY = (Argument("<service>", "A clone with replication"), Argument("<node>", "The node of the copy"))
+_COPY = (
+    Argument("<service>", "A clone with replication"),
+    Argument("<node>", "The node of the copy"),
+    Option("-n, --dry-run", "Show the copies and what would be lost, and change nothing"),
+)
 
 Command(PROGRAM, exit_status="0 on success, 1 if refused or not confirmed, 2 for a usage error.")
 
@@ -64,23 +61,21 @@ def _show_history(args: Invocation) -> int:
 def _force_promotion(args: Invocation) -> int:
     if not args.force:
         raise UsageError(
-            "this can lose acknowledged writes and needs --force; for a switchover, use: standfast move"
+            "this can lose acknowledged writes and needs --force; for a switchover, use: standfast service move"
         )
     risk = (
         f"Every write that {args.node} lacks will be LOST, even if it was acknowledged.\n"
         "The other copies will be rewound to match it, including those that return later (DRBD: after a reseed)."
     )
-    _change_copy(args, ReplicaAction.FORCE, risk)
-    args.print_line(f"The copy on {args.node} is now eligible for promotion; see: {PROGRAM} status")
-    return 0
+    result = f"The copy on {args.node} is now eligible for promotion; see: {PROGRAM} status"
+    return _change_copy(args, ReplicaAction.FORCE, risk, result)
 
 
 @Command(f"{PROGRAM} reseed", *_COPY, YES)
 def _reseed_copy(args: Invocation) -> int:
     risk = f"The data on {args.node} will be REPLACED with the primary's, even if they belong to another database."
-    _change_copy(args, ReplicaAction.RESEED, risk)
-    args.print_line(f"The reseed of {args.node} is requested; see its progress with: {PROGRAM} status")
-    return 0
+    result = f"The reseed of {args.node} is requested; see its progress with: {PROGRAM} status"
+    return _change_copy(args, ReplicaAction.RESEED, risk, result)
 
 
 def format_replica_status(clone: ReplicaStatus) -> str:
@@ -137,46 +132,27 @@ def _list_notes(clone: ReplicaStatus, report: ReplicaReport) -> Iterator[str]:
 
 def _fetch_clones(args: Invocation) -> tuple[ReplicaStatus, ...]:
     """Return the selected clone, or all. Raises StandfastError."""
-    status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
-    if status.services is None:
-        raise StandfastError(
-            f"cannot read the replicas: {status.unavailable}; see: standfast status", code="request-failed"
-        )
-    if args.service is None:
-        return status.replicas
-    name = get_configured_name(ServiceName(qualify_service_name(args.service)))
-    if found := tuple(clone for clone in status.replicas if clone.service == name):
-        return found
-    raise StandfastError(
-        f"{args.service!r} is not a clone with replication; see: {PROGRAM} status", code="request-failed"
+    name = None if args.service is None else ServiceName(qualify_service_name(args.service))
+    return fetch_replicated_clones(make_daemon_client(args.environ), name)
+
+
+def _change_copy(args: Invocation, action: ReplicaAction, risk: str, result: str) -> int:
+    """State the risk, ask for confirmation, send the request and print `result`."""
+
+    def show_plan(args: Invocation, plan: CopyPlan) -> int:
+        args.print_line(f"{format_replica_status(plan.clone)}\n\n{risk}")
+        return 0
+
+    def show_result(args: Invocation, _plan: CopyPlan, _result: None) -> int:
+        args.print_line(result)
+        return 0
+
+    request = ChangeCopy(
+        action=action, service=ServiceName(qualify_service_name(args.service)), node=args.node
     )
+    return run_operation(args, request, show_plan=show_plan, confirm=_confirm_risk, show_result=show_result)
 
 
-def _find_copy(clone: ReplicaStatus, node: str) -> CopyStatus:
-    copies = {copy.node: copy for copy in clone.copies}
-    if name := match_node_name(node, copies):
-        return copies[name]
-    if list_matching_nodes(node, copies):
-        raise StandfastError(describe_unknown_node(node, copies), code="node-unknown")
-    names = ", ".join(copies)
-    raise StandfastError(
-        f"{clone.service} has no copy on {node!r}; choose one of {names}", code="node-unknown"
-    )
-
-
-def _change_copy(args: Invocation, action: ReplicaAction, risk: str) -> None:
-    """State the risk, ask for confirmation, and send the request. Raises StandfastError."""
-    (clone,) = _fetch_clones(args)
-    copy = _find_copy(clone, args.node)
-    if action is ReplicaAction.FORCE and clone.primary:
-        raise StandfastError(str(ReasonCode.REPLICA_MAY_HAVE_PRIMARY()), code="request-failed")
-    if action is ReplicaAction.RESEED and clone.primary in (None, copy.node):
-        raise StandfastError(str(ReasonCode.REPLICA_NO_SOURCE()), code="request-failed")
-    args.print_line(f"{format_replica_status(clone)}\n\n{risk}")
+def _confirm_risk(args: Invocation, _plan: CopyPlan) -> None:
     if not args.confirm("Continue?"):
         raise StandfastError("not confirmed, so nothing was changed", code="request-failed")
-    data_id = copy.report.data_id if copy.report else ""
-    call = ChangeReplica(action=action, service=clone.service, node=copy.node, data_id=data_id)
-    answer = make_daemon_client(args.environ)(call, timeout_s=ANSWER_S_MAX)
-    if not isinstance(answer, Acknowledged):
-        raise StandfastError(describe_unexpected_response(answer), code="request-failed")

@@ -1,8 +1,6 @@
 """Service and node names, and service states and flags, in the formats of the RHCS commands. Pure."""
 
-from standfast.errors import StandfastError
-from standfast.text import describe_unknown_node, match_node_name
-from standfast.wire.control import ServiceStatus, Status
+from standfast.wire.control import ServiceStatus
 
 STATE_NUMBERS = {
     "stopped": 110,
@@ -30,14 +28,6 @@ def qualify_service_name(name: str) -> str:
     if name.startswith(("copy:", "primary")) and ":" in name:  # longer than the name of their clone
         return name
     return (name if ":" in name else f"service:{name}")[:SERVICE_NAME_MAX]
-
-
-def resolve_node_name(status: Status, text: str) -> str:
-    """Return the full name of a node. Raises StandfastError if there is none."""
-    names = [node.name for node in status.nodes]
-    if name := match_node_name(text, names):
-        return name
-    raise StandfastError(describe_unknown_node(text, names), code="node-unknown")
 
 
 def get_state_number(state: str) -> int:

@@ -5,13 +5,12 @@ from time import monotonic, sleep
 
 from msgspec import Struct, json
 
-from standfast.cli.services.drain import ANSWER_S_MAX, PAUSE_S, SETTLED
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
-from standfast.conf.instances import get_configured_name
-from standfast.conf.spelling import did_you_mean
-from standfast.errors import StandfastError, UnreachableError
+from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
+from standfast.operations.services.selection import SETTLED, require_services, select_services
+from standfast.operations.services.standby import ANSWER_S_MAX, PAUSE_S
 from standfast.text import replace_unprintable
 from standfast.wire.control import GetStatus, ServiceStatus, Status
 from standfast.wire.maintenance import MAINTENANCE_NOTE
@@ -211,22 +210,3 @@ def _list_cluster_transitions(status: Status, *, needs_all_nodes: bool) -> Itera
             yield f"{node.name} must be fenced"
         elif needs_all_nodes and not (node.manager or node.drained or node.estranged):
             yield f"{node.name} is {'not ready' if node.online else 'offline'}"
-
-
-def select_services(status: Status, names: Collection[str] | None) -> list[ServiceStatus]:
-    """Return the rows of the named instances and clones; None selects all."""
-    return [
-        one
-        for one in status.services or ()
-        if names is None or one.name in names or get_configured_name(one.name) in names
-    ]
-
-
-def require_services(status: Status, names: Collection[str]) -> None:
-    """Raise StandfastError if one of the services is known not to exist."""
-    for name in names:
-        if status.services is not None and not select_services(status, [name]):
-            known = {get_configured_name(one.name).removeprefix("service:") for one in status.services}
-            short = name.removeprefix("service:")
-            hint = did_you_mean(short, known) or "; list them with: standfast service list"
-            raise StandfastError(f'there is no service "{short}"{hint}', code="service-unknown")

@@ -5,11 +5,12 @@ import io
 import pytest
 from msgspec.structs import replace
 
-from standfast.cli.services import clusvcadm, drain
+from standfast.cli.services import clusvcadm
 from standfast.cli.tests.daemon_double import STATUS, Answers, seen, service
 from standfast.command_line.dispatch import dispatch_command
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
+from standfast.operations.services import standby
 from standfast.wire.control import (
     Answer,
     DrainNode,
@@ -44,6 +45,7 @@ def test_node_is_drained_with_a_plan_first_and_each_service_told() -> None:
     daemon = Answers(
         AWAY,
         Failure(code="call-unreadable", text="a daemon of an earlier release"),
+        STATUS,
         AWAY,
         seen(service(HTTP, "stopping", "vapp1"), service(MAIL, "stopped", None, "nobody")),
         seen(service(HTTP, "started", "vapp2"), service(MAIL, "stopped", None, "nobody")),
@@ -59,35 +61,38 @@ def test_node_is_drained_with_a_plan_first_and_each_service_told() -> None:
         ),
         "",
     )
-    assert daemon.asked[:3] == [
+    assert daemon.asked[:4] == [
         DrainNode(nodename="vapp1", drained=True, plan=True),
         GetObjections("vapp1"),
+        GetStatus(),
         DrainNode(nodename="vapp1", drained=True),
     ]
 
 
 def test_plan_of_a_refused_drain_gives_the_reason() -> None:
-    daemon = Answers(Moves((), refusal="vip is frozen"), Objections())
+    daemon = Answers(Moves((), refusal="vip is frozen"), Objections(), STATUS)
     assert drained(daemon, "-n", "vapp1") == (1, "cannot drain vapp1: vip is frozen\n", "")
 
 
 def test_plan_says_what_moves_without_an_interruption() -> None:
     plan = Moves((Move(service=GUEST, source="vapp1", target="vapp2", because="while it runs"),))
-    _, out, _ = drained(Answers(plan, Objections()), "-n", "vapp1")
+    _, out, _ = drained(Answers(plan, Objections(), STATUS), "-n", "vapp1")
     assert out.splitlines()[-1] == "  vm:guest1  vapp1 -> vapp2, while it runs"
 
 
 def test_plan_tells_whom_it_interrupts_elsewhere_and_does_not_count_them() -> None:
     text = "it is stopped until service:db runs again"
     plan = Moves((AWAY.moves[0], Move(service=MAIL, source="vapp2", target="vapp2", because=text)))
-    _, out, _ = drained(Answers(plan, Objections()), "-n", "VAPP1")
+    _, out, _ = drained(Answers(plan, Objections(), STATUS), "-n", "VAPP1")
     assert out == f"VAPP1: 1 service\n  service:VirtualHTTP  vapp1 -> vapp2\n  service:mail         {text}\n"
 
 
 def test_service_that_is_stopped_on_its_way_has_not_come_to_rest() -> None:
     plan = Moves(AWAY.moves[:1])
     on_its_way = replace(service(HTTP, "stopped", None), under_way=True)
-    daemon = Answers(plan, Objections(), plan, seen(on_its_way), seen(service(HTTP, "started", "vapp2")))
+    daemon = Answers(
+        plan, Objections(), STATUS, plan, seen(on_its_way), seen(service(HTTP, "started", "vapp2"))
+    )
     status, out, _ = drained(daemon, "vapp1")
     assert (status, out.splitlines()[-1]) == (0, "service:VirtualHTTP runs on vapp2")
 
@@ -95,23 +100,23 @@ def test_service_that_is_stopped_on_its_way_has_not_come_to_rest() -> None:
 def test_service_that_could_not_start_elsewhere_is_a_failure() -> None:
     failed = seen(service(HTTP, "failed", None, "stop failed"))
     plan = Moves(AWAY.moves[:1])
-    status, out, _ = drained(Answers(plan, Objections(), plan, failed), "vapp1")
+    status, out, _ = drained(Answers(plan, Objections(), STATUS, plan, failed), "vapp1")
     assert (status, out.splitlines()[-1]) == (1, "service:VirtualHTTP is failed: stop failed")
 
 
 def test_service_that_is_configured_no_more_is_not_waited_for() -> None:
     plan = Moves(AWAY.moves[:1])
     gone = seen(service(MAIL, "started", "vapp2"))
-    status, out, _ = drained(Answers(plan, Objections(), plan, gone), "vapp1")
+    status, out, _ = drained(Answers(plan, Objections(), STATUS, plan, gone), "vapp1")
     assert (status, out.splitlines()[-1]) == (0, "  service:VirtualHTTP  vapp1 -> vapp2")
 
 
 def test_plan_alone_does_nothing() -> None:
-    daemon = Answers(Moves(()))
+    daemon = Answers(Moves(()), STATUS)
     assert drained(daemon, "-n", "vapp1", word="undrain")[1] == (
         "vapp1 can run services again; no service will move\n"
     )
-    assert daemon.asked == [DrainNode(nodename="vapp1", drained=False, plan=True)]
+    assert daemon.asked == [DrainNode(nodename="vapp1", drained=False, plan=True), GetStatus()]
 
 
 @pytest.mark.parametrize(
@@ -133,7 +138,7 @@ def test_service_is_moved_as_by_clusvcadm() -> None:
             Move(service=MAIL, source="vapp1", target=None, because="it is stopped"),
         )
     )
-    daemon = Answers(STATUS, plan, STATUS, ServiceOperationResult(code=Code.SUCCESS, owner="vapp2"))
+    daemon = Answers(STATUS, STATUS, plan, ServiceOperationResult(code=Code.SUCCESS, owner="vapp2"))
     assert dispatch_command("standfast move", ["VirtualHTTP", "vapp2"], out, err, ask=daemon) == 0
     assert out.getvalue().splitlines() == [
         "service:VirtualHTTP: vapp1 -> vapp2",
@@ -159,10 +164,10 @@ def test_service_is_moved_as_by_clusvcadm() -> None:
 )
 def test_plan_of_a_move_does_nothing(answer: Answer | BaseException, status: int, said: str) -> None:
     out = io.StringIO()
-    daemon = Answers(STATUS, answer)
+    daemon = Answers(STATUS, STATUS, answer)
     assert dispatch_command("standfast move", ["VirtualHTTP", "vapp2", "-n"], out, out, ask=daemon) == status
     assert out.getvalue().endswith(said)
-    assert daemon.asked[1:] == [PlanOperation(operation=Operation.RELOCATE, service=HTTP, target="vapp2")]
+    assert daemon.asked[2:] == [PlanOperation(operation=Operation.RELOCATE, service=HTTP, target="vapp2")]
 
 
 @pytest.mark.parametrize(
@@ -189,7 +194,9 @@ def test_virtual_machine_is_moved_while_it_runs(target: str | None) -> None:
     out = io.StringIO()
     seen_there = seen(service(GUEST, "started", "vapp1"))
     plan = Moves((Move(service=GUEST, source="vapp1", target="vapp2", because="while it runs"),))
-    daemon = Answers(seen_there, plan, STATUS, ServiceOperationResult(code=Code.SUCCESS, owner="vapp2"))
+    daemon = Answers(
+        *[seen_there] * (2 if target else 1), plan, ServiceOperationResult(code=Code.SUCCESS, owner="vapp2")
+    )
     assert (
         dispatch_command(
             "standfast move", ["vm:guest1", *([target] if target else [])], out, io.StringIO(), ask=daemon
@@ -218,12 +225,12 @@ def test_virtual_machine_is_moved_while_it_runs(target: str | None) -> None:
 )
 def test_service_that_is_there_already_is_left_alone(options: tuple[str, ...], said: str) -> None:
     out = io.StringIO()
-    daemon = Answers(STATUS)
+    daemon = Answers(STATUS, STATUS)
     assert (
         dispatch_command("standfast move", ["VirtualHTTP", "vapp1", *options], out, io.StringIO(), ask=daemon)
         == 0
     )
-    assert (out.getvalue(), daemon.asked) == (said, [GetStatus()])
+    assert (out.getvalue(), daemon.asked) == (said, [GetStatus(local=True)] * 2)
 
 
 @pytest.mark.parametrize("argv", [(), ("-y",)])
@@ -238,6 +245,8 @@ def test_drain_waits_for_a_dependent_service(target: str, owner: str | None, exp
     plan = Moves((AWAY.moves[0], Move(service=MAIL, source="vapp2", target=target)))
     moving = seen(service(HTTP, "starting", "vapp2"), service(MAIL, "stopped", None))
     done = seen(service(HTTP, "started", "vapp2"), service(MAIL, "started" if owner else "stopped", owner))
-    status, out, _ = drained(Answers(plan, Objections(), plan, moving, *[done] * drain.QUIET_POLLS), "vapp1")
+    status, out, _ = drained(
+        Answers(plan, Objections(), STATUS, plan, moving, *[done] * standby.QUIET_POLLS), "vapp1"
+    )
     assert status == expected
     assert ("as planned" in out) == (owner not in (None, target))

@@ -3,6 +3,8 @@
 The prediction is a dry run of the real policy functions.
 """
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
 from standfast.cluster.forecast.planned_actions import (
@@ -26,6 +28,8 @@ from standfast.wire.control import Move, Moves, PlanAttributes
 from standfast.wire.reasons import ReasonCode
 
 MoveCause = DrainRequest | tuple[DrainRequest, ...] | ServiceRequest | PlanAttributes
+# A set names the services of several requests.
+_Cause = tuple[DrainRequest, ...] | ServiceRequest | PlanAttributes | frozenset[ServiceName]
 
 
 def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
@@ -46,11 +50,7 @@ def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
         forecast = forecast_attribute_writes(replace(state, locked=False), request.writes)
     else:
         forecast = forecast_request(replace(state, locked=False), request, {}, {})
-    effective = (one for one in forecast.actions if not confirms_definition(one, state.service(one.service)))
-    moves = [
-        _describe_move(state, request, forecast.after, actions)
-        for actions in group_by_service(effective).values()
-    ]
+    moves = describe_moves(state, request, forecast.after, forecast.actions)
     if state.locked:
         moves = [
             replace(
@@ -65,6 +65,14 @@ def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
     for drain in request if isinstance(request, tuple) else ():
         moves.extend(_list_remaining_services(state, drain.nodeid) if drain.drained else ())
     return Moves(tuple(moves), forecast.obstacle)
+
+
+def describe_moves(
+    state: ClusterState, request: _Cause, after: ClusterState, actions: Iterable[PlannedAction]
+) -> list[Move]:
+    """Return a move for each service that the actions of a dry run from `state` to `after` affect."""
+    effective = (one for one in actions if not confirms_definition(one, state.service(one.service)))
+    return [_describe_move(state, request, after, own) for own in group_by_service(effective).values()]
 
 
 def _find_joint_drain_obstacle(state: ClusterState, requests: tuple[DrainRequest, ...]) -> str:
@@ -86,7 +94,7 @@ def _find_ban_obstacle(state: ClusterState, request: PlanAttributes) -> str:
 
 def _describe_move(
     state: ClusterState,
-    request: tuple[DrainRequest, ...] | ServiceRequest | PlanAttributes,
+    request: _Cause,
     after: ClusterState,
     actions: list[PlannedAction],
 ) -> Move:
@@ -97,6 +105,8 @@ def _describe_move(
         source = state.name_of(actions[0].nodeid)
     if isinstance(request, ServiceRequest):
         is_requested = request.service in (name, get_configured_name(name))
+    elif isinstance(request, frozenset):
+        is_requested = not request.isdisjoint((name, get_configured_name(name)))
     elif isinstance(request, PlanAttributes):
         is_requested = any(
             ban.service in (name, get_configured_name(name)) for ban in list_bans(request.writes)

@@ -89,12 +89,12 @@ def test_unknown_subcommand_has_one_exit_status() -> None:
 @pytest.mark.parametrize(
     ("line", "values"),
     [
-        ("move web --js vapp2", {"service": "web", "node": "vapp2", "json": True, "plan": False}),
+        ("move web --js vapp2", {"service": ["web", "vapp2"], "json": True, "dry_run": False}),
         ("config --yes rollback 3", {"yes": True, "version": "3"}),
         ("boot image pin a b none", {"node": ["a", "b"], "number": 0}),
         ("boot init --dns a --network=n --dns=b", {"dns": ["a", "b"], "http_port": 80}),
         ("lab exec n1 ls --help", {"arguments": ["ls", "--help"], "help": False}),
-        ("service move web vapp2 -n", {"service": "web", "node": "vapp2", "plan": True}),
+        ("service move web vapp2 -n", {"service": ["web", "vapp2"], "dry_run": True}),
         ("config -n apply new.conf", {"file": "new.conf", "dry_run": True}),
         ("config -n set token=5000", {"dry_run": True}),
         ("cluster maintenance --yes off", {"yes": True, "force": False}),
@@ -184,9 +184,9 @@ def test_random_command_lines_are_read_as_getopt_reads_them() -> None:
             options, rest = getopt.gnu_getopt(argv, "m:n", ["plan", "json"])
         except getopt.GetoptError:
             options, rest = [], []
-        if len(rest) in (1, 2):
+        if rest:
             args = parse(["move", *argv])
-            assert (args.given, args.service, args.node) == (dict(options), *rest, None)[:3], argv
+            assert (args.given, args.service) == (dict(options), rest), argv
         else:
             with pytest.raises(UsageError):
                 parse(["move", *argv])

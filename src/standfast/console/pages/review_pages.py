@@ -8,7 +8,6 @@ from msgspec import json
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from standfast.cli.services.wait import select_services
 from standfast.conf.findings import Finding
 from standfast.conf.instances import get_configured_name
 from standfast.console.config.activations import COMMENT_CHARS_MAX
@@ -37,6 +36,7 @@ from standfast.console.pages.node_validation import find_missing_programs
 from standfast.console.pages.page_rendering import get_requested_cluster, render_page
 from standfast.console.web.request_context import RequestContext
 from standfast.ids import ServiceName
+from standfast.operations.services.selection import select_services
 from standfast.wire.config_plan import Plan, ServicePlan
 from standfast.wire.storage_overview import build_storage_overview
 

@@ -177,7 +177,9 @@ class CallHandler:
         """Handle a call, possibly replying later."""
         needed = (
             AccessLevel.SERVICES
-            if isinstance(call, control.OperateService | control.PlanOperation | GetConfig)
+            if isinstance(
+                call, control.OperateService | control.PlanOperation | control.PlanOperations | GetConfig
+            )
             else AccessLevel.ALL
         )
         match call:
@@ -206,6 +208,8 @@ class CallHandler:
                 self._operate_service(call, reply)
             case GetConfig():
                 self._config.handle_read(call, reply, with_secrets=access_level is AccessLevel.ALL)
+            case control.PlanOperations():
+                self._plan_operations(call, reply)
             case UpdateConfig() | CheckConfig() | GetPlan() | GetChanges() | Reconfigure() | StopCluster():
                 self._config.handle_call(call, reply, self._build_and_submit, self._leave_waiters.append)
             case control.AcknowledgeFencing(nodename=nodename):
@@ -432,37 +436,55 @@ class CallHandler:
     def _operate_service(
         self, call: control.OperateService | control.PlanOperation, reply: ReplyCallback
     ) -> None:
+        request = self._build_service_request(call, reply)
+        if request is None:
+            return
+        if isinstance(call, control.PlanOperation):
+            self._forecaster.predict_service_moves(request, reply, reply)
+            return
+        began_at = self._history.count
+
+        def settle(outcome: Outcome) -> None:
+            self._send_stop_warnings(reply, began_at, call.service)
+            reply(self._build_operation_answer(outcome, request, began_at))
+
+        self.requests.submit(request, settle)
+
+    def _plan_operations(self, call: control.PlanOperations, reply: ReplyCallback) -> None:
+        requests = []
+        for operation in call.operations:
+            if (request := self._build_service_request(operation, reply)) is None:
+                return
+            requests.append(request)
+        self._forecaster.predict_operations(requests, reply)
+
+    def _build_service_request(
+        self, call: control.OperateService | control.PlanOperation, reply: ReplyCallback
+    ) -> ServiceRequest | None:
+        """Return the request for a call or its dry run. If the call is invalid, answer it and return None."""
         target = None if call.target is None else self._resolve_node(call.target, reply)
         if call.target is not None and target is None:
-            return
+            return None
+        state = self._get_participant().session.state
         if isinstance(call, control.OperatePermanently) and (
-            failure := validate_permanent_operation(call, self._get_participant().session.state)
+            failure := validate_permanent_operation(call, state)
         ):
             reply(failure)
-            return
+            return None
         request = ServiceRequest(
             id=self.requests.allocate_id(),
             operation=call.operation,
             service=ServiceName(call.service[:SERVICE_CHARS_MAX]),
             asked_by=self._nodeid,
             target=target,
-            by_domain=isinstance(call, control.OperateService) and call.by_domain,
+            by_domain=call.by_domain,
             permanent=isinstance(call, control.OperatePermanently),
         )
-        state = self._get_participant().session.state
         needed = Requirement(get_min_protocol_for_type(request), call.operation.value)
         if state and (unmet := describe_unmet_requirement(needed, state)):
             reply(control.Failure(code="upgrade-needed", text=unmet))
-        elif isinstance(call, control.PlanOperation):
-            self._forecaster.predict_service_moves(request, reply, reply)
-        else:
-            began_at = self._history.count
-
-            def settle(outcome: Outcome) -> None:
-                self._send_stop_warnings(reply, began_at, call.service)
-                reply(self._build_operation_answer(outcome, request.service))
-
-            self.requests.submit(request, settle)
+            return None
+        return request
 
     def _send_stop_warnings(
         self, reply: ReplyCallback, began_at: int, service: ServiceName | None = None
@@ -538,15 +560,28 @@ class CallHandler:
             reply(build_request_failure(outcome))
 
     def _build_operation_answer(
-        self, outcome: Outcome, service: ServiceName
+        self, outcome: Outcome, request: ServiceRequest, began_at: int
     ) -> control.ServiceOperationResult:
         owner = None if outcome.owner is None else self._get_node_name(outcome.owner)
         text, state = str(outcome.text), self._get_participant().session.state
         if text and state is not None and outcome.code in (Code.ABORT, Code.WARNING):
-            text += advise_after_failed_request(service, state)
+            text += advise_after_failed_request(request.service, state)
+        is_elsewhere = outcome.code is Code.SUCCESS and request.target not in (None, outcome.owner)
+        if not text and (outcome.code is Code.RELOCATE_FAILED or is_elsewhere):
+            text = self._describe_agent_failures(request.service, began_at)
         return control.ServiceOperationResult(
             code=outcome.code, owner=owner, text=text, not_durable=outcome.not_durable
         )
+
+    def _describe_agent_failures(self, service: ServiceName, began_at: int) -> str:
+        """Return how the service's instances have failed since history position `began_at`, or ""."""
+        failures = (
+            f"{line.subject} {line.text}"
+            for line in self._history.list_since(began_at)
+            if line.event == "service.recoverable"
+            and get_configured_name(ServiceName(line.subject)) == get_configured_name(service)
+        )
+        return "; ".join(dict.fromkeys(failures))
 
     def _resolve_node(self, name: str | None, reply: ReplyCallback) -> NodeId | None:
         """Return the ID of a configured or estranged node (None: this node). An unknown name is answered with an error."""

@@ -2,13 +2,15 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import TypeVar
 
 from msgspec.structs import replace
 
 from standfast.cluster.forecast.failure_forecast import forecast_failures, forecast_node_failure
 from standfast.cluster.forecast.maintenance_plan import plan_maintenance_end
 from standfast.cluster.forecast.move_plan import MoveCause, forecast_moves
+from standfast.cluster.forecast.operations_plan import plan_operations
 from standfast.cluster.forecast.redundancy import simulate_quorum_device_loss
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -17,8 +19,11 @@ from standfast.engine.votequorum_info import VoteCount
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
+from standfast.services.proposal import ServiceRequest
 from standfast.wire.control import Answer, Failure, Moves
 from standfast.wire.maintenance import MAINTENANCE_NOTE
+
+Plan = TypeVar("Plan")
 
 
 class Forecaster:
@@ -70,10 +75,14 @@ class Forecaster:
         self, request: MoveCause, reply: ReplyCallback, then: Callable[[Moves], None]
     ) -> None:
         """Call `then` with the predicted moves, or reply with a failure if this node is inquorate or not synchronized."""
-        self._tasks.create_task(self._plan_moves(request, reply, then))
+        self._tasks.create_task(self._plan(lambda state: forecast_moves(state, request), reply, then))
 
-    async def _plan_moves(
-        self, request: MoveCause, reply: ReplyCallback, then: Callable[[Moves], None]
+    def predict_operations(self, requests: Sequence[ServiceRequest], reply: ReplyCallback) -> None:
+        """Reply with the plan for performing several requests one after another."""
+        self._tasks.create_task(self._plan(lambda state: plan_operations(state, requests), reply, reply))
+
+    async def _plan(
+        self, compute: Callable[[ClusterState], Plan], reply: ReplyCallback, then: Callable[[Plan], None]
     ) -> None:
         node = self._get_participant()
         state = node.session.state
@@ -81,7 +90,7 @@ class Forecaster:
             text = "this node has no quorum, or is not synced; nothing can be planned"
             reply(Failure(code="not-quorate", text=text))
             return
-        then(await asyncio.to_thread(forecast_moves, state, request))
+        then(await asyncio.to_thread(compute, state))
 
 
 def _forecast_node_failures(state: ClusterState, nodename: str | None, engine: str) -> Answer:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from standfast.cli.services.clusvcadm import ACTIONS, RESULTS, main
+from standfast.cli.services.clusvcadm import ACTIONS, main
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.command_line.rhcs import render_rhcs_help
 from standfast.errors import UnreachableError
@@ -22,7 +22,7 @@ from standfast.wire.control import (
     OperateService,
     ServiceOperationResult,
 )
-from standfast.wire.operations import Code, Operation
+from standfast.wire.operations import RESULTS, Code, Operation
 
 DONE = ServiceOperationResult(code=Code.SUCCESS, owner="vapp1")
 Outcome = Answer | BaseException

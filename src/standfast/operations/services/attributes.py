@@ -1,0 +1,105 @@
+"""Reads, sets and deletes node attributes."""
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.errors import StandfastError
+from standfast.operations.daemon_client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    extract_status,
+)
+from standfast.operations.operation import Context
+from standfast.text import describe_unknown_node, match_node_name
+from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute, SetAttribute
+from standfast.wire.control import Acknowledged, GetStatus, Move, Moves, PlanAttributes
+
+ANSWER_S_MAX = 30.0
+
+
+class AttributePlan(Struct, frozen=True):
+    """The writes that a request needs, the current values with the overriding one last, and the predicted moves."""
+
+    writes: tuple[NodeAttribute, ...]
+    current: tuple[NodeAttribute, ...]
+    moves: tuple[Move, ...]
+
+
+class ChangeAttribute(Struct, frozen=True, kw_only=True):
+    """Set an attribute, or delete it if `value` is None. `node` is CLUSTER, a name, or None for the local node.
+
+    A `transient` deletion keeps the durable value. The moves are predicted only if it `needs_forecast`.
+    """
+
+    name: str
+    value: str | None
+    node: str | None = None
+    transient: bool = False
+    needs_forecast: bool = True
+
+    def plan(self, context: Context) -> AttributePlan:
+        """Return the writes. Raises StandfastError."""
+        node, attributes = fetch_attributes(context.ask, self.node)
+        current = tuple(one for one in attributes if (one.node, one.name) == (node, self.name))
+        writes = self._list_writes(node, current)
+        return AttributePlan(
+            writes, current, forecast_writes(context.ask, writes).moves if self.needs_forecast else ()
+        )
+
+    def _list_writes(self, node: str, current: tuple[NodeAttribute, ...]) -> tuple[NodeAttribute, ...]:
+        if self.value is not None:
+            kind = AttributeKind.TRANSIENT if self.transient else AttributeKind.DURABLE
+            return (NodeAttribute(node, self.name, self.value, kind),)
+        if [one.kind for one in current] == [AttributeKind.STATIC] and not self.transient:
+            raise StandfastError(
+                f"{self.name} is a static attribute; remove it from cluster.conf", code="request-failed"
+            )
+        kept = {AttributeKind.STATIC, *([AttributeKind.DURABLE] if self.transient else ())}
+        return tuple(replace(one, value=None) for one in current if one.kind not in kept)
+
+    def execute(self, context: Context, plan: AttributePlan) -> None:
+        """Make the writes. Raises StandfastError."""
+        for write in plan.writes:
+            write_attribute(context.ask, write)
+        overriding = [one.value for one in plan.current[-1:] if one.kind is AttributeKind.TRANSIENT]
+        if overriding and self.value is not None and not self.transient:
+            context.reporter.warn(
+                f"the value is stored, but the transient value {overriding[0]!r} overrides it"
+            )
+
+
+def fetch_attributes(ask: DaemonRequestSender, node: str | None) -> tuple[str, tuple[NodeAttribute, ...]]:
+    """Return the full name of `node` (None: the local one), and the attributes of all nodes. Raises StandfastError."""
+    status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+    if status.services is None:
+        raise StandfastError(
+            f"cannot read the attributes: {status.unavailable}; see: standfast status", code="request-failed"
+        )
+    if node is None:
+        return next(one.name for one in status.nodes if one.local), status.attributes
+    if node == CLUSTER:
+        return node, status.attributes
+    names = [one.name for one in status.nodes]
+    removed = [
+        one.node for one in status.attributes if one.node
+    ]  # an earlier release keeps their durable values
+    if name := match_node_name(node, (*names, *removed)):
+        return name, status.attributes
+    raise StandfastError(describe_unknown_node(node, names), code="node-unknown")
+
+
+def forecast_writes(ask: DaemonRequestSender, writes: tuple[NodeAttribute, ...]) -> Moves:
+    """Return the service moves that attribute writes would cause. Raises StandfastError if they are refused."""
+    plan = ask(PlanAttributes(writes), timeout_s=ANSWER_S_MAX)
+    if not isinstance(plan, Moves):
+        raise StandfastError(describe_unexpected_response(plan), code="request-failed")
+    if plan.refusal:
+        raise StandfastError(plan.refusal, code="request-failed")
+    return plan
+
+
+def write_attribute(ask: DaemonRequestSender, attribute: NodeAttribute) -> None:
+    """Set or delete an attribute, and wait for the confirmation. Raises StandfastError."""
+    answer = ask(SetAttribute(attribute), timeout_s=ANSWER_S_MAX)
+    if not isinstance(answer, Acknowledged):
+        raise StandfastError(describe_unexpected_response(answer), code="request-failed")

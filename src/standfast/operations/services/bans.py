@@ -1,0 +1,105 @@
+"""Keeps a service off a node, and allows it there again."""
+
+from msgspec import Struct
+
+from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, make_primary_name
+from standfast.errors import StandfastError
+from standfast.ids import ServiceName
+from standfast.operations.daemon_client import extract_status
+from standfast.operations.operation import Context
+from standfast.operations.services.attributes import ANSWER_S_MAX, forecast_writes, write_attribute
+from standfast.operations.services.selection import require_services, resolve_node_name, select_services
+from standfast.wire.attributes import NodeAttribute
+from standfast.wire.bans import Ban, build_ban_write, list_bans
+from standfast.wire.control import GetStatus, Move, Status
+from standfast.wire.maintenance import MAINTENANCE_NOTE
+
+
+class NodeRequiredError(StandfastError):
+    """A ban names no node, and the service does not run on exactly one."""
+
+
+class BanPlan(Struct, frozen=True, kw_only=True):
+    """The bans that a request sets or clears, the writes that are needed for it, and their effects."""
+
+    subject: ServiceName
+    bans: tuple[Ban, ...]
+    writes: tuple[NodeAttribute, ...]
+    moves: tuple[Move, ...]
+
+
+class BanService(Struct, frozen=True, kw_only=True):
+    """Ban a service from `node`, by default the one that runs it. A `duration_s` of 0 means until it is cleared."""
+
+    service: ServiceName
+    node: str | None = None
+    duration_s: int = 0
+
+    def plan(self, context: Context) -> BanPlan:
+        """Return the ban and the moves that it causes. Raises StandfastError."""
+        status = _fetch_status(context)
+        require_services(status, [self.service])
+        node = get_copy_node(self.service) if self.node is None else self.node
+        if node is None:
+            owners = {one.owner for one in select_services(status, [self.service]) if one.owner}
+            if len(owners) != 1:
+                text = f"{self.service} runs on {len(owners)} nodes; specify the node"
+                raise NodeRequiredError(text, code="node-unknown")
+            (node,) = owners
+        subject = _get_ban_subject(self.service)
+        until_s = status.time_s + self.duration_s if self.duration_s else 0
+        ban = Ban(subject, resolve_node_name(status, node), until_s)
+        writes = () if ban in list_bans(status.attributes) else (build_ban_write(ban),)
+        moves = forecast_writes(context.ask, writes).moves
+        return BanPlan(subject=subject, bans=(ban,), writes=writes, moves=moves)
+
+    def execute(self, context: Context, plan: BanPlan) -> None:
+        """Store the ban. Raises StandfastError."""
+        _write_bans(context, plan)
+
+
+class ClearBans(Struct, frozen=True, kw_only=True):
+    """Clear the bans of a service, or only the one from `node`."""
+
+    service: ServiceName
+    node: str | None = None
+
+    def plan(self, context: Context) -> BanPlan:
+        """Return the bans to clear and the moves that this causes. Raises StandfastError."""
+        status, subject = _fetch_status(context), _get_ban_subject(self.service)
+        bans = tuple(
+            one
+            for one in list_bans(status.attributes)
+            if subject in (one.service, get_configured_name(ServiceName(one.service)))
+        )
+        if not bans:  # a ban can outlive its service and its node
+            require_services(status, [self.service])
+        node = get_copy_node(self.service) if self.node is None else self.node
+        if node is not None:
+            node = node if any(one.node == node for one in bans) else resolve_node_name(status, node)
+            bans = tuple(one for one in bans if one.node == node)
+        writes = tuple(build_ban_write(one, is_cleared=True) for one in bans)
+        moves = forecast_writes(context.ask, writes).moves
+        return BanPlan(subject=subject, bans=bans, writes=writes, moves=moves)
+
+    def execute(self, context: Context, plan: BanPlan) -> None:
+        """Delete the bans. Raises StandfastError."""
+        _write_bans(context, plan)
+
+
+def _write_bans(context: Context, plan: BanPlan) -> None:
+    for write in plan.writes:
+        write_attribute(context.ask, write)
+
+
+def _fetch_status(context: Context) -> Status:
+    status = extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+    if status.maintenance is not None:
+        raise StandfastError(MAINTENANCE_NOTE, code="in-maintenance")
+    if status.services is None:
+        raise StandfastError(f"{status.unavailable}; see: standfast status", code="request-failed")
+    return status
+
+
+def _get_ban_subject(name: ServiceName) -> ServiceName:
+    return make_primary_name(name) if is_primary(name) else get_configured_name(name)

@@ -1,0 +1,259 @@
+"""Enables, disables, restarts, cleans up, freezes, unfreezes or moves any number of services, one at a time."""
+
+from collections.abc import Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.conf.instances import get_configured_name, make_copy_name
+from standfast.errors import StandfastError, UnreachableError
+from standfast.ids import ServiceName
+from standfast.operations.daemon_client import describe_unexpected_response, extract_status
+from standfast.operations.operation import Context
+from standfast.operations.services.selection import require_services, resolve_node_name
+from standfast.operations.services.service_operation import (
+    PLAN_S_MAX,
+    STATUS_S_MAX,
+    ServiceAnswer,
+    ServiceOperation,
+    describe_failure,
+    is_success,
+)
+from standfast.wire.control import (
+    PERMANENT,
+    Failure,
+    GetStatus,
+    Move,
+    Moves,
+    OperationsPlan,
+    PlanOperations,
+    ServiceOperationResult,
+    ServiceStatus,
+    SkippedService,
+    Status,
+)
+from standfast.wire.operations import PERMANENT_SINCE, Code, Operation
+
+STEP_PLAN_S_MAX = 1.0  # added to the timeout of a plan for each service
+_PERMANENT_OPERATIONS = {  # with the option of clusvcadm that makes the temporary decision
+    Operation.ENABLE: "-e",
+    Operation.DISABLE: "-d",
+    Operation.FREEZE: "-Z",
+    Operation.UNFREEZE: "-U",
+}
+_PARTICIPLES = {
+    Operation.ENABLE: "enabled permanently",
+    Operation.DISABLE: "disabled permanently",
+    Operation.FREEZE: "frozen permanently",
+    Operation.UNFREEZE: "unfrozen",
+    Operation.RESTART: "restarted",
+    Operation.CLEANUP: "cleaned up",
+    Operation.RELOCATE: "moved",
+    Operation.MIGRATE: "migrated",
+}
+
+
+class Step(Struct, frozen=True, kw_only=True):
+    """The part of a plan for one service. `changed` is False if the service is in the requested state already.
+
+    If `answer` is set, the outcome is known and nothing is requested.
+    """
+
+    request: ServiceOperation
+    service: ServiceName  # the instance that the request acts on
+    changed: bool = True
+    is_deleted: bool = False  # it is no longer configured, and its stop has failed
+    answer: ServiceOperationResult | None = None
+
+    def describe(self, answer: ServiceAnswer) -> str:
+        """Return the sentence that reports the step's outcome."""
+        if isinstance(answer, Failure) or not is_success(answer):
+            return f"{self.service}: {describe_failure(answer)}"
+        if self.answer is not None:
+            return answer.text
+        operation = self.request.operation
+        result = "stopped, and is no longer configured" if self.is_deleted else _PARTICIPLES[operation]
+        may_start = operation is Operation.ENABLE or operation not in _PERMANENT_OPERATIONS
+        return f"{self.service} is {result}{f' and runs on {answer.owner}' if answer.owner and may_start else ''}"
+
+
+class ControlPlan(Struct, frozen=True, kw_only=True):
+    """The steps in their order, and their combined effect or the reason why it is unknown."""
+
+    steps: tuple[Step, ...]
+    forecast: Moves | str = Moves(())
+    skipped: tuple[SkippedService, ...] = ()
+
+    @property
+    def moves(self) -> tuple[Move, ...]:
+        """The predicted moves; none if they are unknown."""
+        return self.forecast.moves if isinstance(self.forecast, Moves) else ()
+
+
+class ControlResult(Struct, frozen=True):
+    """The answers to the first steps of a plan. After an interruption, the next step may still be in progress."""
+
+    answers: tuple[ServiceAnswer, ...]
+    is_interrupted: bool = False
+
+
+class ControlServices(Struct, frozen=True, kw_only=True):
+    """One operation for `services`. `node` is the target of a move, or the first choice of an enable.
+
+    A bulk request is planned as a whole, omits the services that the cluster would refuse, and reports each step. A
+    single one is predicted only if it `needs_forecast`, and is always left for the cluster to decide.
+    """
+
+    operation: Operation
+    services: tuple[ServiceName, ...]
+    node: str | None = None
+    is_bulk: bool = False
+    needs_forecast: bool = True
+
+    def plan(self, context: Context) -> ControlPlan:
+        """Check the names, and predict the effects. Raises StandfastError."""
+        status = extract_status(context.ask(GetStatus(local=True), timeout_s=STATUS_S_MAX))
+        is_move = self.operation is Operation.RELOCATE
+        if (
+            self.is_bulk or not is_move
+        ):  # a single move reports an unknown service with clusvcadm's exit status
+            require_services(status, self.services)
+        target = None if self.node is None else resolve_node_name(status, self.node)
+        rows: dict[str, list[ServiceStatus]] = {}
+        for row in status.services or ():
+            for name in {row.name, get_configured_name(row.name)}:
+                rows.setdefault(name, []).append(row)
+        steps = tuple(
+            _plan_move(name, target, rows, status)
+            if is_move
+            else _plan_change(self.operation, name, target, rows, status)
+            for name in dict.fromkeys(self.services)
+        )
+        if self.is_bulk:
+            return _forecast_steps(context, steps)
+        (step,) = steps
+        if not self.needs_forecast or step.answer is not None:
+            return ControlPlan(steps=steps)
+        return ControlPlan(steps=steps, forecast=step.request.plan(context))
+
+    def execute(self, context: Context, plan: ControlPlan) -> ControlResult:
+        """Perform the steps in order. A failed step does not stop the others, but a lost daemon or Ctrl-C does."""
+        answers: list[ServiceAnswer] = []
+        try:
+            for step in plan.steps:
+                answers.append(step.answer or step.request.execute(context))
+                if self.is_bulk:
+                    context.reporter.report(step.describe(answers[-1]))
+        except UnreachableError as error:
+            if not self.is_bulk:
+                raise
+            answers.append(Failure(code=error.code, text=str(error)))
+            context.reporter.warn(str(error))
+        except KeyboardInterrupt:
+            return ControlResult(tuple(answers), is_interrupted=True)
+        return ControlResult(tuple(answers))
+
+
+def _plan_change(
+    operation: Operation,
+    service: ServiceName,
+    target: str | None,
+    rows: dict[str, list[ServiceStatus]],
+    status: Status,
+) -> Step:
+    own = rows.get(service, [])
+    is_deleted = bool(own) and operation is not Operation.UNFREEZE
+    is_deleted = is_deleted and all(one.waits_for == "removal" for one in own)
+    if is_deleted:
+        if operation not in (Operation.CLEANUP, Operation.DISABLE):
+            raise StandfastError(f"{own[0].name}: {own[0].because}", code="service-unknown")
+        operation = Operation.DISABLE
+    option = _PERMANENT_OPERATIONS.get(operation)
+    if option and status.services is not None and status.protocol < PERMANENT_SINCE:
+        raise StandfastError(
+            "a node runs an earlier release, which cannot store permanent decisions; upgrade all "
+            f"nodes, or use clusvcadm {option}, which lasts until the whole cluster is stopped",
+            code="upgrade-needed",
+        )
+    request = ServiceOperation(
+        operation=operation,
+        service=service,
+        target=target,
+        by_domain=operation is Operation.ENABLE and target is None,
+        permanent=option is not None,
+    )
+    if target and make_copy_name(service, target) in rows:
+        service = make_copy_name(service, target)
+    changed = any(_would_change(operation, one) for one in rows.get(service, ()))
+    return Step(request=request, service=service, changed=changed, is_deleted=is_deleted)
+
+
+def _plan_move(
+    service: ServiceName, target: str | None, rows: dict[str, list[ServiceStatus]], status: Status
+) -> Step:
+    operation = Operation.MIGRATE if service.startswith("vm:") else Operation.RELOCATE
+    request = ServiceOperation(operation=operation, service=service, target=target)
+    names = (service, service.replace("service:", "primary:", 1))  # moving a clone moves its primary
+    row = next((one for one in rows.get(service, ()) if one.name in names), None)
+    if row is not None and target is not None and row.owner == target:
+        text = f"{row.name} is already running on {target}"
+        there = ServiceOperationResult(code=Code.SUCCESS, owner=target, text=text)
+        return Step(request=request, service=row.name, changed=False, answer=there)
+    if operation is Operation.MIGRATE and any(one.name == target and not one.online for one in status.nodes):
+        raise StandfastError(f"'{target}' is offline; choose a node that is online", code="node-not-member")
+    return Step(request=request, service=service)
+
+
+def _forecast_steps(context: Context, steps: Sequence[Step]) -> ControlPlan:
+    """Let the daemon order the steps and predict their combined effect. Raises StandfastError."""
+    pending = {step.request.service: step for step in steps if step.answer is None}
+    call = PlanOperations(tuple(step.request.dry_run_call for step in pending.values()))
+    answer = context.ask(call, timeout_s=PLAN_S_MAX + STEP_PLAN_S_MAX * len(pending))
+    if isinstance(answer, Failure) and answer.code == "call-unreadable":
+        raise StandfastError(
+            "the daemon runs an earlier release, which cannot plan several services; name one service at a time",
+            code="upgrade-needed",
+        )
+    if not isinstance(answer, OperationsPlan):
+        raise StandfastError(describe_unexpected_response(answer), code="request-failed")
+    accompanying = (
+        replace(
+            pending[name],
+            answer=ServiceOperationResult(code=Code.SUCCESS, text=f"{name} moves with another service"),
+        )
+        for name in answer.accompanying
+    )
+    return ControlPlan(
+        steps=(
+            *(step for step in steps if step.answer is not None),
+            *(pending[name] for name in answer.order),
+            *accompanying,
+        ),
+        forecast=Moves(answer.moves),
+        skipped=answer.skipped,
+    )
+
+
+def _would_change(operation: Operation, row: ServiceStatus) -> bool:
+    """Return False if the instance is already in the state that the operation leads to."""
+    match operation:
+        case Operation.ENABLE:
+            return not (row.state == "started" or row.idle) or row.state_lifetime not in ("", PERMANENT)
+        case Operation.DISABLE:
+            return row.state != "disabled" or row.state_lifetime != PERMANENT
+        case Operation.FREEZE:
+            return row.freeze_lifetime != PERMANENT
+        case Operation.UNFREEZE:
+            return row.frozen
+        case Operation.CLEANUP:
+            return any(
+                (
+                    row.fail_count,
+                    row.restarts,
+                    row.restarts_counted,
+                    row.waits_for == "retry",
+                    row.state == "failed",
+                )
+            )
+        case _:
+            return True

@@ -1,0 +1,81 @@
+"""Reads the state of replicated clones, forces a promotion, and reseeds a copy."""
+
+from msgspec import Struct
+
+from standfast.conf.instances import get_configured_name
+from standfast.errors import StandfastError
+from standfast.ids import ServiceName
+from standfast.operations.daemon_client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    extract_status,
+)
+from standfast.operations.operation import Context
+from standfast.text import describe_unknown_node, list_matching_nodes, match_node_name
+from standfast.wire.control import Acknowledged, GetStatus
+from standfast.wire.reasons import ReasonCode
+from standfast.wire.replicas import ChangeReplica, ReplicaAction, ReplicaStatus
+
+ANSWER_S_MAX = 30.0
+
+
+class CopyPlan(Struct, frozen=True):
+    """The state that the administrator decides on. The cluster refuses `call` if the copy's data has changed since."""
+
+    clone: ReplicaStatus
+    call: ChangeReplica
+
+
+class ChangeCopy(Struct, frozen=True, kw_only=True):
+    """Force the promotion of the copy on `node`, or replace its data with the primary's."""
+
+    action: ReplicaAction
+    service: ServiceName
+    node: str
+
+    def plan(self, context: Context) -> CopyPlan:
+        """Find the copy, and check that the action applies to it. Raises StandfastError."""
+        (clone,) = fetch_replicated_clones(context.ask, self.service)
+        copies = {copy.node: copy for copy in clone.copies}
+        node = match_node_name(self.node, copies)
+        if node is None and list_matching_nodes(self.node, copies):
+            raise StandfastError(describe_unknown_node(self.node, copies), code="node-unknown")
+        if node is None:
+            raise StandfastError(
+                f"{clone.service} has no copy on {self.node!r}; choose one of {', '.join(copies)}",
+                code="node-unknown",
+            )
+        if self.action is ReplicaAction.FORCE and clone.primary:
+            raise StandfastError(str(ReasonCode.REPLICA_MAY_HAVE_PRIMARY()), code="request-failed")
+        if self.action is ReplicaAction.RESEED and clone.primary in (None, node):
+            raise StandfastError(str(ReasonCode.REPLICA_NO_SOURCE()), code="request-failed")
+        report = copies[node].report
+        data_id = report.data_id if report else ""
+        return CopyPlan(
+            clone, ChangeReplica(action=self.action, service=clone.service, node=node, data_id=data_id)
+        )
+
+    def execute(self, context: Context, plan: CopyPlan) -> None:
+        """Send the request. Raises StandfastError."""
+        answer = context.ask(plan.call, timeout_s=ANSWER_S_MAX)
+        if not isinstance(answer, Acknowledged):
+            raise StandfastError(describe_unexpected_response(answer), code="request-failed")
+
+
+def fetch_replicated_clones(
+    ask: DaemonRequestSender, service: ServiceName | None
+) -> tuple[ReplicaStatus, ...]:
+    """Return the named clone, or all. Raises StandfastError."""
+    status = extract_status(ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+    if status.services is None:
+        raise StandfastError(
+            f"cannot read the replicas: {status.unavailable}; see: standfast status", code="request-failed"
+        )
+    if service is None:
+        return status.replicas
+    if found := tuple(clone for clone in status.replicas if clone.service == get_configured_name(service)):
+        return found
+    raise StandfastError(
+        f"{service.removeprefix('service:')!r} is not a clone with replication; see: standfast replica status",
+        code="request-failed",
+    )

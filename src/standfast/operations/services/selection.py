@@ -1,0 +1,53 @@
+"""Finds the services and nodes that a request names in the cluster's status. Pure."""
+
+from collections.abc import Collection
+
+from standfast.conf.instances import get_configured_name
+from standfast.conf.spelling import did_you_mean
+from standfast.errors import StandfastError
+from standfast.text import describe_unknown_node, match_node_name
+from standfast.wire.control import ServiceStatus, Status
+
+SETTLED = ("started", "stopped", "disabled", "failed")
+"""The states in which no agent works on a service."""
+
+
+def select_services(status: Status, names: Collection[str] | None) -> list[ServiceStatus]:
+    """Return the rows of the named instances and clones; None selects all."""
+    return [
+        one
+        for one in status.services or ()
+        if names is None or one.name in names or get_configured_name(one.name) in names
+    ]
+
+
+def require_services(status: Status, names: Collection[str]) -> None:
+    """Raise StandfastError if one of the services is known not to exist."""
+    if status.services is None or not names:
+        return
+    known = {name for one in status.services for name in (one.name, get_configured_name(one.name))}
+    for name in names:
+        if name not in known:
+            short = name.removeprefix("service:")
+            raise StandfastError(
+                f'there is no service "{short}"{_suggest_service(short, known)}', code="service-unknown"
+            )
+
+
+def _suggest_service(name: str, known: Collection[str]) -> str:
+    service, colon, resource = name.partition(":")
+    if colon and f"service:{service}" in known:
+        return (
+            f'; a resource is started and stopped only with its service: name "{service}", or take the resource '
+            f"out with: standfast resource remove {service} {resource}"
+        )
+    shown = sorted(one.removeprefix("service:") for one in known)
+    return did_you_mean(name, shown) or "; list them with: standfast service list"
+
+
+def resolve_node_name(status: Status, text: str) -> str:
+    """Return the full name of a node. Raises StandfastError if there is none."""
+    names = [node.name for node in status.nodes]
+    if name := match_node_name(text, names):
+        return name
+    raise StandfastError(describe_unknown_node(text, names), code="node-unknown")

@@ -1,0 +1,87 @@
+"""One operation on one service, as the daemon performs it. clusvcadm and the standfast commands are built on it."""
+
+from msgspec import Struct
+
+from standfast.errors import UnreachableError
+from standfast.ids import ServiceName
+from standfast.operations.daemon_client import DaemonRequestSender, describe_unexpected_response
+from standfast.operations.operation import Context
+from standfast.wire.control import (
+    Answer,
+    Failure,
+    Moves,
+    OperatePermanently,
+    OperateService,
+    PlanOperation,
+    ServiceOperationResult,
+)
+from standfast.wire.operations import RESULTS, Code, Operation
+
+STATUS_S_MAX = 5.0  # longest wait for the member list; the operation itself may take as long as it takes
+PLAN_S_MAX = 10.0  # longest wait for the plan of one operation
+
+
+ServiceAnswer = ServiceOperationResult | Failure
+
+
+class ServiceOperation(Struct, frozen=True, kw_only=True):
+    """An operation on a service. With `by_domain`, the failover domain chooses the node instead of the caller's node.
+
+    A `permanent` decision survives a cold start.
+    """
+
+    operation: Operation
+    service: ServiceName
+    target: str | None = None
+    by_domain: bool = False
+    permanent: bool = False
+
+    @property
+    def dry_run_call(self) -> PlanOperation:
+        """The call that predicts this operation."""
+        return PlanOperation(
+            operation=self.operation, service=self.service, target=self.target, by_domain=self.by_domain
+        )
+
+    def plan(self, context: Context) -> Moves | str:
+        """Return the moves that the operation would cause, or why they cannot be predicted."""
+        return fetch_planned_moves(self.dry_run_call, context.ask)
+
+    def execute(self, context: Context, _plan: Moves | str = "") -> ServiceAnswer:
+        """Request the operation and wait for its outcome. The cluster decides again. Raises UnreachableError."""
+        call = (OperatePermanently if self.permanent else OperateService)(
+            operation=self.operation, service=self.service, target=self.target, by_domain=self.by_domain
+        )
+        answer = context.ask(call, progress=context.reporter.warn)
+        if not isinstance(answer, ServiceAnswer):
+            raise make_mismatch_error(answer)
+        return answer
+
+
+def fetch_planned_moves(call: PlanOperation, ask: DaemonRequestSender) -> Moves | str:
+    """Return the service moves that the operation would cause, or an error message."""
+    try:
+        answer = ask(call, timeout_s=PLAN_S_MAX)
+    except UnreachableError as error:
+        return str(error)
+    return answer if isinstance(answer, Moves) else describe_unexpected_response(answer)
+
+
+def make_mismatch_error(answer: Answer) -> UnreachableError:
+    """Return the error for a response that does not belong to its request."""
+    return UnreachableError(
+        f"unexpected response {type(answer).__name__}: the daemon runs a different release; restart it",
+        code="not-our-protocol",
+    )
+
+
+def is_success(answer: ServiceAnswer) -> bool:
+    """Return True if the operation succeeded, or if the service was running already."""
+    return answer.code in {Code.SUCCESS, Code.RUNNING}
+
+
+def describe_failure(answer: ServiceAnswer) -> str:
+    """Return the message for an operation that has failed."""
+    if isinstance(answer, Failure):
+        return answer.text
+    return f"{RESULTS[answer.code]}: {answer.text}" if answer.text else RESULTS[answer.code]

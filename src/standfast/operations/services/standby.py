@@ -1,0 +1,132 @@
+"""Puts nodes in standby, which moves their services off, and returns them to service."""
+
+import time
+from collections.abc import Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.errors import StandfastError
+from standfast.operations.daemon_client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    extract_status,
+)
+from standfast.operations.operation import Context
+from standfast.operations.services.selection import SETTLED
+from standfast.text import match_node_name
+from standfast.wire.control import DrainNode, DrainNodes, GetStatus, Move, Moves, ServiceStatus, Status
+from standfast.wire.objections import CALL_S_MAX, GetObjections, Objection, Objections
+
+ANSWER_S_MAX = 10.0  # timeout for a plan or a status query
+PAUSE_S = 0.2  # polling interval
+QUIET_POLLS = 5  # a service counts as left behind once nothing has moved for this many polls
+
+
+class StandbyPlan(Struct, frozen=True):
+    """The predicted moves. `changed` is False if all nodes are in the requested state already."""
+
+    forecast: Moves
+    changed: bool
+
+
+class SetStandby(Struct, frozen=True, kw_only=True):
+    """Put `nodes` in standby together, so that each service moves only once, or take them out of it.
+
+    With `must_run`, a planned stop is also a failure, unless the clone continues on another node.
+    """
+
+    nodes: tuple[str, ...]
+    standby: bool
+    must_run: bool = False
+
+    def plan(self, context: Context) -> StandbyPlan:
+        """Return the moves, and the reasons why the nodes must stay up. Raises StandfastError."""
+        forecast = self._send(context, is_plan=True)
+        if self.standby:
+            objections = (one for node in self.nodes for one in fetch_shutdown_blockers(context.ask, node))
+            forecast = replace(forecast, objections=tuple(objections))
+        status = extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+        drained = {node.name: node.drained for node in status.nodes}
+        names = (match_node_name(node, list(drained)) or "" for node in self.nodes)
+        return StandbyPlan(forecast, any(drained.get(name) != self.standby for name in names))
+
+    def execute(self, context: Context, _plan: StandbyPlan) -> bool:
+        """Change the nodes and report each move. Return True if the request and all moves succeeded."""
+        try:
+            started = self._send(context, is_plan=False)
+        except StandfastError as error:
+            context.reporter.warn(str(error))
+            return False
+        return _wait_for_moves(started.moves, self.nodes, context, must_run=self.must_run)
+
+    def _send(self, context: Context, *, is_plan: bool) -> Moves:
+        first, *others = self.nodes
+        call = DrainNode(nodename=first, drained=self.standby, plan=is_plan)
+        if others:
+            call = DrainNodes(nodename=first, drained=self.standby, plan=is_plan, others=tuple(others))
+        answer = context.ask(
+            call, timeout_s=ANSWER_S_MAX if is_plan else None, progress=context.reporter.warn
+        )
+        if not isinstance(answer, Moves):
+            raise StandfastError(describe_unexpected_response(answer), code="request-failed")
+        return answer
+
+
+def fetch_shutdown_blockers(ask: DaemonRequestSender, node: str | None = None) -> tuple[Objection, ...]:
+    """Return why a node must stay up; nothing if the daemon is too old to tell. Raises UnreachableError."""
+    answer = ask(GetObjections(node), timeout_s=CALL_S_MAX)
+    return answer.objections if isinstance(answer, Objections) else ()
+
+
+def _wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Context, *, must_run: bool) -> bool:
+    """Wait for the planned moves and restarts, report the result of each, and return True if all succeeded.
+
+    A dependent service is stopped while the one that it needs is moving, so a stop is final only when nothing is moving.
+    """
+    planned = {move.service: move for move in moves if move.source or move.service.startswith("copy:")}
+    waiting = dict(planned)
+    has_begun: set[str] = set()
+    is_complete, quiet_polls = True, 0
+    while waiting:
+        seen = context.ask(GetStatus(), timeout_s=ANSWER_S_MAX)
+        known = seen.services if isinstance(seen, Status) else None
+        services = [service for service in known or () if service.name in planned]
+        if known is not None:  # a service may have been removed from the configuration
+            waiting = {one.name: waiting[one.name] for one in services if one.name in waiting}
+        busy = {one.name for one in services if one.state not in SETTLED or one.under_way}
+        has_begun |= busy
+        is_due = any(
+            _is_move_pending(one, planned[one.name], nodes) for one in services if one.name not in has_begun
+        )
+        quiet_polls = 0 if busy or is_due or known is None else quiet_polls + 1
+        for service in services:
+            move = waiting.get(service.name)
+            if move is None or service.name in busy:
+                continue
+            is_final = service.owner != move.source and (service.state != "stopped" or move.target is None)
+            if not is_final and quiet_polls < QUIET_POLLS:
+                continue
+            del waiting[service.name]
+            if not service.owner == move.source == move.target:
+                context.reporter.report(_describe_result(service, move))
+            should_run = move.target is not None or (must_run and not move.is_redundant)
+            if _is_move_pending(service, move, nodes) or (service.state != "started" and should_run):
+                is_complete = False
+        if waiting:
+            time.sleep(PAUSE_S)
+    return is_complete
+
+
+def _is_move_pending(service: ServiceStatus, move: Move, nodes: Sequence[str]) -> bool:
+    """Return True if the service has yet to leave the drained node, or to return to the undrained one."""
+    names = [name.lower() for name in (move.source, move.target) if name]
+    is_direct = any(node.lower() in (name, name.partition(".")[0]) for name in names for node in nodes)
+    return is_direct and service.owner == move.source != move.target
+
+
+def _describe_result(service: ServiceStatus, move: Move) -> str:
+    if service.state == "started":
+        deviation = "" if move.target in (None, service.owner) else f", not on {move.target} as planned"
+        return f"{service.name} runs on {service.owner}{deviation}"
+    return f"{service.name} is {service.state}: {service.because}"
