@@ -19,7 +19,7 @@ EXCUSES = {
         "fence device list, fence disk list, fence why, fence check, fence test, config get, link list, names, "
         "import *, storage check, alert list, alert test, /ccs_config_*, /ccs_test, /ccs_tool help, /ccs_tool ls*, "
         "/ccs_tool query, /ccs_tool upgrade, /clufindhostname, /cman_tool wait, /cman_tool status, "
-        "/cman_tool nodes, /cman_tool services"
+        "/cman_tool nodes, /cman_tool services, node healthcheck list"
     ),
     "it is a server, an agent or a hook, and no command for operators": (
         "console, alerts, metrics, snmp, claim-guests, storage-service, drbd-fence-peer, /standfastd, "
@@ -32,7 +32,8 @@ EXCUSES = {
     ),
     "it sends the same request as a command that is among the operations": (
         "lock run, leave, constraint set, config declare, fence device add, fence device remove, /ccs, /fence_node, "
-        "/cman_tool join, /cman_tool leave, /cman_tool version"
+        "/cman_tool join, /cman_tool leave, /cman_tool version, service rename, resource move, node set, "
+        "node healthcheck add, node healthcheck set, node healthcheck remove"
     ),
     "it overrides a safety rule, so that the guarantees do not apply": (
         "service debug-*, fence confirm, /fence_tool, /rg_test, /cman_tool expected, /cman_tool votes"

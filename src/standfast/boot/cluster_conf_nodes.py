@@ -7,11 +7,16 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from standfast.boot.site.paths import BootPaths
+from standfast.conf.document import Document
 from standfast.conf.edit.ccs_tool_edits import AddNodeOptions, add_node
+from standfast.conf.edit.fence_edits import add_unfencing, is_used_for_unfencing
+from standfast.conf.edit.named_edits import require_node
 from standfast.conf.edit.node_edits import find_lowest_free_id, find_node, remove_node_entry, render_skeleton
 from standfast.conf.edit.versions import increment_config_version
+from standfast.conf.fencing.fence_agent_quirks import needs_unfencing
 from standfast.conf.findings import render_finding
 from standfast.conf.load import load
+from standfast.conf.machine import FactCollector
 from standfast.conf.model import Cluster
 from standfast.conf.parse import parse
 from standfast.conf.single_failures import check_quorum_after_node_failure
@@ -23,14 +28,16 @@ from standfast.wire.paths import paths_under
 FILE = paths_under("").cluster_conf  # as messages name it
 
 
-def add_nodes_to_conf(text: str, names: Sequence[str], fence: str | None, arguments: Sequence[str]) -> str:
+def add_nodes_to_conf(
+    text: str, names: Sequence[str], fence: str | None, arguments: Sequence[str], see: FactCollector
+) -> str:
     """Return the cluster.conf with these nodes too; one that it has already stays as it is. Raises ConfError.
 
     `fence`: a fence device of the file, and its arguments for these nodes. `{node}` in them is the node's name.
+    The nodes are also unfenced with it if its agent needs that, or other nodes are.
     """
-    if fence is not None:
-        _check_fence_device_exists(text, fence)
     document = parse(FILE, text.encode())
+    unfence = fence if fence is not None and _needs_unfencing(document, fence, see) else None
     for name in names:
         if find_node(document, name) is None:
             words = tuple(word.replace("{node}", name) for word in arguments)
@@ -38,6 +45,8 @@ def add_nodes_to_conf(text: str, names: Sequence[str], fence: str | None, argume
                 name=name, nodeid=find_lowest_free_id(document), fence=fence, arguments=words
             )
             document = increment_config_version(add_node(document, node))
+            if unfence is not None:
+                document = add_unfencing(document, require_node(document, name).place, unfence)
     _load_valid_cluster(document.text)
     return document.text
 
@@ -106,12 +115,15 @@ def create_cluster_key_if_missing(paths: BootPaths, text: str) -> bool:
     return True
 
 
-def _check_fence_device_exists(text: str, fence: str) -> None:
-    devices = parse(FILE, text.encode()).root.find_child("fencedevices")
-    there = [] if devices is None else [each.get("name") or "" for each in devices.elements("fencedevice")]
-    if fence not in there:
-        known = f"available: {', '.join(there) or 'none'}; add it first: ccs_tool addfence"
+def _needs_unfencing(document: Document, fence: str, see: FactCollector) -> bool:
+    """Return True if the nodes of a fence device must be unfenced. Raises ConfError if the device does not exist."""
+    devices = {one.get("name") or "": one for one in document.root.find_all("fencedevices", "fencedevice")}
+    if fence not in devices:
+        known = f"available: {', '.join(devices) or 'none'}; add it first with: standfast fence device add"
         raise ConfError(f"{FILE} has no fence device {fence}; {known}", code="conf-invalid")
+    return is_used_for_unfencing(document, fence) or needs_unfencing(
+        devices[fence].get("agent") or "", see(document.text.encode())
+    )
 
 
 def _load_valid_cluster(text: str) -> Cluster:

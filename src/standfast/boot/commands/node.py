@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -29,6 +30,7 @@ from standfast.conf.load import load
 from standfast.conf.model import ClusterNode
 from standfast.errors import ConfError
 from standfast.text import align_columns
+from standfast.this_machine.facts import collect_machine_facts
 
 Say = Callable[[str], None]
 _HEADS = ("NAME", "ADDRESS", "CARD", "IMAGE", "ROOT", "GROUP")
@@ -89,7 +91,9 @@ def _add(args: Invocation, paths: BootPaths, say: Say) -> int:
         old = cluster_conf_nodes.read_configuration(paths) or cluster_conf_nodes.build_initial_cluster_conf(
             cluster
         )
-        text = cluster_conf_nodes.add_nodes_to_conf(old, names, args.fence, args.fence_option)
+        text = cluster_conf_nodes.add_nodes_to_conf(
+            old, names, args.fence, args.fence_option, partial(collect_machine_facts, args.environ)
+        )
         _write_configuration(paths, text)
         if cluster_conf_nodes.create_cluster_key_if_missing(paths, text):
             say("created the cluster key, which every node receives")

@@ -8,13 +8,14 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec import json
 
 from standfast.cli.admin.change import CHANGE_OPTIONS, FILE_OPTION, FORCE, change_config
+from standfast.cli.admin.pacemaker_settings import explain_pacemaker_setting
 from standfast.cli.admin.preferred_move import PreferredMove
 from standfast.command_line.declaration import JSON, Argument, Invocation, UsageError
 from standfast.conf.document import Document
 from standfast.conf.edit.named_edits import MissingElementError, Settings
-from standfast.conf.edit.refusals import check_xml_characters, make_edit_error
+from standfast.conf.edit.refusals import XML_NAME, check_xml_characters, make_edit_error
 from standfast.conf.service_attributes import parse_dependency
-from standfast.text import replace_unprintable
+from standfast.text import format_table, replace_unprintable
 from standfast.this_machine.conf_file import read_file
 
 VALUE_BYTES_MAX = 4096  # of a value that is read from a file
@@ -35,21 +36,35 @@ MISTAKE_CODES = frozenset(
         *("I41", "I78", "I104", "I105"),  # fencing that would not work
     )
 )
+_PCS_KEYWORDS = {
+    "op": "give an operation's times as settings, such as monitor.interval=10s",
+    "meta": "give a service's settings as KEY=VALUE after its name",
+}
 _SETTING = re.compile(r"([^=@]+)([=@])(.*)", re.DOTALL)
-_ATTRIBUTE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 
 
 def run_edit(
-    args: Invocation, edit: Callable[[Document], Document], move: PreferredMove | None = None
+    args: Invocation,
+    edit: Callable[[Document], Document],
+    move: PreferredMove | None = None,
+    *,
+    service: str | None = None,
 ) -> int:
-    """Apply an edit, refusing likely mistakes unless --force is given, and return the exit status."""
-    service = parse_dependency(args.values.get("service", ""))
+    """Apply an edit, refusing likely mistakes unless --force is given, and return the exit status.
+
+    --wait covers the services in the plan and `service`, by default the command's <service>.
+    """
+    awaited = parse_dependency(args.values.get("service", "") if service is None else service)
+
+    def check_and_edit(document: Document) -> Document:
+        for word in () if args.values.get("force") else args.argv:
+            key, _, value = word.partition("=")
+            if value and (problem := explain_pacemaker_setting(key)):
+                raise make_edit_error(problem)
+        return edit(document)
+
     return change_config(
-        args,
-        edit,
-        services=[service] if service else [],
-        refused_codes=MISTAKE_CODES,
-        move=move,
+        args, check_and_edit, services=[awaited] if awaited else [], refused_codes=MISTAKE_CODES, move=move
     )
 
 
@@ -66,15 +81,18 @@ def run_removal(args: Invocation, remove: Callable[[Document], Document]) -> int
     return run_edit(args, remove_if_present)
 
 
-def parse_settings(args: Invocation, words: Iterable[str], *, has_node_keys: bool = False) -> dict[str, str]:
-    """Parse KEY=VALUE and KEY@FILE arguments. Keys must be valid attribute names, unless they may be node names."""
+def parse_settings(args: Invocation, words: Iterable[str], *, has_free_keys: bool = False) -> dict[str, str]:
+    """Parse KEY=VALUE and KEY@FILE arguments. Keys must be valid attribute names, unless the edit resolves them."""
     settings: dict[str, str] = {}
     for word in words:
         if not (match := _SETTING.fullmatch(word)):
-            raise UsageError(f'"{replace_unprintable(word)}" is not a setting; use KEY=VALUE')
+            raise UsageError(
+                f'"{replace_unprintable(word)}" is not a setting; {_PCS_KEYWORDS.get(word, "use KEY=VALUE")}'
+            )
         key, separator, value = match.groups()
-        if not has_node_keys and not _ATTRIBUTE_NAME.fullmatch(key):
+        if not has_free_keys and not XML_NAME.fullmatch(key):
             raise UsageError(f'invalid setting name "{replace_unprintable(key)}"')
+        check_xml_characters(key, "the name of a setting")
         if key in settings:
             raise UsageError(f'"{key}" is given twice')
         settings[key] = value if separator == "=" else _read_value(args, key, value)
@@ -102,8 +120,7 @@ def print_listing(args: Invocation, data: object, rows: Iterable[Sequence[str]])
         args.print_line(json.encode(data).decode())
         return 0
     table = [[replace_unprintable(cell) for cell in row] for row in rows]
-    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
-    args.out.writelines("  ".join(map(str.ljust, row, widths)).rstrip() + "\n" for row in table)
+    args.out.write(format_table(table))
     return 0
 
 

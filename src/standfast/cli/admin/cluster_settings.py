@@ -12,9 +12,28 @@ from standfast.cli.admin.arguments import (
 )
 from standfast.cli.admin.change import read_config
 from standfast.command_line.declaration import Argument, Command, Invocation
-from standfast.conf.edit import cluster_edits
+from standfast.conf.edit import cluster_settings, link_edits
 from standfast.conf.redact import redact_document
 
+_SET_HELP = f"""\
+A key is SECTION.NAME, with one of these sections of cluster.conf(5): {", ".join(cluster_settings.SECTIONS)}. \
+For the first five, NAME alone is enough.
+
+The following keys create their element when needed. To remove one, omit the setting, as in event.page=.
+
+  event.NAME.SETTING           an event script
+  heuristic.NUMBER.SETTING     a heuristic of the quorum disk, counted from 1
+  mount.MOUNTPOINT.SETTING     a GFS2 file system that all nodes mount
+  lockspace.NAME.SETTING       a lockspace; the setting master.NODE is a weight
+  iscsi.NAME.SETTING           an iSCSI disk that all nodes import
+
+defaults.TYPE.PARAMETER is a default for all resources of a type. \
+logging.SUBSYSTEM.NAME applies to one part of corosync. \
+Services have no cluster-wide defaults; change all of them with "standfast service set --all".
+
+  standfast config set token=5000 fence_daemon.post_join_delay=60
+  standfast config set defaults.fs.force_unmount=1
+  standfast config set event.page.class=node event.page.file=/etc/cluster/page.py"""
 _LINK = Argument("<number>", "The number of the link", convert=int)
 _LINK_SETTINGS = Argument(
     "<setting>...", "NODE=ADDRESS, port=NUMBER, or a setting such as knet_link_priority=10"
@@ -27,12 +46,11 @@ Command("standfast link")
     "standfast config set",
     REQUIRED_SETTINGS,
     *EDIT_OPTIONS,
-    description=f"Sets attributes of these sections of cluster.conf(5): {', '.join(cluster_edits.SECTIONS)}.\n\n"
-    "  standfast config set token=5000 fence_daemon.post_join_delay=60",
+    description=_SET_HELP,
 )
 def _set_settings(args: Invocation, *_: object) -> int:
-    settings = parse_settings(args, args.setting)
-    return run_edit(args, lambda conf: cluster_edits.set_cluster_settings(conf, settings))
+    settings = parse_settings(args, args.setting, has_free_keys=True)
+    return run_edit(args, lambda conf: cluster_settings.set_cluster_settings(conf, settings))
 
 
 @Command(
@@ -41,13 +59,10 @@ def _set_settings(args: Invocation, *_: object) -> int:
     *LIST_OPTIONS,
 )
 def _print_settings(args: Invocation, *_: object) -> int:
-    root = redact_document(read_config(args)).root
-    keys = [cluster_edits.resolve_setting(key) for key in args.key] or [
-        (section, name)
-        for section in cluster_edits.SECTIONS
-        for name, _ in root.get_section(section).attributes
-    ]
-    values = {f"{section}.{name}": root.get_section(section).get(name) for section, name in keys}
+    conf = redact_document(read_config(args))
+    chosen = (cluster_settings.resolve_setting(conf, key) for key in args.key)
+    values = {one.key: cluster_settings.read_setting(conf, one) for one in chosen}
+    values = values or dict(cluster_settings.iter_cluster_settings(conf))
     return print_listing(args, values, ((key, value or "(default)") for key, value in values.items()))
 
 
@@ -59,28 +74,28 @@ def _print_settings(args: Invocation, *_: object) -> int:
     "  standfast link add node1=10.2.0.1 node2=10.2.0.2",
 )
 def _add_link(args: Invocation) -> int:
-    settings = parse_settings(args, args.setting, has_node_keys=True)
-    return run_edit(args, lambda conf: cluster_edits.add_link(conf, settings))
+    settings = parse_settings(args, args.setting, has_free_keys=True)
+    return run_edit(args, lambda conf: link_edits.add_link(conf, settings))
 
 
 @Command("standfast link set", _LINK, _LINK_SETTINGS, *EDIT_OPTIONS)
 def _set_link(args: Invocation) -> int:
-    settings = parse_settings(args, args.setting, has_node_keys=True)
-    return run_edit(args, lambda conf: cluster_edits.set_link(conf, args.number, settings))
+    settings = parse_settings(args, args.setting, has_free_keys=True)
+    return run_edit(args, lambda conf: link_edits.set_link(conf, args.number, settings))
 
 
 @Command("standfast link remove", _LINK, *EDIT_OPTIONS)
 def _remove_link(args: Invocation) -> int:
-    return run_removal(args, lambda conf: cluster_edits.remove_link(conf, args.number))
+    return run_removal(args, lambda conf: link_edits.remove_link(conf, args.number))
 
 
 @Command("standfast link list", *LIST_OPTIONS)
 def _list_links(args: Invocation) -> int:
     conf, data, rows = read_config(args), [], []
-    for number, addresses in enumerate(cluster_edits.list_links(conf)):
-        found = cluster_edits.find_link_settings(conf, number)
+    for number, addresses in enumerate(link_edits.list_links(conf)):
+        found = link_edits.find_link_settings(conf, number)
         attributes = found.element.attributes if found else ()
-        settings = {key: value for key, value in attributes if key in cluster_edits.LINK_SETTINGS}
+        settings = {key: value for key, value in attributes if key in link_edits.LINK_SETTINGS}
         data.append({"number": number, "addresses": addresses, "settings": settings})
         rows.append((str(number), format_settings(addresses), format_settings(settings)))
     return print_listing(args, data, rows)

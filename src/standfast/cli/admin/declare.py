@@ -8,7 +8,14 @@ from standfast.cli.admin.fence_devices import resolve_fence_agent
 from standfast.cli.admin.resources import parse_resource
 from standfast.command_line.declaration import Argument, Command, Invocation
 from standfast.conf.document import Document, Element
-from standfast.conf.edit import cluster_edits, constraint_edits, domain_edits, fence_edits, service_edits
+from standfast.conf.edit import (
+    cluster_settings,
+    constraint_edits,
+    domain_edits,
+    fence_edits,
+    link_edits,
+    service_edits,
+)
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.definition import (
     Definition,
@@ -38,7 +45,8 @@ def _declare_config(args: Invocation, *_: object) -> int:
     definition = _read_definition(args)
 
     def edit(original: Document) -> Document:
-        conf = cluster_edits.set_cluster_settings(original, _parse_values(args, definition.settings))
+        settings = parse_settings(args, format_values(definition.settings), has_free_keys=True)
+        conf = cluster_settings.set_cluster_settings(original, settings)
         if definition.links is not None:
             conf = _replace_links(args, conf, definition.links)
         if definition.fence_devices is not None:
@@ -82,10 +90,10 @@ def _delete_all(conf: Document, *path: str) -> Document:
 
 
 def _replace_links(args: Invocation, conf: Document, links: Sequence[Values]) -> Document:
-    for number in range(len(cluster_edits.list_links(conf)) - 1, 0, -1):
-        conf = cluster_edits.remove_link(conf, number)
+    for number in range(len(link_edits.list_links(conf)) - 1, 0, -1):
+        conf = link_edits.remove_link(conf, number)
     for link in links:
-        conf = cluster_edits.add_link(conf, parse_settings(args, format_values(link), has_node_keys=True))
+        conf = link_edits.add_link(conf, parse_settings(args, format_values(link), has_free_keys=True))
     return conf
 
 

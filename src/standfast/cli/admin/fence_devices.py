@@ -26,20 +26,38 @@ from standfast.conf.edit.fence_edits import FenceDeviceSpec
 from standfast.conf.edit.named_edits import list_nodes
 from standfast.conf.fencing.fence_agent_quirks import is_fabric_fencing
 from standfast.conf.redact import redact_document
+from standfast.conf.values import read_integer
 from standfast.errors import ConfError
 
 PROGRAM = "standfast fence device"
 _DEVICE = Argument("<device>", "The name of the device")
+
+
+def _parse_level(text: str) -> int:
+    if not (level := read_integer(text)) or level < 1:
+        raise ValueError("expected a number of 1 or more")
+    return level
+
+
 _OPTIONS = (
     Option(
         "--node <node> [<setting>...]",
         "Fence this node, with its own settings such as plug or ip; repeatable",
     ),
     Option("--method <name>", "Join this fence method, all of whose devices must succeed", default=""),
+    Option(
+        "--level <number>", "Try its method at this position; 1 is the first", convert=_parse_level, default=0
+    ),
+    Option(
+        "--unfence <on|off>",
+        "Whether a node restores its access with this device when it starts (default: as the agent needs); "
+        "unfence.KEY=VALUE after --node applies to that step only",
+    ),
     *EDIT_OPTIONS,
 )
 _DESCRIPTION = """\
-Without --node, the device fences all nodes. Without --method, it is tried after a node's existing methods have failed. \
+Without --node, the device fences all nodes. Without --method or --level, it is tried \
+after a node's existing methods have failed. \
 Test it with "standfast fence check".
 
   standfast fence device add bmc fence_ipmilan username=admin password@- \\
@@ -64,8 +82,10 @@ def _add_device(args: Invocation, *_: object) -> int:
 @Command(f"{PROGRAM} set", _DEVICE, SETTINGS, *_OPTIONS)
 def _set_device(args: Invocation, *_: object) -> int:
     spec = _parse_device(args)
-    if not spec.nodes and (spec.method or not spec.settings):
-        raise UsageError("--method needs --node" if spec.method else "give a setting or --node")
+    if not spec.nodes and (spec.method or not (spec.settings or spec.level or args.unfence)):
+        raise UsageError(
+            "--method needs --node" if spec.method else "give a setting, --node, --level or --unfence"
+        )
     return run_edit(args, lambda conf: update_fence_device(args, conf, spec))
 
 
@@ -122,7 +142,14 @@ def _parse_device(args: Invocation) -> FenceDeviceSpec:
         raise UsageError(
             "a node is given twice; for a second outlet, add another device with the same --method"
         )
-    return FenceDeviceSpec(name=args.device, settings=settings, nodes=nodes, method=args.method)
+    return FenceDeviceSpec(
+        name=args.device,
+        settings=settings,
+        nodes=nodes,
+        method=args.method,
+        level=args.level,
+        unfence=None if args.unfence is None else args.unfence == "on",
+    )
 
 
 def _add_agent_details(args: Invocation, spec: FenceDeviceSpec, agent: str) -> FenceDeviceSpec:

@@ -1,7 +1,9 @@
-"""standfast resource: adds, changes and removes the resources of a service."""
+"""standfast resource: adds, changes, moves and removes the resources of a service."""
 
 import re
 from collections.abc import Sequence
+from functools import cache, partial
+from typing import Literal
 
 from standfast.cli.admin.arguments import (
     EDIT_OPTIONS,
@@ -17,12 +19,21 @@ from standfast.cli.config.installed_agents import (
     query_agent_metadata,
     resolve_agent_name,
 )
-from standfast.command_line.declaration import Argument, Command, Invocation, Option
+from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
 from standfast.conf.edit import resource_edits
+from standfast.conf.edit.element_paths import LocatedElement
+from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.resource_edits import ResourceSpec
-from standfast.conf.edit.service_edits import require_service
+from standfast.conf.edit.service_edits import is_service_setting, require_service
 from standfast.errors import ConfError
+from standfast.operations.configuration.resource_order import (
+    DescribeAgent,
+    Position,
+    insert_resource,
+    lift_nested_resources,
+    move_resource,
+)
 from standfast.resources.ocf_agents import NAME_PARAMETER
 
 PROGRAM = "standfast resource"
@@ -32,7 +43,29 @@ _ACTION_HELP = (
     "monitor.interval=10s or start.timeout=5m."
 )
 
-Command(PROGRAM)
+_ORDER_HELP = (
+    "Resources start by type, such as file systems before addresses, and stop in the reverse order. If --before or --after "
+    "asks for another order, the resources that start later are nested in the earlier one, which restarts them. "
+    "Otherwise running resources keep running, and the order applies from the next stop or start."
+)
+_DISABLE_HELP = """\
+A service is started and stopped as a whole. To stop one resource and keep the others running, give it a service of its own:
+
+  standfast service create page
+  standfast constraint add page colocate web
+  standfast constraint add page after web
+  standfast resource move web page --to page
+  standfast service disable page"""
+_POSITIONS = (
+    Option("--before <resource>", "Start it before this resource, and stop it afterwards"),
+    Option("--after <resource>", "Start it after this resource, and stop it first"),
+    Option("--parent <resource>", "Nest it in this resource, which then starts first and stops last"),
+)
+_RELATIONS: tuple[Literal["before", "after", "parent"], ...] = ("before", "after", "parent")
+_KEEP_NESTED = Option("--keep-nested", "Leave the resources nested in it, which take its place")
+_EXCLUSIVE_POSITIONS = tuple(f"--{relation}" for relation in _RELATIONS)
+
+Command(PROGRAM, description=_DISABLE_HELP)
 
 
 def parse_resource(args: Invocation, agent: str, words: Sequence[str], service: str = "") -> ResourceSpec:
@@ -63,18 +96,23 @@ def parse_resource(args: Invocation, agent: str, words: Sequence[str], service: 
     SERVICE,
     Argument("<agent>", "A resource agent, such as ip, systemd or ocf:heartbeat:IPaddr2"),
     SETTINGS,
-    Option("--parent <resource>", "Nest it in this resource, which then starts first and stops last"),
+    *_POSITIONS,
+    Option("--shared", "Let other services use it too, with: resource add SERVICE AGENT ref=NAME"),
     *EDIT_OPTIONS,
-    description=_ACTION_HELP,
+    exclusive=_EXCLUSIVE_POSITIONS,
+    description=f"{_ACTION_HELP}\n\n{_ORDER_HELP}",
 )
 def _add_resource(args: Invocation) -> int:
-    spec = parse_resource(args, args.agent, args.setting)
-    return run_edit(
-        args,
-        lambda conf: resource_edits.add_resource(
-            conf, require_service(conf, args.service), spec, args.parent
-        ),
-    )
+    spec, describe = parse_resource(args, args.agent, args.setting), _make_agent_lookup(args)
+
+    def edit(conf: Document) -> Document:
+        refuse_service_settings(args, spec, f"use: standfast service set {args.service} {{}}=VALUE")
+        conf = insert_resource(conf, args.service, spec, _parse_position(args), describe)
+        if not args.shared:
+            return conf
+        return resource_edits.share_definition(conf, _require_resource(conf, args.service, spec.id))
+
+    return run_edit(args, edit)
 
 
 @Command(f"{PROGRAM} set", SERVICE, _RESOURCE, REQUIRED_SETTINGS, *EDIT_OPTIONS, description=_ACTION_HELP)
@@ -82,8 +120,39 @@ def _set_resource(args: Invocation) -> int:
     settings = parse_settings(args, args.setting)
 
     def edit(conf: Document) -> Document:
-        resource = resource_edits.require_resource(require_service(conf, args.service), args.resource)
+        resource = _require_resource(conf, args.service, args.resource)
+        spec = ResourceSpec(resource.element.name, settings)
+        refuse_service_settings(args, spec, f"use: standfast service set {args.service} {{}}=VALUE")
         return resource_edits.set_resource(conf, resource, settings)
+
+    return run_edit(args, edit)
+
+
+@Command(
+    f"{PROGRAM} move",
+    SERVICE,
+    _RESOURCE,
+    Option("--to <service>", "Move it to this service; without a position, to the top level"),
+    *_POSITIONS,
+    _KEEP_NESTED,
+    *EDIT_OPTIONS,
+    exclusive=_EXCLUSIVE_POSITIONS,
+    description="The resources nested in it move along. It stops in the old service before it starts in the new one. "
+    f'To move a service to another node, use "standfast service move".\n\n{_ORDER_HELP}\n\n'
+    "  standfast resource move web php-fpm --before nginx\n  standfast resource move web php-fpm --to api",
+)
+def _move_resource(args: Invocation) -> int:
+    position, describe = _parse_position(args), _make_agent_lookup(args)
+    if position is None and args.to is None:
+        raise UsageError("give the destination with --to, --before, --after or --parent")
+
+    def edit(conf: Document) -> Document:
+        source, target = args.service, args.to or args.service
+        if not _has_resource(conf, source, args.resource) and _has_resource(conf, target, args.resource):
+            source = target  # the command is repeated
+        if args.keep_nested:
+            conf = lift_nested_resources(conf, source, args.resource)
+        return move_resource(conf, source, args.resource, target=target, position=position, describe=describe)
 
     return run_edit(args, edit)
 
@@ -93,12 +162,46 @@ def _set_resource(args: Invocation) -> int:
     SERVICE,
     _RESOURCE,
     Option("--cascade", "Also remove the resources nested in it"),
+    _KEEP_NESTED,
+    Option("--shared", "Also remove its shared definition, unless another service uses that"),
     *EDIT_OPTIONS,
+    exclusive=("--cascade", "--keep-nested"),
 )
 def _remove_resource(args: Invocation) -> int:
-    return run_removal(
-        args,
-        lambda conf: resource_edits.remove_resource(
+    def remove(conf: Document) -> Document:
+        resource = _require_resource(conf, args.service, args.resource)
+        if args.keep_nested:
+            conf = lift_nested_resources(conf, args.service, args.resource)
+        conf = resource_edits.remove_resource(
             conf, require_service(conf, args.service), args.resource, cascade=args.cascade
-        ),
-    )
+        )
+        return resource_edits.remove_unused_definition(conf, resource) if args.shared else conf
+
+    return run_removal(args, remove)
+
+
+def refuse_service_settings(args: Invocation, spec: ResourceSpec, remedy: str) -> None:
+    """Raise ConfError if a resource is given a service's setting that its agent lacks. {} in `remedy` is the key."""
+    keys = [key for key, value in spec.settings.items() if value and is_service_setting(key)]
+    if keys and not args.force and (agent := query_agent_metadata(spec.kind, args.environ)):
+        for key in keys:
+            if all(key != one.name for one in agent.parameters):
+                raise make_edit_error(
+                    f"{key} is a setting of the service, not of {spec.kind}; {remedy.replace('{}', key)}"
+                )
+
+
+def _require_resource(conf: Document, service: str, selector: str) -> LocatedElement:
+    return resource_edits.require_resource(require_service(conf, service), selector)
+
+
+def _has_resource(conf: Document, service: str, selector: str) -> bool:
+    return bool(resource_edits.select_resources(require_service(conf, service), selector))
+
+
+def _parse_position(args: Invocation) -> Position | None:
+    return next((Position(one, args.values[one]) for one in _RELATIONS if args.values[one] is not None), None)
+
+
+def _make_agent_lookup(args: Invocation) -> DescribeAgent:
+    return cache(partial(query_agent_metadata, environ=args.environ))

@@ -1,13 +1,12 @@
 """The subcommands of standfast service that create, change, show and delete service definitions."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
 from standfast.cli.admin.arguments import (
     EDIT_OPTIONS,
     LIST_OPTIONS,
-    REQUIRED_SETTINGS,
     SERVICE,
     SETTINGS,
     format_settings,
@@ -17,12 +16,20 @@ from standfast.cli.admin.arguments import (
     run_removal,
 )
 from standfast.cli.admin.change import read_config
-from standfast.cli.admin.resources import parse_resource
-from standfast.command_line.declaration import Command, Invocation, Option, UsageError
+from standfast.cli.admin.resources import parse_resource, refuse_service_settings
+from standfast.cli.config.installed_agents import query_agent_metadata
+from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
 from standfast.conf.edit import service_edits
 from standfast.conf.edit.element_paths import LocatedElement, iter_located_children, locate_element
-from standfast.conf.edit.resource_edits import find_definition, format_resource_id, list_resources
+from standfast.conf.edit.named_edits import Settings
+from standfast.conf.edit.refusals import make_edit_error
+from standfast.conf.edit.resource_edits import (
+    ResourceSpec,
+    find_definition,
+    format_resource_id,
+    list_resources,
+)
 from standfast.conf.instances import get_configured_name
 from standfast.conf.redact import redact_document
 from standfast.conf.service_elements import CLONE
@@ -31,7 +38,8 @@ from standfast.wire.control import GetStatus, ServiceStatus
 
 PROGRAM = "standfast service"
 _SETTINGS_HELP = (
-    '"standfast agent describe service" lists the settings. Setting copies or primaries makes it a clone.'
+    '"standfast agent describe service" lists the settings. Setting copies or primaries makes it a clone. '
+    "demand.NAME is an amount of a node's capacity.NAME that it needs."
 )
 
 
@@ -67,13 +75,57 @@ def _create_service(args: Invocation) -> int:
     names = [(one.kind, one.settings["name"]) for one in resources if "name" in one.settings]
     if len(set(names)) < len(names):
         raise UsageError("resources of the same type need different names; add name=NAME to each")
-    return run_edit(args, lambda conf: service_edits.create_service(conf, args.service, settings, resources))
+
+    def edit(conf: Document) -> Document:
+        for spec in resources:
+            refuse_service_settings(args, spec, "put {}=VALUE before the first --resource")
+        _refuse_resource_parameters(args, settings, resources)
+        return service_edits.create_service(conf, args.service, settings, resources)
+
+    return run_edit(args, edit)
 
 
-@Command(f"{PROGRAM} set", SERVICE, REQUIRED_SETTINGS, *EDIT_OPTIONS, description=_SETTINGS_HELP)
+@Command(
+    f"{PROGRAM} set",
+    SERVICE,
+    SETTINGS,
+    Option("--all", "Change every service; omit <service>"),
+    *EDIT_OPTIONS,
+    synopsis=("[options] <service> <setting>...", "[options] --all <setting>..."),
+    description=f"{_SETTINGS_HELP}\n\nServices have no cluster-wide defaults, so --all does not apply to those "
+    "that are created later.\n\n  standfast service set --all max_restarts=3 restart_expire_time=10m",
+)
 def _set_service(args: Invocation) -> int:
-    settings = parse_settings(args, args.setting)
-    return run_edit(args, lambda conf: service_edits.set_service(conf, args.service, settings))
+    settings = parse_settings(args, (args.service, *args.setting) if args.all else args.setting)
+    if not settings:
+        raise UsageError("give at least one setting, as KEY=VALUE")
+    if args.all and "name" in settings:
+        raise UsageError("name cannot be set for all services")
+
+    renamed = (
+        f"{args.service.rpartition(':')[0] or 'service'}:{settings['name']}" if settings.get("name") else None
+    )
+
+    def edit(conf: Document) -> Document:
+        if args.all:
+            return service_edits.set_all_services(conf, settings)
+        return service_edits.set_service(conf, args.service, settings)
+
+    return run_edit(args, edit, service="" if args.all else renamed)
+
+
+@Command(
+    f"{PROGRAM} rename",
+    SERVICE,
+    Argument("<name>", "The new name"),
+    *EDIT_OPTIONS,
+    description="Constraints, event filters and the service's own failover domain follow. A running service is restarted; "
+    "a disabled, frozen or banned one stays so.",
+)
+def _rename_service(args: Invocation) -> int:
+    return run_edit(
+        args, lambda conf: service_edits.rename_service(conf, args.service, args.name), service=args.name
+    )
 
 
 @Command(
@@ -133,6 +185,21 @@ def _show_service(args: Invocation) -> int:
     top = locate_element(conf, service.parent_path) if service.parent.name == CLONE else service
     definition = _build_definition(conf, top)
     return print_listing(args, definition, ((line,) for line in _render_definition(definition)))
+
+
+def _refuse_resource_parameters(
+    args: Invocation, settings: Settings, resources: Sequence[ResourceSpec]
+) -> None:
+    """Raise ConfError if a new service is given a parameter of one of its resources."""
+    keys = {key for key in settings if key != "name" and not service_edits.is_service_setting(key)}
+    for spec in resources if keys and not args.force and not args.service.startswith("vm:") else ():
+        agent = query_agent_metadata(spec.kind, args.environ)
+        for parameter in agent.parameters if agent else ():
+            if parameter.name in keys:
+                raise make_edit_error(
+                    f"{parameter.name} is a parameter of {spec.kind}, not of the service; "
+                    f"put it after --resource {spec.kind}"
+                )
 
 
 def _build_definition(conf: Document, found: LocatedElement) -> Definition:

@@ -1,6 +1,5 @@
 """The arguments, defaults and messages of the ccs_tool edits. An invalid edit raises ConfError."""
 
-import re
 from collections.abc import Sequence
 
 from msgspec import Struct
@@ -18,7 +17,7 @@ from standfast.conf.edit.node_edits import (
     render_skeleton,
     require_section,
 )
-from standfast.conf.edit.refusals import check_name, check_xml_characters, make_edit_error
+from standfast.conf.edit.refusals import XML_NAME, check_name, check_xml_characters, make_edit_error
 from standfast.conf.edit.splice import edit_document
 from standfast.conf.edit.versions import check_editable
 from standfast.conf.model import Arguments
@@ -26,8 +25,6 @@ from standfast.conf.nodes import (
     NODEID_MAX,
     is_multicast,
 )
-
-_ATTRIBUTE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 
 
 class AddNodeOptions(Struct, frozen=True, kw_only=True):
@@ -150,7 +147,7 @@ def parse_key_value_arguments(words: Sequence[str], reserved: Sequence[str]) -> 
             raise make_edit_error(f"option '{word}' is not opt=value pair")
         if key in reserved:
             raise make_edit_error(f'Can\'t use "{key}" as a fence argument name')
-        if not _ATTRIBUTE_NAME.fullmatch(key):
+        if not XML_NAME.fullmatch(key):
             raise make_edit_error(f'"{key}" cannot be a fence argument name')
         if key in pairs:
             raise make_edit_error(f'fence argument "{key}" is given twice')

@@ -39,7 +39,9 @@ def add_domain(document: Document, name: str, nodes: Sequence[str], settings: Se
     existing = named.find_named(list_domains(document), name)
     edited = set_domain(named.ensure_element(document, "", _PATH, name)[0], name, nodes, settings)
     return (
-        named.require_no_difference(document, edited, existing.element, "domain set") if existing else edited
+        named.require_no_difference(document, edited, existing.element, "constraint domain set")
+        if existing
+        else edited
     )
 
 
@@ -122,7 +124,7 @@ def write_location(document: Document, service: LocatedElement, location: Locati
     document = named.update_element(document, service.place, {"domain": name})
     if len(find_references(document, locate_element(document, place))) > 1:
         raise make_edit_error(
-            f"other services use failover domain {name}; change it with: standfast domain set"
+            f"other services use failover domain {name}; change it with: standfast constraint domain set"
         )
     members = {
         node: str(location.preferred.get(node, PRIORITY_MAX)) if location.preferred else "" for node in nodes
@@ -141,6 +143,19 @@ def remove_unused_private_domain(document: Document, service: Element) -> Docume
     return (
         remove_element(document, found.place) if found and not find_references(document, found) else document
     )
+
+
+def rename_private_domain(document: Document, service: Element, new: str) -> Document:
+    """Name a service's private domain after the service's new name, unless that domain name is taken."""
+    domains, name = (
+        list_domains(document),
+        _make_private_name(Element(name=service.name, attributes=(("name", new),))),
+    )
+    found = named.find_named(domains, _make_private_name(service))
+    if found is None or named.find_named(domains, name):
+        return document
+    users = [use.element for use in find_references(document, found)]
+    return named.update_element(document, found.place, {"name": name}) if users == [service] else document
 
 
 def _make_private_name(service: Element) -> str:

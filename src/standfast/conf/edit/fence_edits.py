@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
-from standfast.conf.edit.element_edits import remove_element
+from standfast.conf.edit.element_edits import move_element_to, remove_element
 from standfast.conf.edit.element_paths import (
     LocatedElement,
     get_display_name,
@@ -15,12 +15,15 @@ from standfast.conf.edit.element_paths import (
     locate_element,
 )
 from standfast.conf.edit.named_edits import Settings
+from standfast.conf.edit.nested_settings import Step, find_nested, remove_nested
 from standfast.conf.edit.refusals import check_name, make_edit_error
 from standfast.conf.edit.splice import append_at_path, edit_document
-from standfast.conf.fencing.fence_option_names import SECRET_ENDS
+from standfast.conf.fencing.fence_option_names import ACTION_KEYS, SECRET_ENDS, normalize_option_name
 from standfast.conf.model import Arguments
 
 _PATH = ("fencedevices", "fencedevice")
+_UNFENCE = "unfence."
+_NO_SETTINGS: Settings = {}
 _PASSWORD_KEYS = tuple(f"{name}{end}" for name in ("passwd", "password") for end in ("", *SECRET_ENDS))
 
 
@@ -31,7 +34,9 @@ class FenceDeviceSpec(Struct, frozen=True, kw_only=True):
     settings: Settings
     nodes: Mapping[str, Settings]
     method: str = ""  # for nodes that do not use the device yet; by default, the device's name
-    needs_unfencing: bool = False
+    needs_unfencing: bool = False  # by the agent's metadata; applies to nodes that are newly attached
+    unfence: bool | None = None  # overrides `needs_unfencing`, also for attached nodes
+    level: int = 0  # the position of the device's method among a node's methods, from 1; 0 leaves it
     synonyms: Mapping[str, str] = {}  # the agent's other name for a parameter, such as passwd for password
 
 
@@ -76,7 +81,15 @@ def set_fence_device(document: Document, spec: FenceDeviceSpec) -> Document:
     """Change a device, and attach it to the given nodes or change their settings."""
     device = require_fence_device(document, spec.name)
     for node, settings in spec.nodes.items():
-        document = _attach_node(document, named.require_node(document, node), spec, settings)
+        own = {key: value for key, value in settings.items() if not key.startswith(_UNFENCE)}
+        document = _attach_node(document, named.require_node(document, node), spec, own)
+    users = [
+        get_display_name(one.element) for one in named.list_nodes(document) if list_node_steps(one, spec.name)
+    ]
+    for node, settings in (spec.nodes or dict.fromkeys(users, _NO_SETTINGS)).items():
+        place = named.require_node(document, node).place
+        document = _set_unfencing(document, place, spec, settings)
+        document = _set_level(document, place, spec) if spec.level else document
     return named.update_element(document, device.place, _match_spelling(device.element, spec.settings, spec))
 
 
@@ -102,29 +115,73 @@ def _attach_node(
         document, method = named.ensure_element(
             document, node.place, ("fence", "method"), spec.method or spec.name
         )
-        values = {"name": spec.name, **settings}
-        document, _ = named.append_element(document, method, ("device",), values)
-        if spec.needs_unfencing or _is_used_for_unfencing(document, spec.name):
-            document, _ = named.append_element(
-                document, node.place, ("unfence", "device"), {**values, "action": "on"}
-            )
+        document, _ = named.append_element(document, method, ("device",), {"name": spec.name, **settings})
+        if spec.needs_unfencing or is_used_for_unfencing(document, spec.name):
+            return add_unfencing(document, node.place, spec.name)
         return document
     if spec.method and all(one.parent.get("name") != spec.method for one in steps):
         raise make_edit_error(
             f"{name} uses {spec.name} in another method; detach it first with: "
             f"standfast fence device remove {spec.name} --node {name}"
         )
+    fencing = [one for one in steps if one.parent.name != "unfence"]
     for step in steps:
         values = _match_spelling(step.element, settings, spec)
-        if differing := [key for key in values if len({one.element.get(key) for one in steps}) > 1]:
+        if step.parent.name == "unfence":
+            values = _omit_action(values)
+        if differing := [key for key in values if len({one.element.get(key) for one in fencing}) > 1]:
             raise make_edit_error(
-                f"{name} uses {spec.name} with several values of {differing[0]}; edit the file and use: standfast apply"
+                f"{name} uses {spec.name} with several values of {differing[0]}; change it with: standfast config edit"
             )
         document = named.update_element(document, step.place, values)
     return document
 
 
-def _is_used_for_unfencing(document: Document, name: str) -> bool:
+def add_unfencing(document: Document, node: str, name: str) -> Document:
+    """Give the node at the place `node` an unfencing step for a device, with the settings of its fencing step."""
+    steps = list_node_steps(locate_element(document, node), name)
+    if any(one.parent.name == "unfence" for one in steps):
+        return document
+    values = {**_omit_action(dict(steps[0].element.attributes)), "action": "on"}
+    return named.append_element(document, node, ("unfence", "device"), values)[0]
+
+
+def _omit_action(settings: Settings) -> dict[str, str]:
+    return {key: value for key, value in settings.items() if normalize_option_name(key) not in ACTION_KEYS}
+
+
+def _set_unfencing(document: Document, node: str, spec: FenceDeviceSpec, settings: Settings) -> Document:
+    """Apply `spec.unfence` and a node's `unfence.KEY` settings."""
+    steps = (Step("unfence"), Step("device", {"name": spec.name}))
+    values = {
+        key.removeprefix(_UNFENCE): value for key, value in settings.items() if key.startswith(_UNFENCE)
+    }
+    if values and (spec.unfence is False or not {"name", "agent"}.isdisjoint(values)):
+        raise make_edit_error("unfence.KEY cannot be combined with --unfence off, or set the name or agent")
+    while spec.unfence is False and find_nested(document, node, steps):
+        document = remove_nested(document, node, steps)
+    if spec.unfence or any(values.values()):
+        document = add_unfencing(document, node, spec.name)
+    found = find_nested(document, node, steps) if values else None
+    return (
+        named.update_element(document, found.place, _match_spelling(found.element, values, spec))
+        if found
+        else document
+    )
+
+
+def _set_level(document: Document, node: str, spec: FenceDeviceSpec) -> Document:
+    """Move the method that uses the device to its position, or to the end if the node has fewer methods."""
+    methods = named.list_located(document, node, "fence", "method")
+    own = next((one for one in methods if list_node_steps(one, spec.name)), None)
+    if own is None:
+        return document
+    earlier = [one.place for one in methods if one is not own][: spec.level - 1]
+    return move_element_to(document, own.place, own.parent_path, earlier[-1] if earlier else "")
+
+
+def is_used_for_unfencing(document: Document, name: str) -> bool:
+    """Return True if any node is unfenced with this device."""
     steps = document.root.find_all("clusternodes", "clusternode", "unfence", "device")
     return any(step.get("name") == name for step in steps)
 

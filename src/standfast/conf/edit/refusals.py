@@ -5,6 +5,9 @@ import re
 from standfast.conf.document import BLANKS
 from standfast.errors import ConfError
 
+XML_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
+"""The names that an element or attribute may be given."""
+
 _FORBIDDEN = re.compile("[^\t\n\r\u0020-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  # no character of XML 1.0
 
 

@@ -4,7 +4,7 @@ from msgspec import Struct
 
 from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
-from standfast.conf.edit.element_edits import move_element_to, remove_element
+from standfast.conf.edit.element_edits import move_element_to, remove_element, share_resource
 from standfast.conf.edit.element_paths import (
     LocatedElement,
     get_display_name,
@@ -12,6 +12,7 @@ from standfast.conf.edit.element_paths import (
     locate_element,
 )
 from standfast.conf.edit.named_edits import MissingElementError, Settings
+from standfast.conf.edit.references import find_references
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.service_elements import RULE_ELEMENTS
 from standfast.conf.spelling import did_you_mean
@@ -38,6 +39,11 @@ class ResourceSpec(Struct, frozen=True):
     kind: str
     settings: Settings
 
+    @property
+    def id(self) -> str:
+        """The TYPE:NAME that the resource will have."""
+        return format_resource_id(Element(name=self.kind, attributes=tuple(self.settings.items())))
+
 
 def list_resources(service: LocatedElement) -> list[LocatedElement]:
     """Return the resources of a service in file order, including nested ones."""
@@ -50,17 +56,21 @@ def format_resource_id(element: Element) -> str:
     return f"{element.name}:{get_display_name(element) or element.get('__id') or ''}"
 
 
-def require_resource(service: LocatedElement, selector: str) -> LocatedElement:
-    """Return the only resource that TYPE:NAME, NAME or TYPE selects. An address may omit its prefix length."""
-    resources = list_resources(service)
+def select_resources(service: LocatedElement, selector: str) -> list[LocatedElement]:
+    """Return the resources that TYPE:NAME, NAME or TYPE selects. An address may omit its prefix length."""
     wanted = selector.replace(":", ".", 2) if selector.startswith("ocf:") else selector
-    matches = [one for one in resources if wanted in _list_selectors(one.element)]
+    return [one for one in list_resources(service) if wanted in _list_selectors(one.element)]
+
+
+def require_resource(service: LocatedElement, selector: str) -> LocatedElement:
+    """Return the only resource that a selector matches. Raises ConfError."""
+    matches = select_resources(service, selector)
     if len(matches) > 1:
         names = ", ".join(format_resource_id(one.element) for one in matches)
         raise make_edit_error(f'"{selector}" matches several resources; choose one of {names}')
     if not matches:
         raise MissingElementError(
-            "resource", selector, (format_resource_id(one.element) for one in resources)
+            "resource", selector, (format_resource_id(one.element) for one in list_resources(service))
         )
     return matches[0]
 
@@ -70,10 +80,9 @@ def add_resource(
 ) -> Document:
     """Add a resource to a service, or nest it in the resource `parent`."""
     own = {key: value for key, value in spec.settings.items() if "." not in key}
-    identity = format_resource_id(Element(name=spec.kind, attributes=tuple(own.items())))
     into = service if parent is None else require_resource(service, parent)
     for one in list_resources(into):
-        if format_resource_id(one.element) == identity:
+        if format_resource_id(one.element) == spec.id:
             edited = set_resource(document, one, spec.settings)
             return named.require_no_difference(document, edited, one.element, "resource set")
     document, place = named.append_element(document, into.place, (spec.kind,), own)
@@ -101,9 +110,27 @@ def remove_resource(document: Document, service: LocatedElement, selector: str, 
         nested := ", ".join(format_resource_id(one.element) for one in list_resources(found))
     ):
         raise make_edit_error(
-            f"{format_resource_id(found.element)} contains {nested}; to remove them too, add --cascade"
+            f"{format_resource_id(found.element)} contains {nested}; to remove them too, add --cascade; "
+            "to keep them, add --keep-nested"
         )
     return remove_element(document, found.place)
+
+
+def share_definition(document: Document, resource: LocatedElement) -> Document:
+    """Move a resource's definition to <resources>, so that other services can refer to it, unless it is there."""
+    return document if resource.element.get("ref") else share_resource(document, resource.place)
+
+
+def remove_unused_definition(document: Document, reference: LocatedElement) -> Document:
+    """Remove the shared resource that a removed reference named, unless it has other references."""
+    definition = find_definition(document, reference)
+    is_unused = definition is not reference and not find_references(document, definition)
+    return remove_element(document, definition.place) if is_unused else document
+
+
+def list_child_resources(parent: LocatedElement) -> list[LocatedElement]:
+    """Return the resources directly inside a service or resource, in file order."""
+    return [one for one in list_resources(parent) if one.parent is parent.element]
 
 
 def find_definition(document: Document, resource: LocatedElement) -> LocatedElement:

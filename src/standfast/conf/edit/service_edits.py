@@ -1,10 +1,10 @@
-"""Creates, changes, clones and deletes services."""
+"""Creates, changes, renames, clones and deletes services."""
 
 from collections.abc import Sequence
 
 from standfast.conf.document import Document, Element
 from standfast.conf.edit import named_edits as named
-from standfast.conf.edit.domain_edits import remove_unused_private_domain
+from standfast.conf.edit.domain_edits import remove_unused_private_domain, rename_private_domain
 from standfast.conf.edit.element_edits import move_element_to, remove_element
 from standfast.conf.edit.element_paths import (
     LocatedElement,
@@ -13,16 +13,21 @@ from standfast.conf.edit.element_paths import (
     locate_element,
 )
 from standfast.conf.edit.named_edits import MissingElementError, Settings
+from standfast.conf.edit.nested_settings import Step, set_nested_attribute
 from standfast.conf.edit.references import find_references
 from standfast.conf.edit.refusals import check_name, make_edit_error
-from standfast.conf.edit.resource_edits import ResourceSpec, add_resource, set_resource
+from standfast.conf.edit.resource_edits import ResourceSpec, add_resource, find_definition, set_resource
 from standfast.conf.edit.splice import (
     append_child,
+    change_attributes,
     edit_document,
     unwrap_element,
 )
 from standfast.conf.grammar import SHAPES
+from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
 from standfast.conf.service_elements import CLONE, GROUPS
+
+_DEMAND = "demand."
 
 
 def list_services(document: Document) -> dict[str, LocatedElement]:
@@ -40,6 +45,15 @@ def require_service(document: Document, name: str) -> LocatedElement:
     if found := services.get(name.removeprefix("service:")):
         return found
     raise MissingElementError("service", name, services)
+
+
+def is_service_setting(key: str) -> bool:
+    """Return True if the key sets the policy of a service or clone."""
+    return (
+        key.startswith(_DEMAND)
+        or key in SHAPES["rm/clone"].attributes
+        or any(key == one.name for one in SERVICE_ATTRIBUTES)
+    )
 
 
 def create_service(
@@ -61,12 +75,69 @@ def create_service(
 
 
 def set_service(document: Document, name: str, settings: Settings) -> Document:
-    """Change the attributes of a service and of its <clone>. Renaming it updates all references."""
+    """Change the attributes of a service and of its <clone>, and its `demand.NAME`. Renaming it updates all references."""
     of_clone = {key: value for key, value in settings.items() if key in SHAPES["rm/clone"].attributes}
     if any(of_clone.values()) or require_service(document, name).parent.name == CLONE:
         document = clone_service(document, name, of_clone)
     own = {key: value for key, value in settings.items() if key not in of_clone}
-    return set_resource(document, require_service(document, name), own)
+    for key in [key for key in own if key.startswith(_DEMAND)]:
+        place = require_service(document, name).place
+        document = set_nested_attribute(
+            document, place, (Step("demand"),), key.removeprefix(_DEMAND), own.pop(key)
+        )
+    service = require_service(document, name)
+    if (new := own.get("name")) and new != get_display_name(service.element):
+        document = _rename_dependents(document, service.element, new)
+        service = require_service(document, name)
+    return set_resource(document, service, own)
+
+
+def set_all_services(document: Document, settings: Settings) -> Document:
+    """Change the settings of every service and virtual machine."""
+    own = {one.name for one in SERVICE_ATTRIBUTES}
+    if nested := {key: value for key, value in settings.items() if key not in own}:
+        for name in list_services(document):
+            document = set_service(document, name, nested)
+    changes = {key: value or None for key, value in settings.items() if key in own}
+    definitions = {
+        one.place: one.element
+        for found in list_services(document).values()
+        for one in [find_definition(document, found)]
+    }
+    return edit_document(
+        document,
+        *(
+            splice
+            for element in definitions.values()
+            for splice in change_attributes(document, element, changes)
+        ),
+    )
+
+
+def rename_service(document: Document, name: str, new: str) -> Document:
+    """Rename a service, its private failover domain, and all references to it."""
+    if require_service(document, name).element.name == "vm":
+        raise make_edit_error(
+            f"the name of {name} is that of its libvirt domain; after renaming the domain, run: "
+            f"standfast service set {name} name=NAME"
+        )
+    new = new.removeprefix("service:")
+    check_name(new, "service")
+    if ":" in new or "=" in new:
+        raise make_edit_error(f'invalid service name "{new}"; choose one without ":" or "="')
+    if new != name.removeprefix("service:") and new in list_services(document):
+        raise make_edit_error(f"service {new} already exists; choose another name")
+    return set_service(document, name, {"name": new})
+
+
+def _rename_dependents(document: Document, service: Element, new: str) -> Document:
+    """Update what is named after a service, or names it without being a constraint: its domain and event filters."""
+    old = get_display_name(service)
+    for event in named.list_located(document, "", "rm", "events", "event"):
+        prefix, colon, filtered = (event.element.get("service") or "").rpartition(":")
+        if filtered == old and (prefix == "vm") == (service.name == "vm"):
+            document = named.update_element(document, event.place, {"service": f"{prefix}{colon}{new}"})
+    return rename_private_domain(document, service, new)
 
 
 def clone_service(document: Document, name: str, settings: Settings) -> Document:

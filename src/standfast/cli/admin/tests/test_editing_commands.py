@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from standfast.command_line.dispatch import dispatch_command
+from standfast.conf.load import load_cluster
 from standfast.conf.parse import parse
 
 CONF = """\
@@ -106,6 +107,54 @@ def run(file: Path | None, line: str, *, stdin: str = "", fails: bool = False) -
         ),
         (f"domain add east {A}:5 {B}:7", '"east" ordered="1"', "domain remove east"),
         (f"domain set db {A} {B} {C}", f'<failoverdomainnode name="{C}"/>', f"domain set db {A} {B}"),
+        ("service set web demand.cpu=0", '<demand cpu="0"/>', "service set web demand.cpu="),
+        (
+            "service set --all max_restarts=3",
+            'domain="db" max_restarts="3"',
+            "service set --all max_restarts=",
+        ),
+        (
+            "resource add web script file=/x --before nginx",
+            '<script name="web" file="/x"/>\n      <systemd name="nginx"',
+            "resource remove web script",
+        ),
+        (
+            "resource add web process name=p command=/x --before nginx --shared",
+            '<process ref="p"/>\n      <systemd name="nginx"',
+            "resource remove web p --shared",
+        ),
+        (
+            "resource move web nginx --to db --before sql",
+            '<systemd name="nginx" unit="nginx"/>\n        <systemd name="sql"',
+            "resource move db nginx --to web",
+        ),
+        (f"node set {A} votes=2", 'nodeid="1" votes="2"', f"node set {A} votes="),
+        (
+            f"node set {A} attribute.a.b=c",
+            '<attribute name="a.b" value="c"/>',
+            f"node set {A} attribute.a.b=",
+        ),
+        (f"node set {A} capacity.cpu=8", '<capacity cpu="8"/>', f"node set {A} capacity.cpu="),
+        (
+            "node healthcheck add up link=lo",
+            '<healthcheck attribute="up" link="lo"/>',
+            "node healthcheck remove up",
+        ),
+        (
+            "config set event.a.file=/a.py event.a.class=node",
+            '<event name="a" file="/a.py" class="node"/>',
+            "config set event.a=",
+        ),
+        (
+            "config set defaults.fs.force_unmount=1",
+            '<fs force_unmount="1"/>',
+            "config set defaults.fs.force_unmount=",
+        ),
+        (
+            "config set logging.quorum.debug=on",
+            'name="corosync" subsys="QUORUM" debug="on"',
+            "config set logging.QUORUM.debug=",
+        ),
         ("config set token=5000", '<totem token="5000"/>', "config set totem.token="),
         (LINK, '<altname name="127.0.1.3"/>', "link remove 1"),
     ],
@@ -145,6 +194,42 @@ def test_edit_is_idempotent_and_reversible(file: Path, line: str, expected: str,
         ("config set tokn=1", 'did you mean "token"'),
         (f"link add {A}=127.0.1.1", f"add {B}=ADDRESS"),
         ("link remove 0", "cannot be removed"),
+        (
+            "service create a --resource process command=/x copies=2",
+            "put copies=VALUE before the first --resource",
+        ),
+        ("service create a address=192.0.2.9 --resource ip", "put it after --resource ip"),
+        ("resource set web nginx max_restarts=2", "standfast service set web max_restarts=VALUE"),
+        ("service set web migration-threshold=3", "max_restarts=COUNT"),
+        ("service create a --resource process command=/x clone-max=2", "copies=COUNT"),
+        ("config set stonith-enabled=false", "fencing is always on"),
+        ("fence device add d fence_manual pcmk_host_list=a", "--node NODE"),
+        ("resource set web nginx op monitor", "monitor.interval=10s"),
+        ("config set max_restarts=3", "standfast service set --all max_restarts=VALUE"),
+        ("config set defaults.service.max_restarts=3", "standfast service set --all"),
+        ("config set dlm.enabled=1", "standfast storage enable"),
+        ("config set tko=9", "use quorumd.tko"),
+        ("config set event.a.fiel=/a", 'did you mean "file"'),
+        ("config set event.a=1", "event.a.SETTING=VALUE"),
+        ("config set heuristic.2.program=/x", "the next free number is 1"),
+        ("config set heuristic.first.program=/x", "heuristic.NUMBER.SETTING"),
+        ("config set 'defaults.a b.c=1'", "invalid name"),
+        (f"node set {A} vote=2", 'did you mean "votes"'),
+        (f"node set {A} capacity.cpu=many", "a whole number"),
+        ("node healthcheck add up interval=5", "exactly one of ping, link and script"),
+        ("node healthcheck set up link=lo", 'no health check "up"'),
+        ("service set web", "at least one setting"),
+        ("service set --all name=a", "cannot be set for all"),
+        ("service rename web db", "already exists"),
+        ("service rename web a:b", "invalid service name"),
+        ("resource add web script file=/x --before ngnix", "systemd:nginx"),
+        ("resource add db systemd name=sql --before ip", "standfast resource move"),
+        ("resource add db nfsclient target=a --before sql --after ip", "--before"),
+        ("resource add db nfsclient target=a --after ip", "cannot start after"),
+        ("resource move web nginx", "give the destination"),
+        ("resource move db ip --after sql", "--keep-nested"),
+        ("resource move web nginx --to dbb", 'did you mean "db"'),
+        ("fence device add d fence_manual --level 0", "1 or more"),
     ],
 )
 def test_invalid_input_changes_nothing(file: Path, line: str, message: str) -> None:
@@ -175,6 +260,58 @@ def test_references_follow_a_rename_and_a_cascading_delete(file: Path) -> None:
     assert run(file, "constraint list web") == "web  after     data\nweb  separate  data required=0\n"
     run(file, "service delete data --cascade")
     assert run(file, "service show web") == "service name=web\n  systemd name=nginx unit=nginx\n"
+
+
+def test_rename_takes_the_private_domain_and_event_filters_along(file: Path) -> None:
+    run(file, f"constraint add web prefer {B}")
+    run(file, "constraint add db separate web required=0")
+    run(file, "config set event.a.file=/a.py event.a.service=service:web")
+    run(file, "service rename web shop")
+    assert "web" not in file.read_text()
+    assert f"shop  prefer    {B}\n" in run(file, "constraint list")
+    assert run(file, "config get event.a.service") == "event.a.service  service:shop\n"
+
+
+def test_listed_settings_are_those_that_were_set(file: Path) -> None:
+    given = {
+        "totem.token": "5000",
+        "logging.rgmanager.debug": "on",
+        "heuristic.2.program": "/b",
+        "heuristic.1.program": "/a",
+        "heuristic.3.program": "/c",
+        "mount./srv/a.b.device": "/dev/a",
+        f"lockspace.a.master.{A}": "2",
+        "defaults.fs.force_unmount": "1",
+    }
+    run(file, f"config set --force {' '.join(map('='.join, given.items()))}")
+    assert json.loads(run(file, "config get --json")) == given
+    run(file, f"config set heuristic.1= heuristic.2.program= mount./srv/a.b= lockspace.a.master.{A}=")
+    left = json.loads(run(file, "config get --json"))
+    assert {key: value for key, value in left.items() if key[0] in "hm" or "master" in key} == {
+        "heuristic.1.program": "/c"
+    }
+
+
+def test_health_check_changes_its_test_and_stays_while_a_constraint_needs_it(file: Path) -> None:
+    run(file, "node healthcheck add up link=lo damping=3")
+    run(file, f"node healthcheck set up ping='{A} {B}'")
+    assert run(file, "node healthcheck list") == f"up  damping=3 ping='{A} {B}'\n"
+    run(file, "constraint add web require attribute=up min=1")
+    assert "still used by web" in run(file, "node healthcheck remove up", fails=True)
+
+
+def test_fence_level_and_unfencing_can_be_changed(file: Path) -> None:
+    run(file, "fence device add manual fence_manual")
+    run(
+        file, f"fence device add lab fence_lab --level 1 --force --node {A} port=1 action=off unfence.delay=5"
+    )
+    run(file, f"fence device set lab --force --node {A} action=reboot port=2")
+    node = load_cluster("file", file.read_bytes()).nodes[0]
+    assert [method.name for method in node.methods] == ["lab", "manual"]
+    assert '<device name="lab" port="2" action="on" delay="5"/>' in file.read_text()
+    run(file, "fence device set lab --force --level 9 --unfence off")
+    node = load_cluster("file", file.read_bytes()).nodes[0]
+    assert ([method.name for method in node.methods], node.unfence) == (["manual", "lab"], ())
 
 
 def test_dry_run_shows_a_diff_and_force_accepts_an_unknown_agent(file: Path) -> None:

@@ -6,7 +6,7 @@ from standfast.cluster.replication.feature_level import find_config_feature_leve
 from standfast.conf.corosync.corosync_nodes import find_rendered_addresses
 from standfast.conf.corosync.reload import STOP, list_reload_obstacles
 from standfast.conf.corosync.tests.corosync_texts import cluster, lines
-from standfast.conf.edit.cluster_edits import list_links
+from standfast.conf.edit.link_edits import list_links
 from standfast.conf.host_names import list_link_names
 from standfast.conf.load import load, load_cluster
 

@@ -1,42 +1,14 @@
-"""Edits cluster-wide settings and the redundant links between nodes."""
+"""Edits the redundant links between nodes."""
 
 from standfast.conf.document import Document
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.element_edits import remove_element
-from standfast.conf.edit.element_paths import LocatedElement, get_display_name, locate_element
+from standfast.conf.edit.element_paths import LocatedElement, get_display_name
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.grammar import SHAPES
 
-SECTIONS = ("totem", "cman", "fence_daemon", "rm", "logging")
 LINK_SETTINGS = frozenset(key for key in SHAPES["totem/interface"].attributes if key.startswith("knet_"))
-
-
-def resolve_setting(key: str) -> tuple[str, str]:
-    """Return the section and attribute that NAME or SECTION.NAME selects."""
-    known = [(section, name) for section in SECTIONS for name in SHAPES[section].attributes]
-    matches = [pair for pair in known if key in {pair[1], ".".join(pair)}]
-    if len(matches) > 1:
-        raise make_edit_error(f'"{key}" is ambiguous; use {" or ".join(map(".".join, matches))}')
-    if not matches:
-        raise MissingElementError(
-            "setting", key, (".".join(pair) if "." in key else pair[1] for pair in known)
-        )
-    return matches[0]
-
-
-def set_cluster_settings(document: Document, settings: Settings) -> Document:
-    """Change cluster-wide settings, and keep all others."""
-    for key, value in settings.items():
-        section, name = resolve_setting(key)
-        if (document.root.get_section(section).get(name) or "") == value:
-            continue
-        document, place = named.ensure_element(document, "", (section,))
-        document = named.update_element(document, place, {name: value})
-        element = locate_element(document, place).element
-        if not element.attributes and not element.children:
-            document = remove_element(document, place)
-    return document
 
 
 def list_links(document: Document) -> list[dict[str, str]]:

@@ -1,0 +1,77 @@
+"""standfast node set and standfast node healthcheck: the settings of a node, and the checks that every node runs."""
+
+from standfast.cli.admin.arguments import (
+    EDIT_OPTIONS,
+    LIST_OPTIONS,
+    REQUIRED_SETTINGS,
+    format_settings,
+    parse_settings,
+    print_listing,
+    run_edit,
+    run_removal,
+)
+from standfast.cli.admin.change import read_config
+from standfast.command_line.declaration import Argument, Command, Invocation
+from standfast.conf.document import Document
+from standfast.conf.edit import node_settings
+from standfast.conf.edit.refusals import make_edit_error
+from standfast.conf.redact import redact_document
+
+PROGRAM = "standfast node healthcheck"
+_ATTRIBUTE = Argument("<attribute>", "The node attribute that receives the result")
+_NODE_HELP = """\
+The settings are votes, weight (for the lock manager), address, nodeid and name; \
+capacity.NAME, an amount that services demand; \
+and attribute.NAME, a static node attribute.
+
+  standfast node set node1 capacity.memory=32G attribute.site=a"""
+_CHECK_HELP = """\
+Every node runs the check, and sets its own attribute to the result. Give one test: \
+ping="HOST..." counts the hosts that answer; \
+link=INTERFACE and script=COMMAND yield 1 or 0. The other settings are interval (default: 2s), timeout (2s) and damping (5s).
+
+To move a service off a node that loses its gateway:
+
+  standfast node healthcheck add uplink ping=10.1.4.1
+  standfast constraint add web require attribute=uplink min=1"""
+
+Command(PROGRAM, description=_CHECK_HELP)
+
+
+@Command("standfast node set", Argument("<node>"), REQUIRED_SETTINGS, *EDIT_OPTIONS, description=_NODE_HELP)
+def _set_node(args: Invocation) -> int:
+    settings = parse_settings(args, args.setting, has_free_keys=True)
+    return run_edit(args, lambda conf: node_settings.set_node(conf, args.node, settings))
+
+
+@Command(f"{PROGRAM} add", _ATTRIBUTE, REQUIRED_SETTINGS, *EDIT_OPTIONS, description=_CHECK_HELP)
+@Command(f"{PROGRAM} set", _ATTRIBUTE, REQUIRED_SETTINGS, *EDIT_OPTIONS, description=_CHECK_HELP)
+def _edit_check(args: Invocation) -> int:
+    settings = parse_settings(args, args.setting)
+    edit = node_settings.add_health_check if args.subcommand == "add" else node_settings.set_health_check
+    return run_edit(args, lambda conf: edit(conf, args.attribute, settings))
+
+
+@Command(f"{PROGRAM} remove", _ATTRIBUTE, *EDIT_OPTIONS)
+def _remove_check(args: Invocation) -> int:
+    def remove(conf: Document) -> Document:
+        edited = node_settings.remove_health_check(conf, args.attribute)
+        if not args.force and (users := node_settings.list_attribute_users(conf, args.attribute)):
+            raise make_edit_error(
+                f"attribute {args.attribute} is still used by {', '.join(users)}; "
+                "remove those constraints first with: standfast constraint remove"
+            )
+        return edited
+
+    return run_removal(args, remove)
+
+
+@Command(f"{PROGRAM} list", *LIST_OPTIONS)
+def _list_checks(args: Invocation) -> int:
+    conf, data, rows = redact_document(read_config(args)), [], []
+    for check in node_settings.list_health_checks(conf):
+        settings = dict(check.element.attributes)
+        attribute = settings.pop("attribute", "")
+        data.append({"attribute": attribute, "settings": settings})
+        rows.append((attribute, format_settings(settings)))
+    return print_listing(args, data, rows)
