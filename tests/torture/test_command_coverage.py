@@ -31,7 +31,8 @@ EXCUSES = {
         "/ccs_tool add*, /ccs_tool del*"
     ),
     "it sends the same request as a command that is among the operations": (
-        "lock run, leave, constraint set, config declare, fence device add, fence device remove, /ccs, /fence_node, "
+        "lock run, leave, constraint set, config declare, config edit, fence device add, fence device remove, /ccs, "
+        "/fence_node, "
         "/cman_tool join, /cman_tool leave, /cman_tool version, service rename, resource move, node set, "
         "node healthcheck add, node healthcheck set, node healthcheck remove"
     ),

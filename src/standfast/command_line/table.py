@@ -80,6 +80,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("config", "Show, change, validate and roll back the configuration", "standfast.cli.config.config"),
         ("config get", "Show cluster-wide settings", "standfast.cli.admin.cluster_settings"),
         ("config set", "Change cluster-wide settings, such as the token timeout", "standfast.cli.admin.cluster_settings"),
+        ("config edit", "Edit the configuration in a text editor, and activate it", "standfast.cli.admin.editor"),
         ("config declare", "Make services and fencing match a JSON definition", "standfast.cli.admin.declare"),
         ("config history", "List the versions stored on this node and their changes"),
         ("config show", "Print a version with its passwords redacted"),

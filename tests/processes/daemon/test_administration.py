@@ -22,9 +22,15 @@ def cluster() -> Iterator[Town]:
         yield started
 
 
-def start(node: Node, line: str) -> subprocess.Popen[str]:
+def start(node: Node, line: str, *variables: str) -> subprocess.Popen[str]:
     return subprocess.Popen(
-        ["env", "--default-signal=INT", Path(sys.executable).with_name("standfast"), *shlex.split(line)],
+        [
+            "env",
+            "--default-signal=INT",
+            *variables,
+            Path(sys.executable).with_name("standfast"),
+            *shlex.split(line),
+        ],
         env=node.environment,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
@@ -185,3 +191,41 @@ def test_apply_is_idempotent(cluster: Town) -> None:
     assert "unchanged" in run(node, f"apply --auto-version {template}")
     template.write_text(cluster.conf(cluster.service("bad", '[ "$1" != start ] || exit 1'), version=3))
     assert "service:bad is stopped" in run(node, f"apply --yes --wait {template}", 1)
+
+
+def test_editor_keeps_the_text_after_an_error_and_merges_concurrent_changes(cluster: Town) -> None:
+    first, second = cluster.nodes[:2]
+    editor, seen, drafts = (cluster.folder / name for name in ("editor", "seen", "drafts"))
+    drafts.mkdir()
+    device = '<fencedevice name="bmc" agent="fence_ipmilan" passwd="canary"/></fencedevices>'
+    editor.write_text(first.conf.read_text().replace("</fencedevices>", device))
+    run(second, f"config apply --auto-version {editor}")
+    elsewhere = f"STANDFAST_PREFIX={second.root} {Path(sys.executable).with_name('standfast')} config set"
+
+    def edit(script: str, answers: str, status: int, options: str = "") -> str:
+        editor.write_text(f'cat "$1" >>{seen}\n{script}')
+        process = start(first, f"config edit {options}", f"EDITOR=sh {editor}", f"TMPDIR={drafts}")
+        return finish(process, status, answers)
+
+    assert "unchanged" in edit("", "", 0)
+    assert "exited with status 3" in edit("exit 3", "", 1)
+    assert list(drafts.iterdir()) == []
+
+    error = edit("""sed -i 's/<rm /<totem token="x7000"\\/>&/' "$1"; chmod 644 "$1" """, "no\n", 1)
+    (saved,) = drafts.glob("*/*")
+    assert f"{saved.name}:9:" in error
+    assert (f"--resume {saved}" in error, saved.stat().st_mode & 0o777) == (True, 0o600)
+
+    script = f"""sed -i s/x7000/7000/ "$1"; {elsewhere} post_fail_delay=7"""
+    assert "your edit is merged" in edit(script, "yes\n", 0, f"--resume {saved}")
+    assert all(
+        part in first.conf.read_text() for part in ('token="7000"', 'delay="7"', '"canary"', "the shop")
+    )
+
+    script = f"""grep -q 9000 "$1" || {{ sed -i 's/"7000"/"9000"/; s/"[*]*"/"new"/' "$1"; {elsewhere} token=8000; }}"""
+    error = edit(script, "no\n", 1)
+    assert 'token is now "8000", but "9000"' in error
+    assert 'token="8000"' in second.conf.read_text()
+    edit("", "", 0, f"--yes --resume {error.split()[-1]}")
+    assert all(part in first.conf.read_text() for part in ('token="9000"', 'passwd="new"', 'version="6"'))
+    assert "canary" not in seen.read_text()

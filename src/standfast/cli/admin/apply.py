@@ -39,7 +39,9 @@ _AUTO_VERSION = Option(
 @Command(
     "standfast apply",
     NEW_FILE,
-    Option("--plan <id>", 'Apply a plan that "standfast plan" printed, without asking for confirmation'),
+    Option(
+        "--plan <id>", 'Apply a plan that "standfast config plan" printed, without asking for confirmation'
+    ),
     YES,
     Option("--json", "Print the plan and the result as JSON, one per line; requires --yes or --plan"),
     _AUTO_VERSION,
@@ -71,11 +73,11 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, see: FactColl
         return 1
     except KeyboardInterrupt:
         args.print_error(
-            "interrupted; an update that has started will continue, check it with: cman_tool version"
+            "interrupted; an update that has started will continue, check it with: standfast config history"
         )
         return INTERRUPTED
     if not args.json and not found.refusals:
-        args.print_line(f"\nTo apply exactly this plan: standfast apply --plan {found.id} {args.file}")
+        args.print_line(f"\nTo apply exactly this plan: standfast config apply --plan {found.id} {args.file}")
     return 1 if found.refusals else 0
 
 

@@ -104,7 +104,7 @@ def make_change(
         change = operation.execute(context, change)
     if operation.file is not None:
         _print_lines(args, change.changes)
-    return _build_result(args, change)
+    return build_change_result(args, change)
 
 
 def prepare_change(
@@ -112,7 +112,7 @@ def prepare_change(
 ) -> tuple[str, ChangeResult]:
     """Return the validated text of the next version, and the result that applying it would have."""
     change = _build_operation(args, edit, refused_codes, None).validate(make_context(args), old)
-    return change.text, _build_result(args, change)
+    return change.text, build_change_result(args, change)
 
 
 def read_config(args: Invocation, *, for_edit: bool = False) -> Document:
@@ -152,15 +152,21 @@ def report_change(args: Invocation, result: ChangeResult, services: Collection[s
     return result.wait.exit_status if result.wait else 0
 
 
-def review_change(args: Invocation, change: ConfigChange) -> None:
-    """Print the plan, and ask for confirmation if it interrupts a service or discards a decision. Raises ConfError."""
+def print_change(args: Invocation, change: ConfigChange) -> None:
+    """Print the warnings of a change, and its plan if it has one."""
     for warning in change.warnings:
         _Printer(args).warn(warning)
+    if (plan := change.plan) is not None:
+        _print_lines(
+            args, list(render_plan(CONF_NAME, replace(plan, changes=plan.changes or ("comments or order",))))
+        )
+
+
+def review_change(args: Invocation, change: ConfigChange) -> None:
+    """Print the plan, and ask for confirmation if it interrupts a service or discards a decision. Raises ConfError."""
+    print_change(args, change)
     if (plan := change.plan) is None:
         return
-    _print_lines(
-        args, list(render_plan(CONF_NAME, replace(plan, changes=plan.changes or ("comments or order",))))
-    )
     names = replace_unprintable(", ".join(name for name, _ in change.list_interruptions()))
     lost = replace_unprintable(", ".join(one.service for one in plan.decisions if not one.renamed_to))
     effects = [("interrupt", names)] if names else []
@@ -186,7 +192,8 @@ def _build_operation(
     )
 
 
-def _build_result(args: Invocation, change: ConfigChange) -> ChangeResult:
+def build_change_result(args: Invocation, change: ConfigChange) -> ChangeResult:
+    """Return the JSON output for a change."""
     return ChangeResult(
         changed=change.changed,
         old=change.old,

@@ -70,6 +70,8 @@ def main(args: Invocation, files: ConfigPaths | None = None, ask: DaemonRequestS
         remedy = "; run this as root" if isinstance(failure, PermissionError) else ""
         args.print_error(f"{failure.filename}: {failure.strerror}{remedy}")
     except StandfastError as error:
+        if args.subcommand != "diff":
+            raise
         args.print_error(error)
     return 2 if args.subcommand == "diff" else 1
 

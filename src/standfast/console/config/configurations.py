@@ -9,13 +9,13 @@ from standfast.cluster.replication.feature_level import Requirement, find_config
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.conf.document import Document
 from standfast.conf.edit.diff import diff_configurations
+from standfast.conf.edit.masks import mask_secrets
 from standfast.conf.edit.versions import set_config_version
 from standfast.conf.findings import Finding, Level, render_finding, split_new_findings
 from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import redact_document
 from standfast.conf.validate import validate
-from standfast.console.config.drafts import parse_draft_text
-from standfast.console.config.masks import mask_secrets, restore_secrets
+from standfast.console.config.drafts import parse_draft_text, restore_request_secrets
 from standfast.console.config.review import parse_findings
 from standfast.console.http_errors import ConflictError, NodeError, RequestError
 from standfast.console.nodes.clusters import ClusterRegistry
@@ -224,7 +224,7 @@ def _prepare_change(cluster: str, current: Document, edited: EditedConfiguration
             current=Configuration(version=version, text=mask_secrets(current)),
             differences=_list_differences(current, edited.text),
         )
-    text, new = restore_secrets(edited.text, current), version + 1
+    text, new = restore_request_secrets(edited.text, current), version + 1
     document = parse_or_report(text.encode())
     if isinstance(document, Document):
         if get_config_version(document) == version:

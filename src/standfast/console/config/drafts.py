@@ -11,12 +11,13 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.document import Document
+from standfast.conf.edit.masks import mask_secrets, restore_secrets
 from standfast.conf.findings import Finding, render_finding
 from standfast.conf.parse import parse_or_report
-from standfast.console.config.masks import mask_secrets, restore_secrets
 from standfast.console.http_errors import RequestError
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records, pin_released_name
+from standfast.errors import ConfError
 
 FILE = "cluster.conf"
 OFFLINE = "/offline"  # in place of a cluster id, for the file that a user edits without a cluster
@@ -123,9 +124,17 @@ def hash_text(text: str) -> str:
     return sha256(text.encode()).hexdigest()[:16]
 
 
+def restore_request_secrets(text: str, old: Document) -> str:
+    """Replace the masks in a client's text with the old file's secrets; raises RequestError."""
+    try:
+        return restore_secrets(text, old)
+    except ConfError as error:
+        raise RequestError(str(error), code=error.code) from error
+
+
 def restore_draft_secrets(draft: Draft, text: str) -> str:
     """Restore the draft's secrets in text that was edited in masked form; raises RequestError."""
-    whole = restore_secrets(text, draft.document)
+    whole = restore_request_secrets(text, draft.document)
     parse_draft_text(whole)
     return whole
 

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from starlette.responses import Response
 
 from standfast.conf.edit.diff import diff_configurations
-from standfast.console.composer.merge import merge
+from standfast.conf.edit.merge import merge
 from standfast.console.config.configurations import renumber_text
 from standfast.console.config.drafts import OFFLINE, Draft, hash_text, parse_draft_text, restore_draft_secrets
 from standfast.console.config.review import shorten_change

@@ -7,13 +7,13 @@ from binascii import Error as Base64Error
 from starlette.responses import Response
 
 from standfast.conf.document import Document
+from standfast.conf.edit.masks import mask_secrets
 from standfast.conf.edit.node_edits import NODES_MAX, render_initial_conf
 from standfast.conf.findings import Finding, Level, render_finding
 from standfast.conf.parse import parse_or_report
 from standfast.conf.validate import ROOT_NAME, validate
 from standfast.console.config.configurations import renumber_text
 from standfast.console.config.drafts import FILE, Draft, parse_draft_text
-from standfast.console.config.masks import mask_secrets
 from standfast.console.config.review import compare_texts
 from standfast.console.http_errors import ConflictError, RequestError
 from standfast.console.pages.editing import (

@@ -8,12 +8,12 @@ from msgspec import json
 from msgspec.structs import replace
 from starlette.responses import Response
 
+from standfast.conf.edit.masks import mask_secrets
 from standfast.conf.findings import Finding
 from standfast.conf.instances import get_configured_name
 from standfast.console.config.activations import COMMENT_CHARS_MAX
 from standfast.console.config.configurations import ConcurrentUpdateError, EditedConfiguration, Review
 from standfast.console.config.drafts import Draft, parse_draft_text
-from standfast.console.config.masks import mask_secrets
 from standfast.console.config.review import (
     PREVENT_START,
     assign_findings,

@@ -16,7 +16,7 @@ from standfast.conf.document import Document
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import check_editable, set_config_version
-from standfast.conf.findings import Finding, Level, split_new_findings
+from standfast.conf.findings import Finding, Level, render_finding, split_new_findings
 from standfast.conf.load import load_document
 from standfast.conf.update import REFUSED_IN_EDITS
 from standfast.operations.configuration.active import read_config
@@ -110,6 +110,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
     refused_codes: Collection[str] = ()
     force: bool = False  # accept the warnings of `refused_codes`
     overwrites_local_edits: bool = False  # go on if this node's cluster.conf differs from the active version
+    source: str = ""  # the file that a person edited; findings then name their line in it
     follow_up: FollowUp | None = None
     review: Callable[[ConfigChange], None] = refuse_other_effects
 
@@ -120,7 +121,10 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
         if has_same_content(old, edited):
             return ConfigChange(base=old.text, text=old.text, old=version, new=version)
         new = set_config_version(edited, version + 1)
-        findings = {f"{one.text} [{one.code}]": one for one in _list_new_findings(context, old, new)}
+        findings = {
+            render_finding(self.source, one) if self.source else f"{one.text} [{one.code}]": one
+            for one in _list_new_findings(context, old, new)
+        }
         mistakes = [line for line, one in findings.items() if one.code in self.refused_codes]
         errors = [
             line

@@ -114,7 +114,7 @@ def run(
 def test_plan_says_what_is_done_in_its_order_and_how_to_do_it(tmp_path: Path) -> None:
     status, out, err = run(tmp_path, "plan", daemon=Daemon())
     assert (status, err) == (0, "")
-    assert out == f"{SHOWN}\nTo apply exactly this plan: standfast apply --plan 1f FILE\n"
+    assert out == f"{SHOWN}\nTo apply exactly this plan: standfast config apply --plan 1f FILE\n"
 
 
 def test_plan_tells_what_the_checks_of_this_machine_find(tmp_path: Path) -> None:

@@ -3,9 +3,9 @@
 import pytest
 
 from standfast.conf.document import Document, walk
+from standfast.conf.edit.masks import mask_secrets, restore_secrets
 from standfast.conf.parse import parse_or_report
-from standfast.console.config.masks import mask_secrets, restore_secrets
-from standfast.console.http_errors import RequestError
+from standfast.errors import ConfError
 
 FILE = """\
 <?xml version="1.0"?>
@@ -46,7 +46,7 @@ def test_edits_are_kept_and_new_passwords_taken() -> None:
 
 def test_mask_at_another_place_is_refused() -> None:
     edited = mask_secrets(parsed(FILE)).replace('name="b"', 'name="c"')
-    with pytest.raises(RequestError, match='line 5: passwd="\\*\\*\\*\\*" does not match a stored secret'):
+    with pytest.raises(ConfError, match='line 5: passwd="\\*\\*\\*\\*" does not match a stored secret'):
         restore_secrets(edited, parsed(FILE))
 
 

@@ -13,8 +13,8 @@ from standfast.conf.edit.element_edits import (
     set_attributes,
 )
 from standfast.conf.edit.element_paths import iter_descendants
+from standfast.conf.edit.merge import merge
 from standfast.conf.parse import parse
-from standfast.console.composer.merge import merge
 
 BASE = """\
 <cluster name="shop" config_version="4">

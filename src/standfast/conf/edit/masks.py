@@ -11,7 +11,7 @@ from standfast.conf.edit.splice import Splice, apply_splices, set_attribute
 from standfast.conf.findings import Finding
 from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import HIDDEN, redact_arguments, redact_text
-from standfast.console.http_errors import RequestError
+from standfast.errors import ConfError
 
 _COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
 
@@ -19,15 +19,18 @@ _Path = tuple[tuple[str, str], ...]
 """An element's path as (tag, name) pairs. Duplicate names are numbered."""
 
 
-def mask_secrets(document: Document) -> str:
-    """Return the file's text with **** for each secret, in its comments, too."""
-    return _mask_secrets_in_comments(apply_splices(document.text, _build_mask_splices(document)))
+def mask_secrets(document: Document, *, stored: Document | None = None) -> str:
+    """Return the file's text with **** for each secret, in its comments, too.
+
+    With `stored`, an attribute is masked only if `restore_secrets` can take its value from that document.
+    """
+    return _mask_secrets_in_comments(apply_splices(document.text, _build_mask_splices(document, stored)))
 
 
 def restore_secrets(text: str, old: Document) -> str:
     """Replace the masks in edited text with the old file's secrets.
 
-    Raises RequestError if a mask has moved, because its secret is then ambiguous.
+    Raises ConfError if a mask has moved, because its secret is then ambiguous.
     """
     if HIDDEN not in text:
         return text
@@ -49,7 +52,7 @@ def restore_secrets(text: str, old: Document) -> str:
                 or secret is None
                 or dict(redact_arguments(before.attributes, before.name))[name] != value
             ):
-                raise RequestError(
+                raise ConfError(
                     f'line {element.locate_attribute(name).line}: {name}="{value}" does not match a stored secret; enter '
                     "the full value",
                     code="config-mask",
@@ -58,11 +61,13 @@ def restore_secrets(text: str, old: Document) -> str:
     return apply_splices(document.text, splices)
 
 
-def _build_mask_splices(document: Document) -> Iterator[Splice]:
-    for _, element in _iter_elements_with_paths(document.root):
+def _build_mask_splices(document: Document, stored: Document | None) -> Iterator[Splice]:
+    known = {} if stored is None else dict(_iter_elements_with_paths(stored.root))
+    for path, element in _iter_elements_with_paths(document.root):
         shown = dict(redact_arguments(element.attributes, element.name))
         for name, value in element.attributes:
-            if shown[name] != value:
+            is_restorable = stored is None or (path in known and known[path].get(name) == value)
+            if shown[name] != value and is_restorable:
                 yield set_attribute(document, element, name, shown[name])
 
 
