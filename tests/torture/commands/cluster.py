@@ -33,6 +33,7 @@ def restart_daemons(trial: CommandTrial, rng: Random) -> None:
         f"{'killing' if is_killed else 'restarting'} the daemons of {', '.join(nodes)}"
     ) as step:
         trial.log(step.text)
+        step.recovering |= set(trial.list_failed())
         began = time.monotonic()
         old = {node: trial.nodes.find_daemon(node) for node in nodes}
         for node in nodes if is_killed else ():

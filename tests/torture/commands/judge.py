@@ -29,6 +29,7 @@ class Step:
         default_factory=set
     )  # services that the operator has made stop, start or move
     unforeseen: set[str] = field(default_factory=set)  # services that a dry run cannot predict
+    recovering: set[str] = field(default_factory=set)  # services whose failed stop is repeated
     lost: set[str] = field(default_factory=set)  # nodes that have failed or left
     may_fence: set[str] = field(default_factory=set)  # nodes
     healthy: frozenset[Instance] = frozenset()  # at the beginning
@@ -102,7 +103,8 @@ class PlanJudge(CloneJudge):
         # A persistent fault also shows itself when a timer repeats a start. That must harm no other service.
         causes = step.failed if step.lost else step.failed - (self.persistent - touched)
         explained = step.unforeseen | step.disturbed | list_affected(causes | step.disturbed, self.policies)
-        retrying = self.persistent | list_affected(self.persistent, self.policies)
+        retrying = self.persistent | step.recovering
+        retrying |= list_affected(retrying, self.policies)
         for one in step.seen:
             if one.action == FENCE or one.service in explained:
                 continue
