@@ -98,7 +98,7 @@ def decide_services(context: SchedulerContext) -> tuple[ServiceProposal, ...]:
         context = prepare_scheduler_context(context)
     assert context.overview is not None
     assert context.placement.places is not None
-    enforcer = Enforcer(context.placement) if context.placement.places.rules.units else None
+    enforcer = Enforcer(context.placement, decide_next_step) if context.placement.places.rules.units else None
     if not context.overview.open and not context.requests and enforcer is None:
         return ()
     proposals: list[ServiceProposal] = []

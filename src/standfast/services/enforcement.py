@@ -9,6 +9,7 @@ from standfast.conf.instances import get_configured_name, is_copy
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Role
 from standfast.ids import NodeId, ServiceName
+from standfast.services.clones.copy_set import Decide
 from standfast.services.constraints import Constraints
 from standfast.services.leader_moves import has_stopped_follower, list_leader_moves
 from standfast.services.migration import propose_move, supports_live_migration
@@ -31,7 +32,10 @@ from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.targets import AVAILABLE_STATES, is_stuck
 from standfast.services.transitions import apply_service_proposal
+from standfast.services.upcoming_starts import complete_stop, predict_free_node
 from standfast.wire.reasons import Reason, ReasonCode
+
+PREDICTIONS_MAX = 50  # upcoming starts that keep their room in one decision; each costs a placement
 
 
 def explain_eviction(name: ServiceName, owner: NodeId, placement: PlacementContext) -> Reason | None:
@@ -145,7 +149,9 @@ def count_proposal(placement: PlacementContext, proposal: Start | Migrate | Stop
 class Enforcer:
     """Accompanies one decision: holds back starts until their node is clear, and gives displaced services a turn."""
 
-    def __init__(self, placement: PlacementContext) -> None:
+    def __init__(self, placement: PlacementContext, decide: Decide) -> None:
+        self._decide = decide
+        self._predictions_left = PREDICTIONS_MAX if placement.places_units else 0
         counts = get_counts(placement)
         self._index = counts.rules
         constraints = make_constraints(placement)
@@ -185,10 +191,24 @@ class Enforcer:
                 unit.preferences or unit.is_root
             ):
                 return (*_remember_passed_over(record, placement), proposal), context
+        if unit.competes:
+            placement = self._reserve_upcoming_start(name, replace(context, placement=placement))
         if unit.reserves:
             placement = _reserve_for_followers(name, placement)
         context = context if placement is context.placement else replace(context, placement=placement)
         return (*attempt, *steps), context
+
+    def _reserve_upcoming_start(self, name: ServiceName, context: SchedulerContext) -> PlacementContext:
+        """Keep the instances that follow in this decision from taking the room that this one is about to need."""
+        placement, counts = context.placement, get_counts(context.placement)
+        record = counts.get_record(name)
+        if record is None or not self._predictions_left or counts.get_claims(record):
+            return placement
+        if (stopped := complete_stop(record, context)) is None:
+            return placement
+        self._predictions_left -= 1
+        nodeid = predict_free_node(stopped, context, self._decide)
+        return placement if nodeid is None else replace(placement, places=reserve_node(counts, name, nodeid))
 
     def _clear_node(self, name: ServiceName, nodeid: NodeId, placement: PlacementContext) -> PlacementContext:
         """Claim the node for a waiting instance, so that the others leave it and none takes their place."""
@@ -249,7 +269,7 @@ def _remember_attempt(
     if nodeid is None or (nodeid in record.attempted_on and nodeid not in record.failed_on):
         return ()
     interrupts = unit.is_root and proposal.because.code is ReasonCode.PREFERRED_NODE
-    if not isinstance(proposal, Stop) and (unit.demand or unit.apart or unit.reserves):
+    if not isinstance(proposal, Stop) and unit.competes:
         interrupts |= make_constraints(placement).fit_nodes(record.name, (nodeid,))[nodeid].displaces
     return (replace(_keep_placement(record, record.passed_over), attempt_on=nodeid),) if interrupts else ()
 

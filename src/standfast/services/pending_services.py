@@ -79,7 +79,7 @@ def can_skip_service(record: ServiceRecord, service: Service | None, context: Sc
     state = record.state
     unit = get_counts(context.placement).rules.units.get(record.name)
     if state in _TRANSITIONAL_STATES:
-        return unit is None or not unit.reserves
+        return unit is None or not (unit.reserves or (unit.competes and state is ServiceState.STOPPING))
     if service is None or record.intent is not None:
         return False
     if record.pinned_to is not None and (can_skip := can_skip_copy(record, context)) is not None:

@@ -38,6 +38,11 @@ class UnitRules(Struct, kw_only=True):
     roots: frozenset[ServiceName] = frozenset()  # the direct or indirect leaders that can move for this unit
     is_root: bool = False  # it has followers, and is not itself the follower of a single instance
 
+    @property
+    def competes(self) -> bool:
+        """Whether the unit or a follower needs room that another instance could take."""
+        return bool(self.demand or self.apart or self.reserves)
+
 
 class RuleIndex(Struct, frozen=True):
     """The rules of every instance. It has no units if the configuration has no clones, rules or demands."""

@@ -240,6 +240,7 @@ KINDS_SINCE: dict[str, int] = {
     "StoredRecord": 3,
     "RequestWithdrawn": 4,
     "ConfirmStop": 4,
+    "PendingChange": 4,
     "Operation.confirm-stopped": 4,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
