@@ -25,7 +25,7 @@ def test_mode_is_shown_until_it_ends(tmp_path, is_on):
     metrics = render_node_metrics(PollResult(daemon=Daemon.RUNNING, status=status), None, 0)
     assert f'standfast_cluster_maintenance{{cluster="story"}} {is_on:d}' in metrics.splitlines()
     problems = tuple(find_status_problems(status, None))
-    assert sum("standfast maintenance off" in one.text for one in problems) == is_on
+    assert sum("standfast cluster maintenance off" in one.text for one in problems) == is_on
     picture = replace(WELL, status=status, services=status.services, problems=problems)
     visitor = Visitor(tmp_path, (picture,), NOW_MS)
     for page in ("", "/services", "/services/service:web"):

@@ -160,7 +160,7 @@ def test_journal_says_what_keeps_corosync_from_starting(node: BootedMachine) -> 
     node.must("systemctl", "stop", "corosync")
     node.must("mv", "/etc/cluster/authkey", "/root/authkey")
     assert node.run("systemctl", "start", "standfastd").returncode == 1
-    assert "create the cluster key on one node with: standfast keygen" in node.journal("corosync")
+    assert "create the cluster key on one node with: standfast cluster keygen" in node.journal("corosync")
     node.must("mv", "/root/authkey", "/etc/cluster/authkey")
     node.must("systemctl", "start", "standfastd")
 

@@ -160,7 +160,7 @@ def test_two_nodes_become_three_and_two_again_by_one_command() -> None:
         assert "two_node is removed, vapp3 is added (quorum 1 becomes 2)" in done.stdout
         assert "Interrupted until the nodes are started again: service:web on vapp" in done.stdout
         assert "Copy the new file and the cluster's key to vapp3 before step 3." in done.stdout
-        assert "All nodes have left. Start vapp1, vapp2, vapp3 with: standfast up" in done.stdout
+        assert "All nodes have left. Start vapp1, vapp2, vapp3 with: standfast node start" in done.stdout
         for machine in pair:
             machine.wait_off()
             assert machine.conf.read_text() == trio

@@ -73,7 +73,7 @@ def test_live_changes_interrupt_no_service(tmp_path):
         (key,) = {node.seen("/etc/cluster/authkey").read_bytes() for node in (first, second)}
         assert key != KEY
         run_json(first, "maintenance on")
-        assert "standfast maintenance off" in run_refused(first, "node remove vapp2 --dry-run")
+        assert "standfast cluster maintenance off" in run_refused(first, "node remove vapp2 --dry-run")
         second.must("systemctl", "stop", "corosync", timeout_s=COMMAND_S_MAX)
         assert "vapp2 could not be probed" in run_refused(first, "maintenance off --yes")
         second.must("standfast", "up", timeout_s=COMMAND_S_MAX)  # it can join only if vapp1 has switched keys

@@ -85,7 +85,10 @@ QUESTIONS = (
     Question(
         "what is not well, and what must I do?",
         lambda n: (n.hit, "status"),
-        lambda _: (f"{WEB}: it has failed {DEATHS} times", f"clusvcadm -d {QUEUE}, then start it with"),
+        lambda _: (
+            f"{WEB}: it has failed {DEATHS} times",
+            f"standfast service disable {QUEUE}, then start it with",
+        ),
     ),
     Question(
         "did anybody change the configuration, who, and what?",
@@ -135,7 +138,7 @@ QUESTIONS = (
         lambda n: (n.hit, f"why {QUEUE}"),
         lambda _: (
             "after a reboot or fencing of",
-            f"clusvcadm -d {QUEUE}, then start it with: clusvcadm -e {QUEUE}",
+            f"standfast service disable {QUEUE}, then start it with: standfast service enable {QUEUE}",
         ),
     ),
     Question(

@@ -258,7 +258,9 @@ def test_cman_and_rgmanager_are_two_stages(package: Path) -> None:
 
         # Without rgmanager a node still fences, and the service waits for both.
         vapp1.close()
-        eventually("it fences", lambda: "fence_ack_manual vapp1" in vapp2.run("standfast", "status").stdout)
+        eventually(
+            "it fences", lambda: "standfast fence confirm vapp1" in vapp2.run("standfast", "status").stdout
+        )
         type_in(vapp2, "echo absolutely | fence_ack_manual vapp1")
         assert vapp2.run("pgrep", "-xf", "sleep infinity").stdout == ""
         vapp2.must("service", "rgmanager", "start")

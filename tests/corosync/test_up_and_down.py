@@ -201,7 +201,7 @@ def test_daemon_that_hangs_is_named_and_given_up_with_force(two: tuple[Machine, 
     first.must("kill", "-STOP", first.must("cat", "/run/standfast/daemon.lock").split()[0])
     text = first.refuses(*DOWN)
     assert "the daemon is not responding" in text
-    assert "standfast down --force" in text
+    assert "standfast node stop --force" in text
     assert "addresses, mounts and units of service:web may remain" in first.must(*DOWN, "--force")
     eventually(lambda: first.runs() == [], what="the end of the agents' server")
 

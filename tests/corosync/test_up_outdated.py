@@ -99,7 +99,7 @@ def test_node_that_was_removed_meanwhile_is_told_so(three: tuple[Machine, ...]) 
     eventually(lambda: setting(second, "nodelist.node.2.name") == "", what="the removal in its corosync")
     text = third.refuses(*UP)
     assert "vapp3 with node id 3 is not in version 2 of cluster.conf, which is active on vapp" in text
-    assert "ccs_tool addnode" in text
+    assert "standfast node add" in text
     assert third.runs() == []
 
 
@@ -199,7 +199,7 @@ def test_preparation_for_a_service_manager_starts_nothing(three: tuple[Machine, 
     assert first.must("standfast", "up", "--prepare").endswith("corosync may start on vapp1\n[  OK  ]\n")
     assert (first.runs(), first.corosync_conf.exists()) == ([], True)
     first.key.unlink()
-    assert "standfast keygen" in first.refuses("standfast", "up", "--prepare")
+    assert "standfast cluster keygen" in first.refuses("standfast", "up", "--prepare")
 
 
 def test_service_manager_prepares_nodes_of_a_cluster_only(three: tuple[Machine, ...]) -> None:

@@ -111,7 +111,7 @@ def test_nodes_with_different_numbers_of_links(node: Machine) -> None:
 def test_key_that_is_missing(node: Machine) -> None:
     node.key.unlink()
     text = node.refuses(*UP)
-    assert "create the cluster key on one node with: standfast keygen" in text
+    assert "create the cluster key on one node with: standfast cluster keygen" in text
 
 
 def test_key_that_is_too_short(node: Machine) -> None:
@@ -237,7 +237,7 @@ def test_node_without_the_right_key_cannot_join(pair: tuple[Machine, ...], node:
     text = node.refuses("standfast", "up", "--wait-quorum", "6")
     assert "no quorum within 6 s: votes 1, needed 2; unreachable: vapp2" in text
     assert "a different key (compare: sha256sum /etc/cluster/authkey)" in text
-    assert "standfast ports" in text
+    assert "standfast cluster ports" in text
     assert (node.corosync_member_count(), second.corosync_member_count()) == (1, 1)
     node.must(*DOWN)
     node.key.unlink()

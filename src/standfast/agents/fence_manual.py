@@ -17,7 +17,7 @@ AGENT = fence_agent.FenceAgentMetadata(
     name="fence_manual",
     shortdesc="Manual fencing; not for production",
     longdesc="fence_manual never succeeds by itself: an operator must power off the node and then run "
-    "fence_ack_manual NODE. Until then, services that may still be running on the node do not fail "
+    "standfast fence confirm NODE. Until then, services that may still be running on the node do not fail "
     "over.",
     options=(fence_agent.ACTION, _NODE),
     actions=("off", "reboot", "status", "monitor", "list", "metadata", "validate-all"),
@@ -37,7 +37,7 @@ def _perform_action(action: str, options: fence_agent.Options, streams: fence_ag
         raise fence_agent.FenceError(f"the power state of {node} must be checked manually")
     log_line(
         streams.err,
-        f"{node} must be powered off manually; then acknowledge it with: fence_ack_manual {node}",
+        f"{node} must be powered off manually; then acknowledge it with: standfast fence confirm {node}",
     )
     return fence_agent.FenceExit.FAILURE
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from standfast.agents.contract import log_line
 from standfast.agents.fence import fence_agent
 
-UNDECIDED = "a quorate cluster must decide the fencing; on one of its members, run: fence_node NODE"
+UNDECIDED = "a quorate cluster must decide the fencing; on one of its members, run: standfast fence node NODE"
 _OFF = replace(fence_agent.ACTION, default="off")
 NODE = fence_agent.FenceOption("nodename", "n", "Name of the node", old=("port", "plug"))
 WAIT = fence_agent.FenceOption(

@@ -157,8 +157,8 @@ class _Server:
             call = _resolve_agent_entry_point(request)
         except ImportError as error:
             text = (
-                f"{error}; the installation is incomplete: reinstall Standfast, then run: standfast daemon "
-                "restart"
+                f"{error}; the installation is incomplete: reinstall Standfast, then run: standfast node "
+                "restart-daemon"
             )
             return AgentRunRefused(request.id, text)
         if call is None:

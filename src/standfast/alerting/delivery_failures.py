@@ -24,6 +24,6 @@ def read_delivery_failures(state_dir: str) -> tuple[str, ...]:
         return ()
     return tuple(
         f"alert delivery to {collapse_to_line(receiver, 20)} fails: "
-        f"{collapse_to_line(error, 180)}; test it with: standfast alerts --test"
+        f"{collapse_to_line(error, 180)}; test it with: standfast alert test"
         for receiver, error in failures.items()
     )

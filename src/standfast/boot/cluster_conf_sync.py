@@ -169,7 +169,7 @@ def find_member_if_activation_due(
     ):
         raise make_settings_error(
             f"{paths.cluster_conf} differs from the active version {_get_config_version(theirs)} but has the same "
-            f"number; nothing was changed. Increment it: ccs -f {paths.cluster_conf} --incversion"
+            f"number; nothing was changed. Increment config_version in {paths.cluster_conf}"
         )
     was_edited = _read_last_active(paths) not in {"", ours}
     if save_active_config(paths, theirs):
@@ -187,7 +187,9 @@ def activate_and_report(paths: BootPaths, member: BootNode, say: Callable[[str],
     text = read_configuration(paths)
     if reason := activate_cluster_conf(paths, member, text, say):
         say(f"the running cluster rejected the new {paths.cluster_conf}:\n{reason.strip()}")
-        say("If it needs a full stop, copy that file to a node and run there: standfast reconfigure FILE")
+        say(
+            "If it needs a full stop, copy that file to a node and run there: standfast config apply --full-stop FILE"
+        )
         return 1
     say(f"version {_get_config_version(text)} of cluster.conf is active")
     return 0

@@ -158,7 +158,7 @@ def _configured(name: str) -> tuple[Service, ResourceManager]:
     path = paths_under(os.environ.get(PREFIX_VARIABLE, "")).cluster_conf
     loaded = load(path, Path(path).read_bytes())
     if loaded.cluster is None:
-        raise StandfastError(f"{path} is not valid; see: standfast check", code="script-no-conf")
+        raise StandfastError(f"{path} is not valid; see: standfast config check", code="script-no-conf")
     services = {service.name: service for service in loaded.cluster.rm.services}
     return services[get_configured_name(ServiceName(qualify_service_name(name)))], loaded.cluster.rm
 

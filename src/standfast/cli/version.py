@@ -29,7 +29,7 @@ def print_versions(ask: DaemonRequestSender, out: TextIO) -> int:
         return 0
     if isinstance(report, DaemonReport) and report.version != installed:
         runs = report.version or "an earlier release"
-        out.write(f"the daemon still runs {runs}; restart it with: standfast daemon restart\n")
+        out.write(f"the daemon still runs {runs}; restart it with: standfast node restart-daemon\n")
     if isinstance(status, Status):
         out.writelines(_describe_peer_versions(status, installed))
     return 0

@@ -46,7 +46,7 @@ class Connection:
             self._socket.connect(path)
         except OSError as error:
             self.close()
-            text = f"{path}: {error.strerror or error}; if the daemon is not running, start it with: standfast up"
+            text = f"{path}: {error.strerror or error}; if the daemon is not running, start it with: standfast node start"
             raise DaemonUnavailableError(text, code="daemon-down") from error
         self._poll = select.poll()
         self._poll.register(self._socket, select.POLLIN)
@@ -96,7 +96,9 @@ def parse_answer(line: bytes) -> dict[str, Any]:
     except (ValueError, LookupError, TypeError, RecursionError) as error:
         raise ClientError("the daemon's answer is invalid; restart it", code="not-our-protocol") from error
     if code == "call-unreadable" and "$.call.type" in text:
-        text = "the daemon runs an earlier release; upgrade all nodes, then run: standfast daemon restart"
+        text = (
+            "the daemon runs an earlier release; upgrade all nodes, then run: standfast node restart-daemon"
+        )
         raise ClientError(text, code="upgrade-needed")
     kinds = {"lock-timeout": LockTimeoutError, "daemon-busy": DaemonUnavailableError}
     raise kinds.get(code, ClientError)(text, code)

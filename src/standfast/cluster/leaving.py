@@ -128,7 +128,7 @@ def describe_drain_obstacle(
 def find_manager_stop_obstacle(state: ClusterState, nodeid: NodeId) -> str:
     """Return why a node's service manager cannot stop, or "" if it can."""
     if unmet := describe_unmet_requirement(Requirement(MANAGER_SINCE, "membership without rgmanager"), state):
-        return f"{unmet}, or use: standfast drain {state.name_of(nodeid)}"
+        return f"{unmet}, or use: standfast node standby {state.name_of(nodeid)}"
     return str(describe_leave_obstacle(state, nodeid) or describe_frozen_service(state, nodeid))
 
 

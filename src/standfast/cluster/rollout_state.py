@@ -98,7 +98,7 @@ def list_rollout_warnings(rollout: Rollout | None) -> tuple[str, ...]:
     """Return the status warning for a rollout that has stopped and needs an operator."""
     if rollout is None or rollout.is_over or not rollout.stopped:
         return ()
-    return (f"a rollout has stopped at {rollout.node}: {rollout.stopped}; see: standfast rollout",)
+    return (f"a rollout has stopped at {rollout.node}: {rollout.stopped}; see: standfast cluster rollout",)
 
 
 def format_drained_note_suffix(rollout: Rollout | None, name: str) -> str:

@@ -3,7 +3,7 @@
 EXAMPLE = """\
 <?xml version="1.0"?>
 <!-- Two nodes with one BMC each, and three services. Fill in your names, addresses and devices, then validate
-     the file: standfast check FILE -->
+     the file: standfast config check FILE -->
 <cluster name="example" config_version="1">
   <!-- Either node continues alone when the other fails. With three or more nodes, remove this line. -->
   <cman two_node="1" expected_votes="1"/>

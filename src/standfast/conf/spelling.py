@@ -43,7 +43,7 @@ def suggest_resource_type(kind: str, known: Collection[str]) -> str:
     called = SERVER_AGENTS.get(kind.lower(), "")
     if called in known:
         hint = (
-            ' It supports every version, and "standfast adopt postgresql" generates it'
+            ' It supports every version, and "standfast service adopt postgresql" generates it'
             if called == "postgres-8"
             else ""
         )

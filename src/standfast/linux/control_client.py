@@ -155,7 +155,7 @@ def _make_connection_error(error: OSError, socket_path: str) -> UnreachableError
         )
     pid = _find_daemon_pid(socket_path)
     what, remedy = (
-        ("the daemon is not running", "start this node with: standfast up")
+        ("the daemon is not running", "start this node with: standfast node start")
         if pid is None
         else (
             f"the daemon, process {pid}, is still starting or is shutting down",

@@ -39,7 +39,9 @@ def render_agent_page(agent: AgentMetadata, release: str) -> str:
             roff.format_section(
                 "ACTIONS", *(_format_action(one) for one in actions if one.interval_s or one.timeout_s)
             ),
-            roff.format_section("SEE ALSO", roff.format_references([("cluster.conf", 5), ("rg_test", 8)])),
+            roff.format_section(
+                "SEE ALSO", roff.format_references([("cluster.conf", 5), ("standfast-agent", 8)])
+            ),
         )
     )
 

@@ -75,7 +75,7 @@ _OTHERS: Mapping[str, ElementDescription] = {
             "min_score": ("The score that a node needs from its heuristics", "more than half of the total"),
             "master_wins": ("The master's partition wins, even if another has more nodes or services", "0"),
             "status_file": ("A file to which qdiskd writes its state; - for standard output", ""),
-            "cman_label": ("The disk's name in clustat and cman_tool nodes", "its path"),
+            "cman_label": ("The disk's name in the list of members", "its path"),
         },
     ),
     "quorumd/heuristic": ElementDescription(

@@ -16,8 +16,8 @@ NAME = "cluster.conf"
 SECTION = 5
 _ABOUT = (
     "/etc/cluster/cluster.conf holds the cluster configuration and is identical on all nodes.",
-    'Edit it with ccs_tool, ccs, the web console or a text editor. "standfast check" reports each error with its line.',
-    '"standfast apply" shows which services a new file would interrupt, and then activates it on all nodes.',
+    'Edit it with standfast, the web console or a text editor. "standfast config check" reports each error with its line.',
+    '"standfast config apply" shows which services a new file would interrupt, and then activates it on all nodes.',
 )
 _NETWORKS = "nodes always communicate over encrypted knet unicast"
 _EFFECTIVE_VALUES = {
@@ -40,7 +40,7 @@ def render_conf_page(agents: Iterable[str], release: str) -> str:
             roff.format_section("IGNORED SETTINGS", *_format_ignored_settings()),
             roff.format_section(
                 "SEE ALSO",
-                roff.format_references([("standfast-check", 8), ("standfast-apply", 8), ("ccs_tool", 8)]),
+                roff.format_references([("standfast", 8), ("standfast-config", 8)]),
             ),
         )
     )

@@ -18,7 +18,7 @@ from standfast.wire.paths import PREFIX_VARIABLE
 PROGRAM = "standfast alert"
 _KIND = Argument("<mail|webhook>", key="kind")
 
-Command(PROGRAM, description='For the settings, see docs/alerts.md. "standfast alerts --test" sends a test.')
+Command(PROGRAM, description='For the settings, see docs/alerts.md. "standfast alert test" sends a test.')
 
 
 def add_receiver(text: str, kind: str, settings: Mapping[str, str]) -> str:
@@ -137,4 +137,4 @@ def _install_alerts(operation: CommandRun, edit: Callable[[str], str]) -> str:
         # This node is last, so that repeating an interrupted command starts from the same text.
         for node in sorted(outdated, key=access.is_local):
             access.run_step(node, InstallAlerts(new, replaces))
-    return "All nodes send alerts; test them with: standfast alerts --test" if new else "No node sends alerts"
+    return "All nodes send alerts; test them with: standfast alert test" if new else "No node sends alerts"

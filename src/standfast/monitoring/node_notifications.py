@@ -26,6 +26,7 @@ from standfast.wire.control import Status
 from standfast.wire.health import Check
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.monitoring import Link
+from standfast.wire.remedy_names import rename_commands
 
 EVENTS_BACK_MS = 3600 * 1000  # older events are not reported
 EVENTS_MAX = 200  # each event costs a scan of the event log, so only the newest are reported
@@ -195,4 +196,6 @@ def _append_remedy_text(problem: Problem) -> Problem:
     if not problem.cure:
         return problem
     where = f" on {problem.cure_node}" if problem.cure_node else ""
-    return replace(problem, text=f"{problem.text}; next step{where}: {' '.join(problem.cure)}")
+    return replace(
+        problem, text=f"{problem.text}; next step{where}: {rename_commands(' '.join(problem.cure))}"
+    )

@@ -24,7 +24,7 @@ HANDOVER_POLL_S = 0.01
 TIMEOUT_S_MIN = 5  # a shorter timeout would reset a machine that is merely busy
 WATCHDOG_REQUIRED = (
     f"this node's fence device needs a watchdog; set {WATCHDOG_VARIABLE}={DEFAULT_DEVICE} in /etc/default/standfast, and "
-    "run: standfast down; standfast up"
+    "run: standfast node stop; standfast node start"
 )
 
 OPTION_MAGIC_CLOSE = 0x0100

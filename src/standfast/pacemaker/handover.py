@@ -142,7 +142,7 @@ def list_revert_problems(imported: Cluster, current: Cluster, status: Status) ->
             yield f"the resources of {name} differ from Pacemaker's configuration{detail}; {remedy}"
     for node in status.nodes:
         if not node.manager and not node.estranged:
-            yield f"{node.name} is not a member; run standfast up there"
+            yield f"{node.name} is not a member; run standfast node start there"
     for frozen in dict.fromkeys(one.unfreeze_name for one in status.services or () if one.frozen):
         yield f"{frozen} is frozen, but Pacemaker would manage it; run: standfast service unfreeze {frozen}"
 

@@ -129,7 +129,7 @@ def _translate_node(draft: Draft, node: NodeDraft, known: Node) -> None:
             draft.log.add_difference(
                 setting.source,
                 "this node attribute is an agent's state, which cluster.conf does not hold; --takeover transfers it, "
-                "or use: standfast attribute set",
+                "or use: standfast node attribute set",
             )
         else:
             values = {"name": setting.name, "value": setting.value}

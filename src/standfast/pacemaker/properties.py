@@ -72,7 +72,7 @@ def translate_properties(draft: Draft) -> None:
         draft.state.is_in_maintenance = True
         log.add_difference(
             mode.source,
-            "maintenance mode is not part of cluster.conf; start every node with: standfast up --maintenance",
+            "maintenance mode is not part of cluster.conf; start every node with: standfast node start --maintenance",
         )
     if (health := take("node-health-strategy")) and health.value != "none":
         log.add_placement_difference(
@@ -92,7 +92,7 @@ def translate_properties(draft: Draft) -> None:
             log.add_difference(
                 other.source,
                 "this is not a Pacemaker option, so it is treated as an agent's state, which cluster.conf does not "
-                "hold; --takeover transfers it, or use: standfast attribute set --cluster",
+                "hold; --takeover transfers it, or use: standfast node attribute set --cluster",
             )
 
 

@@ -184,7 +184,9 @@ def _translate_clone(draft: Draft, service: ServiceDraft, meta: SettingView) -> 
 
 def _keep_unpromoted(draft: Draft, service: ServiceDraft) -> None:
     draft.state.unpromoted.append(service.name)
-    text = f"cluster.conf cannot keep a clone unpromoted; run: clusvcadm -d primary:{service.name}"
+    text = (
+        f"cluster.conf cannot keep a clone unpromoted; run: standfast service disable primary:{service.name}"
+    )
     draft.log.add_difference(service.top.source, text, service.ids)
 
 

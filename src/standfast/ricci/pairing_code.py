@@ -97,7 +97,7 @@ class PairingVerifier:
             return Failure(code="ricci-too-many-tries", text=text)
         code = read_active_code(path)
         if code is None:
-            text = "this node has no pairing code, or it has expired; create one on the node: standfast pair"
+            text = "this node has no pairing code, or it has expired; create one on the node: standfast node pair"
             return Failure(code="ricci-no-code", text=text)
         self._tries = rate_limit.record_failure(
             self._tries, address, _read_rate_limit_clock_ms()
@@ -110,9 +110,7 @@ class PairingVerifier:
             return Failure(code="ricci-wrong-code", text=text)
         self._tries = rate_limit.clear_failures(self._tries, address)
         if consoles.is_full and not client.is_paired:
-            text = (
-                "this node has reached its limit of paired consoles; remove one: standfast pair --remove NAME"
-            )
+            text = "this node has reached its limit of paired consoles; remove one: standfast node pair --remove NAME"
             return Failure(code="ricci-consoles", text=text)
         client.pair(name)
         invalidate_code(path)

@@ -93,7 +93,7 @@ class Session:
         if isinstance(call, ricci.Pair):
             return await self._pair(call)
         if not self._client.is_paired:
-            text = 'this node does not trust this console; pair them with the code that "standfast pair" prints there'
+            text = 'this node does not trust this console; pair them with the code that "standfast node pair" prints there'
             await self._send_answer(Failure(code="ricci-not-paired", text=text))
             return False
         match call:
@@ -192,7 +192,7 @@ class Session:
             return Failure(code="ricci-files", text=text)
         logger.info("cluster.founded", extra=fields)
         return Acknowledged(
-            f"this node belongs to cluster {agent.own().cluster} now; start it with: standfast up"
+            f"this node belongs to cluster {agent.own().cluster} now; start it with: standfast node start"
         )
 
     async def _run_while_connected(self, work: Callable[[], Awaitable[None]]) -> None:

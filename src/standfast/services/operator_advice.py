@@ -17,7 +17,10 @@ _AFTER_FAILED_STOP = {
 
 
 def format_clusvcadm_command(option: str, service: ServiceName) -> str:
-    """Return a clusvcadm command line for the service, quoted for the shell."""
+    """Return a clusvcadm command line for the service, quoted for the shell.
+
+    Reasons replicate it in this form, and are displayed with the equivalent `standfast service` command.
+    """
     return f"clusvcadm {option} {_quote_name(service)}"
 
 

@@ -3,7 +3,7 @@
 from standfast.services.clones.planner import explain_copy
 from standfast.services.coordinator_decisions import decide_next_step
 from standfast.services.enforcement import find_holding_follower, find_start_obstacle
-from standfast.services.operator_advice import describe_hold, explain_blocked_start, format_clusvcadm_command
+from standfast.services.operator_advice import describe_hold, explain_blocked_start, format_service_command
 from standfast.services.placement import (
     build_constraints,
     explain_no_eligible_node,
@@ -15,6 +15,7 @@ from standfast.services.placement import (
 from standfast.services.proposal import Start
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
+from standfast.wire.remedy_names import rename_commands
 
 
 def explain_stopped_service(record: ServiceRecord, context: SchedulerContext) -> str:
@@ -30,7 +31,7 @@ def explain_stopped_service(record: ServiceRecord, context: SchedulerContext) ->
         and (cause := explain_refusal(record.name, record.owner, placement, is_running=True))
         and (follower := find_holding_follower(record.name, record.owner, placement))
     ):
-        return f"it should leave its node ({cause}), but {describe_hold(follower)}"
+        return f"it should leave its node ({cause}), but {rename_commands(describe_hold(follower))}"
     if record.owner is None and build_constraints(record.name, placement) is not None:
         head = next((r for r in context.requests if r.service == record.name and record.intent is None), None)
         step = decide_next_step(record, service, head, context)
@@ -39,9 +40,7 @@ def explain_stopped_service(record: ServiceRecord, context: SchedulerContext) ->
     if record.state is not ServiceState.STOPPED or record.intent is not None or service is None:
         return ""
     if record.parked:
-        return (
-            f"it starts at the next membership change, or with: {format_clusvcadm_command('-e', record.name)}"
-        )
+        return f"it starts at the next membership change, or with: {format_service_command('enable', record.name)}"
     if lost := [placement.names.get(n, str(n)) for n in record.may_run_on if n in context.victims]:
         return f"it waits until {', '.join(lost)} is fenced"
     if record.may_run_on:

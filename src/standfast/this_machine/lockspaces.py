@@ -174,7 +174,7 @@ def _describe_lockspace(name: str, fields: Mapping[str, str] | None, cluster: Cl
         condition=Condition.BLOCKED,
         detail="" if victims else f"it waits for {awaited}",
         waits_for=victims,
-        remedy="see: standfast fence history" if cause == "fencing" else "see: cman_tool status",
+        remedy="see: standfast fence history" if cause == "fencing" else "see: standfast status",
     )
 
 

@@ -7,7 +7,7 @@ from msgspec import Struct
 NOT_FENCED = "it is not fenced during maintenance"  # identifies the note about an absent node
 MAINTENANCE_NOTE = (
     "maintenance mode: services are not monitored or recovered, and no node is fenced; "
-    "end it with: standfast maintenance off"
+    "end it with: standfast cluster maintenance off"
 )
 
 

@@ -8,7 +8,7 @@ def describe_quorum_loss(status: Status) -> str:
     names = ", ".join(node.name for node in list_remaining_members(status))
     if status.maintenance is not None or not (names and status.quorate and leaving_breaks_quorum(status)):
         return ""
-    return f"warning: without this node, {names} will lose quorum and stop all services; to restore it: standfast up"
+    return f"warning: without this node, {names} will lose quorum and stop all services; to restore it: standfast node start"
 
 
 def list_remaining_members(status: Status) -> list[NodeStatus]:

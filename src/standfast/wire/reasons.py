@@ -9,6 +9,8 @@ See docs/decisions/0042-reason-codes.md.
 
 from enum import Enum, unique
 
+from standfast.wire.remedy_names import rename_commands
+
 NESTED_ARGUMENTS = frozenset({"reason", "cause"})  # these arguments are reasons; all others are strings
 
 
@@ -26,7 +28,7 @@ class Reason:
         self._key = (code.name, *self.arguments.values())
 
     def __str__(self) -> str:
-        return self.code.value.format_map(self.arguments)
+        return rename_commands(self.code.value.format_map(self.arguments))
 
     def __repr__(self) -> str:
         return f"Reason{self._key}"
@@ -78,7 +80,7 @@ class ReasonCode(Enum):
     )
     REPLICA_NO_SOURCE = "a reseed needs a running primary on another node"
     REPLICA_MAY_HAVE_PRIMARY = (
-        "a primary may still be running; use standfast move, or wait until its node is fenced"
+        "a primary may still be running; use standfast service move, or wait until its node is fenced"
     )
     REPLICA_FORCE_NEEDLESS = "{nodes} can be promoted without force; see: standfast why"
     NOT_PROMOTABLE = "the copy on {node} cannot be promoted: {text}"
@@ -194,11 +196,12 @@ class ReasonCode(Enum):
     WRONG_STATE = "it is {state}"
     RUNS_ELSEWHERE = "it runs on {node}; move it with: {command}"
     NOT_MIGRATABLE = (
-        "only a standalone virtual machine supports live migration; relocate this service with: clusvcadm -r"
+        "only a standalone virtual machine supports live migration; relocate this service with: "
+        "standfast service move"
     )
     MIGRATION_NEEDS_START = "it is {state}, and only a started virtual machine can migrate"
     TARGET_OFFLINE = "the target is not online"
-    TARGET_DRAINED = "{node} is drained; undrain it with: standfast undrain {node}"
+    TARGET_DRAINED = "{node} is drained; undrain it with: standfast node unstandby {node}"
     TARGET_MANAGER_STOPPED = "rgmanager is stopped on {node}; start it there with: service rgmanager start"
     TARGET_OUTSIDE_DOMAIN = 'the target is not in failover domain "{domain}"'
     TARGET_RESTRICTED = 'the node is not in failover domain "{domain}", which is restricted'
@@ -228,7 +231,7 @@ class ReasonCode(Enum):
     VICTIM_RESPONDS = "{node} is still responding; power it off, and try again when it is unreachable"
     REQUESTER_INACTIVE = "{node} is not an active cluster member"
     ALREADY_FENCING = "{node} is already being fenced from {name}; wait for the result"
-    DRILL_NEEDS_DRAIN = "a service may run on {node} now; drain it first with: standfast drain {node}"
+    DRILL_NEEDS_DRAIN = "a service may run on {node} now; drain it first with: standfast node standby {node}"
 
     # Membership and votes
     NEW_VIEW = "view {number}"
@@ -241,10 +244,10 @@ class ReasonCode(Enum):
     NOT_A_MEMBER = "{node} is not a member"
     LEAVE_REQUESTED = "an operator asked it to leave"
     LEAVING_PERMANENTLY = "it is leaving the cluster permanently"
-    FROZEN_ON_NODE = "{service} is frozen on it; unfreeze it first with: clusvcadm -U {service}"
+    FROZEN_ON_NODE = "{service} is frozen on it; unfreeze it first with: standfast service unfreeze {service}"
     LOCK_REQUESTED = "an operator locked the services"
-    MAINTENANCE_REQUESTED = "an operator used standfast maintenance"
-    IN_MAINTENANCE = "the cluster is in maintenance mode; end it with: standfast maintenance off"
+    MAINTENANCE_REQUESTED = "an operator used standfast cluster maintenance"
+    IN_MAINTENANCE = "the cluster is in maintenance mode; end it with: standfast cluster maintenance off"
     FOUND_AFTER_MAINTENANCE = "it was found running after maintenance"
     STOPPED_IN_MAINTENANCE = "it stopped during maintenance"
     UNLOCK_REQUESTED = "an operator unlocked the services"
@@ -280,7 +283,7 @@ class ReasonCode(Enum):
     HALT_REQUESTED = "an operator requested a full stop for version {version}"
     HALTING = "the cluster is being stopped"
     FENCING_PENDING = "{node} has not been fenced yet; wait until it is"
-    SERVICE_FROZEN = "{service} is frozen; unfreeze it first with: clusvcadm -U {service}"
+    SERVICE_FROZEN = "{service} is frozen; unfreeze it first with: standfast service unfreeze {service}"
 
     # A member's last report
     LAST_EPOCH = "it had stored the membership"

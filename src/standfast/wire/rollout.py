@@ -17,7 +17,8 @@ LINE_CHARS_MAX = 400
 WAIT_S_MAX = 7 * 86_400  # the maximum phase timeout and settle time
 SETTLE_S = 10  # default time for which a node must stay healthy
 RESUME_HINT = (
-    "Fix the cause, then run on a node: standfast rollout --continue; to give up: standfast rollout --cancel"
+    "Fix the cause, then run on a node: standfast cluster rollout --continue; "
+    "to give up: standfast cluster rollout --cancel"
 )
 
 
@@ -165,5 +166,5 @@ def resolve_rollout_state(last: Rollout | None, current: Rollout | None) -> Roll
         if current.follows == last.order.id:
             return replace(last, phase=RolloutPhase.DONE, finished=len(last.order.nodes))
     where = "" if last is None else f", which had reached {last.node}"
-    text = f"the cluster no longer has this rollout{where}; see: standfast history"
+    text = f"the cluster no longer has this rollout{where}; see: standfast report --events"
     raise StandfastError(text, code="rollout-gone")

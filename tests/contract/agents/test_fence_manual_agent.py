@@ -24,7 +24,7 @@ def test_fencing_fails_at_once_and_names_the_acknowledgement(key: str, action: s
     assert fence(f"agent=fence_manual\n{key}=vapp2\n{action}") == (
         1,
         "",
-        "vapp2 must be powered off manually; then acknowledge it with: fence_ack_manual vapp2\n",
+        "vapp2 must be powered off manually; then acknowledge it with: standfast fence confirm vapp2\n",
     )
 
 

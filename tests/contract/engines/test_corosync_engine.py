@@ -64,7 +64,7 @@ def test_without_corosync_a_daemon_is_told_how_to_start_it(corosync: CorosyncAre
     corosync.signal_corosync(1, "KILL")
     corosync.wait(lambda: corosync.daemons[1].end is not None)
     with pytest.raises(
-        RefusedError, match=r"vapp1.again: cannot connect to corosync .* standfast up"
+        RefusedError, match=r"vapp1.again: cannot connect to corosync .* standfast node start"
     ) as refusal:
         corosync.attach(1, PAIR, name="vapp1.again")
     assert refusal.value.code == "corosync-down"

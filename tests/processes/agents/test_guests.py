@@ -102,7 +102,7 @@ def test_guest_with_resources_below_it_is_stopped_and_started_when_its_node_is_d
     with hosts(GIVEN.replace("/>", '><ip address="10.1.4.150"/></vm>'), "guest1") as made:
         made.host("guest1", boots=1)
         refused = made.command(FIRST, "clusvcadm", "-M", GUEST, "-m", SECOND)
-        assert (refused.returncode, "clusvcadm -r" in refused.stderr) == (248, True)
+        assert (refused.returncode, "standfast service move" in refused.stderr) == (248, True)
         drained = made.command(FIRST, "standfast", "drain", FIRST)
         assert (drained.returncode, drained.stdout.splitlines()[-1]) == (0, f"{GUEST} runs on {SECOND}")
         assert made.host("guest1", boots=2) == SECOND

@@ -101,7 +101,7 @@ def test_agent_that_hangs_is_ended_and_left_to_the_command(cluster: Town, tmp_pa
     install(tmp_path, first="exec sleep 1000")
     answer = node.ask(CheckConfig(cluster.conf().replace("</fencedevices>", DEVICE), "f"))
     assert isinstance(answer, Failure)
-    assert "use: standfast check" in answer.text
+    assert "use: standfast config check" in answer.text
     assert checked(node, cluster.conf()).valid
 
 

@@ -32,8 +32,11 @@ def test_only_a_permanent_disable_survives_a_power_loss_and_the_commands_say_so(
             answer = node.ask(call(operation=Operation.DISABLE, service=ServiceName(name)))
             assert answer == ServiceOperationResult(code=Code.SUCCESS)
         shown = run(node, "status").stdout
-        assert "disabled until the whole cluster is stopped; enable it with: clusvcadm -e web" in shown
-        assert "disabled permanently; enable it with: clusvcadm -e old" in shown
+        assert (
+            "disabled until the whole cluster is stopped; enable it with: standfast service enable web"
+            in shown
+        )
+        assert "disabled permanently; enable it with: standfast service enable old" in shown
 
         cold_start(cluster, node)
         cluster.owner("web")

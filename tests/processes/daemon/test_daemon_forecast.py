@@ -97,7 +97,7 @@ def test_what_cannot_be_foretold_is_refused_in_a_sentence() -> None:
         eventually(lambda: (status := first.status()) is not None and not status.quorate)
         assert "no quorum" in refusal(run(first, "forecast"))
         first.kill()
-        assert "standfast up" in refusal(run(first, "forecast", "vapp1"))
+        assert "standfast node start" in refusal(run(first, "forecast", "vapp1"))
 
 
 def refusal(done: subprocess.CompletedProcess[str]) -> str:

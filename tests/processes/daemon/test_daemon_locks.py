@@ -128,7 +128,7 @@ def test_other_users_may_list_but_not_lock(pair: list[Node]) -> None:
     )
     assert result.stdout == "True\n"
     assert "ClientError: permission denied" in result.stderr
-    assert ("standfast daemon restart" in result.stderr) == (find_gid(LOCK_GROUP) is None)
+    assert ("standfast node restart-daemon" in result.stderr) == (find_gid(LOCK_GROUP) is None)
 
 
 def test_clients_that_never_read_are_limited_and_leave_room_for_operators() -> None:

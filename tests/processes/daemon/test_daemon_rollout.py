@@ -133,7 +133,10 @@ def test_command_whose_end_nobody_has_seen_is_not_run_again_unasked(cluster: Tow
     )
     (vapp2.root / "hold").unlink()
     assert "vapp2: the result of the command is unknown" in rollout(vapp1).stdout
-    assert "vapp2 stays drained until you run: standfast undrain vapp2" in rollout(vapp1, "--cancel").stdout
+    assert (
+        "vapp2 stays drained until you run: standfast node unstandby vapp2"
+        in rollout(vapp1, "--cancel").stdout
+    )
     assert updated(cluster) == ["vapp2"]
 
 

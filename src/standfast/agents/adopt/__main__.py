@@ -88,7 +88,7 @@ def main(args: Invocation) -> int:
 
 def _validate_options(args: Invocation) -> AdoptOptions:
     if not re.fullmatch(r"\w[\w@.:\\-]*", args.server, re.ASCII):
-        raise AdoptError(f'"{args.server}" is neither a server nor a unit; see: {PROGRAM} --help')
+        raise AdoptError(f'"{args.server}" is neither a server nor a unit; see: {args.command_name} --help')
     if args.name and not re.fullmatch(r"\w[\w-]{0,39}", args.name, re.ASCII):
         raise AdoptError(f'--name "{args.name}" is invalid; use up to 40 letters, digits, _ and -')
     for directory in args.data:
@@ -111,7 +111,7 @@ def _read_adoption_file(name: str) -> AdoptionPlan:
         return parse_adoption_json(data)
     except UnreadableError as error:
         raise AdoptError(
-            f'{name} is not what "{PROGRAM} SERVER --json" writes: {error}; run that where the server runs'
+            f'{name} is not what "standfast service adopt SERVER --json" writes: {error}; run that where the server runs'
         ) from None
 
 

@@ -124,18 +124,18 @@ def render_report(adoption: AdoptionPlan, argv: tuple[str, ...]) -> str:
         MigrationStep(
             where=StepScope.HERE,
             text="save the results while the server is still running",
-            commands=(f"standfast adopt {shlex.join(argv)} --json >{file}",),
+            commands=(f"standfast service adopt {shlex.join(argv)} --json >{file}",),
         ),
         *adoption.steps,
         MigrationStep(
             where=StepScope.EVERYWHERE,
             text="copy that file there and check what is still missing",
-            commands=(f"standfast adopt --check {file}",),
+            commands=(f"standfast service adopt --check {file}",),
         ),
         MigrationStep(
             where=StepScope.HERE,
             text="add the service to <rm> in a copy of cluster.conf, increase config_version, and run",
-            commands=("standfast apply COPY",),
+            commands=("standfast config apply COPY",),
         ),
     )
     lines = [f"Proposed service for {adoption.server} on {adoption.node}:", "", adoption.service]

@@ -73,7 +73,7 @@ def _explain_blocked_promotion(env: Mapping[str, str], name: str, state: drbd_st
     if not members.nodes:
         return (
             f"{name} is not connected, and without the daemon it is unknown whether another node is writing "
-            f"to it; run: standfast up; or, if the other node is off: drbdadm primary {name}, and start the "
+            f"to it; run: standfast node start; or, if the other node is off: drbdadm primary {name}, and start the "
             "service again"
         )
     online = find_disconnected_nodes(config, state, members, os.uname().nodename)

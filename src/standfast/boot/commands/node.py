@@ -285,7 +285,7 @@ def _refuse_if_members(paths: BootPaths, site: settings.Site, nodes: Sequence[se
     if members:
         raise settings.make_settings_error(
             f"these nodes are members and may run services: {', '.join(members)}; their power is unchanged. "
-            "Run standfast down on them first, or add --force"
+            "Run standfast node stop on them first, or add --force"
         )
 
 
@@ -301,7 +301,7 @@ def _load_cluster_conf_nodes(paths: BootPaths, names: Sequence[str]) -> list[Clu
     unknown = next((name for name in names if name.lower() not in found), None)
     if unknown is not None:
         raise settings.make_settings_error(
-            f"{paths.cluster_conf} has no node {unknown}; add it there: ccs_tool addnode"
+            f"{paths.cluster_conf} has no node {unknown}; add it with: standfast node add --file"
         )
     return [found[name.lower()] for name in names]
 

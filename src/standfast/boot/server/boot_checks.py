@@ -112,7 +112,7 @@ def _format_nfs_root_nodes(site: Site) -> str:
 def _find_cluster_conf_faults(facts: BootFacts) -> Iterator[str]:
     cluster, site = facts.cluster, facts.site
     if cluster is None:
-        yield "the boot server has no valid cluster.conf: standfast check /etc/cluster/cluster.conf"
+        yield "the boot server has no valid cluster.conf: standfast config check /etc/cluster/cluster.conf"
         return
     if facts.missing_key:
         yield f"the cluster key {facts.missing_key} is missing, so no node can join: copy it from the cluster"
@@ -120,7 +120,7 @@ def _find_cluster_conf_faults(facts: BootFacts) -> Iterator[str]:
     for node in site.nodes:
         entry = known.get(node.name.lower())
         if entry is None:
-            yield f"{node.name} boots from here and is not in cluster.conf: ccs_tool addnode, or standfast boot node remove"
+            yield f"{node.name} boots from here but is not in cluster.conf: standfast node add or standfast boot node remove"
         elif not entry.methods:
             yield f"{node.name} has no fence device in cluster.conf, so it cannot be powered off or on"
     if facts.unnamed and not site.dns:

@@ -62,7 +62,9 @@ class StepRunner:
                 for one in status.services or ()
                 if one.waits_for == "operator"
             ),
-            "a rollout is in progress; see: standfast rollout" if rollout and not rollout.is_over else "",
+            "a rollout is in progress; see: standfast cluster rollout"
+            if rollout and not rollout.is_over
+            else "",
             obstacles.describe_unavailable_peers(status, _make_order(without), ""),
             *(self.cluster.explain_why_node_is_needed(node, _make_order(without)) for node in nodes),
             "" if nodes else "--without excludes every node",
@@ -179,13 +181,15 @@ class StepRunner:
             raise _make_failure(plan)
         own = [move for move in plan.moves if get_outage_subject(move.service) == service]
         if not any(move.target == node for move in own):
-            return plan.refusal or f"the node is not eligible; see: standfast why-not {service} {node}"
+            return plan.refusal or f"the node is not eligible; see: standfast why {service} {node}"
         lost = (move for move in plan.moves if move not in own and not (move.target or move.is_redundant))
         return next((f"{move.service} would have to stop" for move in lost), "")
 
     def _move_service(self, service: str, node: str, kept: Collection[str]) -> None:
         if not any(one.name == node and one.manager for one in self.cluster.fetch_status().nodes):
-            raise _make_failure(f"{node} is offline; when it is back, run: standfast move {service} {node}")
+            raise _make_failure(
+                f"{node} is offline; when it is back, run: standfast service move {service} {node}"
+            )
         self._wait_for(
             lambda: self._find_move_obstacle(service, node, kept), min(ELIGIBLE_S_MAX, self._args.timeout)
         )

@@ -71,7 +71,7 @@ def _print_settings(args: Invocation, *_: object) -> int:
     _LINK_SETTINGS,
     *EDIT_OPTIONS,
     description="Every node needs an address. The default UDP port is the cluster's port plus the link number.\n\n"
-    "  standfast link add node1=10.2.0.1 node2=10.2.0.2",
+    "  standfast cluster link add node1=10.2.0.1 node2=10.2.0.2",
 )
 def _add_link(args: Invocation) -> int:
     settings = parse_settings(args, args.setting, has_free_keys=True)

@@ -17,8 +17,8 @@ Command(
     YES,
     JSON,
     description="In maintenance mode, services keep running but are not monitored, recovered or moved, and no node is "
-    'fenced. "standfast down" and "standfast up" then stop and start only corosync and the daemon. The mode survives '
-    "reboots of all nodes.",
+    'fenced. "standfast node stop" and "standfast node start" then stop and start only corosync and the daemon. '
+    "The mode survives reboots of all nodes.",
 )
 
 
@@ -45,7 +45,7 @@ def _turn_on(args: Invocation) -> int:
     else:
         args.print_line(
             f"Maintenance mode is {'' if changed else 'already '}on: services are not monitored, and no node is fenced.\n"
-            "End it with: standfast maintenance off"
+            "End it with: standfast cluster maintenance off"
         )
     return 0
 

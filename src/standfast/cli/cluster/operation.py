@@ -29,7 +29,7 @@ from standfast.wire.control import Status
 def _parse_pairing(text: str) -> tuple[str, str]:
     node, _, code = text.partition("=")
     if not code:
-        raise ValueError('expected NODE=CODE, with the code that "standfast pair" prints on that node')
+        raise ValueError('expected NODE=CODE, with the code that "standfast node pair" prints on that node')
     return parse_node_name(node), code
 
 
@@ -37,7 +37,7 @@ ACCESS_OPTIONS = (
     Option("--ssh-user <user>", "Log in to other nodes as this user (default: as ssh does for you)"),
     Option(
         "--pair <node=code>...",
-        'Reach a node through its management agent from now on, with the code from "standfast pair"',
+        'Reach a node through its management agent from now on, with the code from "standfast node pair"',
         convert=_parse_pairing,
     ),
 )

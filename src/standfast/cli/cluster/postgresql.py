@@ -34,7 +34,8 @@ def _parse_address(text: str) -> str:
     Option("--name <name>", "The service's name (default: postgresql)", default="postgresql"),
     Option("--data <directory>", "The server's data directory, if several are running", default=""),
     *OPERATION_OPTIONS,
-    description='Restarts the server under the cluster and seeds the standbys. "standfast adopt --replicas" is the same. '
+    description="Restarts the server under the cluster and seeds the standbys. "
+    '"standfast service adopt --replicas" is the same. '
     "Repeat the command to resume it, or to add options.",
 )
 def _adopt_server(args: Invocation) -> int:

@@ -52,7 +52,9 @@ def main(args: Invocation) -> int:
     except OSError as failure:
         args.print_error(f"{path}: {failure.strerror}; run this as root")
         return 1
-    args.err.writelines(f"{PROGRAM}: cannot downgrade this node to {release}: {text}\n" for text in found)
+    args.err.writelines(
+        f"{args.command_name}: cannot downgrade this node to {release}: {text}\n" for text in found
+    )
     if not found:
         args.out.write(f"no known obstacle to downgrading this node to {release}\n")
     return REFUSED if found else 0
@@ -83,7 +85,7 @@ def _check_no_rollout(ask: DaemonRequestSender) -> Iterator[str]:
         answer = ask(GetRollout(), timeout_s=ANSWER_S_MAX)
         if isinstance(answer, RolloutStatus) and answer.rollout is not None and not answer.rollout.is_over:
             yield (
-                "the rollout in progress would be lost; wait for it to finish, or run: standfast rollout "
+                "the rollout in progress would be lost; wait for it to finish, or run: standfast cluster rollout "
                 "--cancel"
             )
 

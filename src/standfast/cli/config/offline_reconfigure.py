@@ -40,19 +40,19 @@ class ReconfigurePlan(Struct, frozen=True, kw_only=True):
     NEW_FILE,
     YES,
     description="Writes the file to every member, then stops all services and nodes. Use it for changes that corosync "
-    'cannot apply at run time. Afterwards, run "standfast up" on each node.',
+    'cannot apply at run time. Afterwards, run "standfast node start" on each node.',
     getopt=True,
 )
 def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Show the plan, ask for confirmation and stop the cluster."""
     ask = ask or make_daemon_client(args.environ)
     try:
-        change = _build_plan(args.file, ask, args.err)
+        change = _build_plan(args.command_name, args.file, ask, args.err)
         args.out.writelines(f"{line}\n" for line in render_plan(change))
         args.out.flush()
         if not args.confirm("Stop the whole cluster now?", accepted=["yes"]):
-            raise StopError(f"{PROGRAM}: nothing was done")
-        _request_reconfigure(change, ask, args.print_line)
+            raise StopError(f"{args.command_name}: nothing was done")
+        _request_reconfigure(args.command_name, change, ask, args.print_line)
     except StopError as stop:
         args.err.writelines(f"{line}\n" for line in stop.args)
         return 1
@@ -90,7 +90,7 @@ def render_plan(change: ReconfigurePlan) -> Iterator[str]:
         else "stop all services, then"
     )
     yield f"  2. {services} the daemon and corosync on: {', '.join((*others, local))}"
-    yield "  3. you start each node with: standfast up"
+    yield "  3. you start each node with: standfast node start"
     absent = [n.name for n in new.nodes if n.name not in there]
     if absent:
         yield f"Copy the new file and the cluster's key to {', '.join(absent)} before step 3."
@@ -98,50 +98,50 @@ def render_plan(change: ReconfigurePlan) -> Iterator[str]:
     yield from (f"Warning: {line}" for line in list_journal_warnings(items, len(new.nodes)))
 
 
-def _build_plan(file: str, ask: DaemonRequestSender, err: TextIO) -> ReconfigurePlan:
+def _build_plan(program: str, file: str, ask: DaemonRequestSender, err: TextIO) -> ReconfigurePlan:
     document, new = read_valid_conf(file, lambda _: NO_MACHINE_FACTS, err)
     try:
         status = ask(GetStatus(), timeout_s=STATUS_S_MAX)
         changes = ask(GetChanges(document), timeout_s=STATUS_S_MAX)
     except UnreachableError as gone:
         raise StopError(
-            f"{PROGRAM}: {gone}; if no node is running, copy the file to every node and start them"
+            f"{program}: {gone}; if no node is running, copy the file to every node and start them"
         ) from gone
     if not isinstance(status, Status) or not isinstance(changes, Changes):
         answer = changes if isinstance(status, Status) else status
-        raise StopError(*_describe_refusal(answer))
+        raise StopError(*_describe_refusal(program, answer))
     if not status.quorate or not status.synced:
         raise StopError(
-            f"{PROGRAM}: this node has no quorum or is still joining; stop the nodes with: standfast leave, "
+            f"{program}: this node has no quorum or is still joining; stop the nodes with: standfast node stop, "
             "then copy the file to every node"
         )
     if not changes.stop:
         raise StopError(
-            f"{PROGRAM}: these changes do not require a full stop; activate them with: ccs_tool update {file}"
+            f"{program}: these changes do not require a full stop; activate them with: standfast config apply {file}"
         )
     return ReconfigurePlan(file=file, document=document, new=new, changes=changes, status=status)
 
 
-def _describe_refusal(answer: Answer) -> Iterator[str]:
+def _describe_refusal(program: str, answer: Answer) -> Iterator[str]:
     match answer:
         case UpdateRejected(findings=findings, reason=reason):
             yield from findings
-            yield f"{PROGRAM}: refused ({reason}); nothing was stopped"
+            yield f"{program}: refused ({reason}); nothing was stopped"
         case Failure(text=text):
-            yield f"{PROGRAM}: {text}"
+            yield f"{program}: {text}"
         case _:
-            yield f"{PROGRAM}: unexpected response from the daemon; restart it"
+            yield f"{program}: unexpected response from the daemon; restart it"
 
 
 def _request_reconfigure(
-    change: ReconfigurePlan, ask: DaemonRequestSender, say: Callable[[str], None]
+    program: str, change: ReconfigurePlan, ask: DaemonRequestSender, say: Callable[[str], None]
 ) -> None:
     try:
         call = ReconfigureInMaintenance if change.status.maintenance else Reconfigure
         answer = ask(call(change.document), progress=say)
     except UnreachableError as gone:
-        raise StopError(f"{PROGRAM}: {gone}; check every node with: standfast status") from gone
+        raise StopError(f"{program}: {gone}; check every node with: standfast status") from gone
     if not isinstance(answer, Acknowledged):
-        raise StopError(*_describe_refusal(answer))
+        raise StopError(*_describe_refusal(program, answer))
     names = ", ".join(node.name for node in change.new.nodes)
-    say(f"All nodes have left. Start {names} with: standfast up")
+    say(f"All nodes have left. Start {names} with: standfast node start")

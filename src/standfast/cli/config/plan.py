@@ -39,7 +39,7 @@ def print_plan(args: Invocation, title: str, document: str, ask: DaemonRequestSe
 
 def activate_config(args: Invocation, title: str, document: str, ask: DaemonRequestSender) -> int:
     """Activate a document, using the given plan ID or after confirming a new plan. Raises StopError."""
-    program, planned = args.command.name, args.given.get("--plan", "")
+    program, planned = args.command_name, args.given.get("--plan", "")
     is_dry_run = "-n" in args.given or "--dry-run" in args.given
     if args.json and not (planned or args.yes or is_dry_run):
         raise StopError(f"{program}: --json needs --yes or --plan, because it cannot prompt for confirmation")

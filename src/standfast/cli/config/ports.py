@@ -22,7 +22,7 @@ PROGRAM = "standfast ports"
 AGENT_PORTS = tuple(
     Port(port=port, protocol=Protocol.TCP, asked_by=asked_by, use=f"standfast-ricci, {use}")
     for port, asked_by, use in (
-        (PORT, "consoles", "after standfast pair"),
+        (PORT, "consoles", "after standfast node pair"),
         (STATUS_PORT, "programs of RHEL 6", "status queries"),
     )
 )

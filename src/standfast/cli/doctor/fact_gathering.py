@@ -60,13 +60,13 @@ def gather_facts(ask: DaemonRequestSender, environ: Mapping[str, str]) -> node_c
     """Collect the facts about this node without changing anything."""
     prefix = environ.get(PREFIX_VARIABLE, "")
     path = paths_under(prefix).cluster_conf
-    conf, conf_refusal = _load_conf(path, environ)
+    conf, conf_error = _load_conf(path, environ)
     status, report, daemon_refusal = _fetch_daemon_status(ask)
     cluster = None if conf is None else conf.cluster
     return node_checks.NodeFacts(
         conf_path=path,
         conf=conf,
-        conf_refusal=conf_refusal,
+        conf_error=conf_error,
         restore_hint="" if cluster is not None else _suggest_restore(path, paths_under(prefix).versions),
         hostname=os.uname().nodename,
         wanted_name=find_name_override(environ),
@@ -264,11 +264,11 @@ def _find_socket_owner(proc: Path, inode: str) -> str:
     return ""
 
 
-def _load_conf(path: str, environ: Mapping[str, str]) -> tuple[LoadedConfig | None, str]:
+def _load_conf(path: str, environ: Mapping[str, str]) -> tuple[LoadedConfig | None, OSError | None]:
     try:
-        return load_with_machine_facts(path, read_file(path, BYTES_MAX), environ), ""
+        return load_with_machine_facts(path, read_file(path, BYTES_MAX), environ), None
     except OSError as failure:
-        return None, failure.strerror or str(failure)
+        return None, failure
 
 
 def _fetch_daemon_status(

@@ -58,7 +58,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
 
     conf_path: str
     conf: LoadedConfig | None
-    conf_refusal: str = ""  # why the file cannot be read
+    conf_error: OSError | None = None  # why the file cannot be read
     restore_hint: str = ""  # how to replace an unusable file with a previously active version
     hostname: str
     wanted_name: str = ""  # the name that the operator gave this node
@@ -148,8 +148,7 @@ def check_host_and_boot_server(facts: NodeFacts) -> Iterator[Finding]:
 def check_conf(facts: NodeFacts) -> Iterator[Finding]:
     """Check that cluster.conf is readable and valid."""
     if facts.conf is None:
-        remedy = facts.restore_hint or "create one with: ccs_tool create, or copy it from another node"
-        yield Finding(Grade.ERROR, "cluster.conf", f"{facts.conf_path}: {facts.conf_refusal}", remedy)
+        yield _explain_unreadable_conf(facts)
         return
     cluster = facts.conf.cluster
     if cluster is None:
@@ -165,6 +164,18 @@ def check_conf(facts: NodeFacts) -> Iterator[Finding]:
     yield Finding(Grade.OK, "cluster.conf", f"version {cluster.config_version} is valid")
 
 
+def _explain_unreadable_conf(facts: NodeFacts) -> Finding:
+    """Suggest a new file only if there is none. One that this user may not read can be in perfect order."""
+    error = facts.conf_error
+    what = f"{facts.conf_path}: {getattr(error, 'strerror', None) or error}"
+    if isinstance(error, PermissionError):
+        return Finding(Grade.WARNING, "cluster.conf", what, "run this command as root to check it")
+    remedy = "copy it from another node"
+    if isinstance(error, FileNotFoundError):
+        remedy += ", or create a cluster with: standfast cluster setup"
+    return Finding(Grade.ERROR, "cluster.conf", what, facts.restore_hint or remedy)
+
+
 def check_membership_in_conf(facts: NodeFacts) -> Iterator[Finding]:
     """Check that cluster.conf lists this node and matches the daemon's configuration."""
     cluster, status = facts.cluster, facts.status
@@ -178,13 +189,15 @@ def check_membership_in_conf(facts: NodeFacts) -> Iterator[Finding]:
         name = f'"{facts.wanted_name or facts.hostname}"'
     if found is None:
         listed = ", ".join(node.name for node in cluster.nodes)
-        remedy = "add it with: ccs_tool addnode, or name the node with --name or CMAN_NODENAME in /etc/default/standfast"
+        remedy = "add it with: standfast node add, or name the node with --name or CMAN_NODENAME in /etc/default/standfast"
         yield Finding(Grade.ERROR, "this node", f"{name} is not among the configured nodes: {listed}", remedy)
     else:
         yield Finding(Grade.OK, "this node", f"{found.name}, node id {found.nodeid}")
     if status is not None and status.config_version != cluster.config_version:
         what = f"version {status.config_version} is active, but the file has version {cluster.config_version}"
-        yield Finding(Grade.WARNING, "this node", what, "activate the newer one with: ccs_tool update")
+        yield Finding(
+            Grade.WARNING, "this node", what, "activate the newer one with: standfast config apply FILE"
+        )
     elif facts.has_drifted:
         number = cluster.config_version
         what = (
@@ -200,7 +213,7 @@ def check_daemon(facts: NodeFacts) -> Iterator[Finding]:
     status = facts.status
     if status is None:
         what, remedy = facts.daemon_refusal
-        yield Finding(Grade.ERROR, "daemon", what, remedy or "standfast up")
+        yield Finding(Grade.ERROR, "daemon", what, remedy or "standfast node start")
         return
     standing = "" if facts.report is None else f" ({facts.report.standing})"
     if not status.quorate:
@@ -230,7 +243,7 @@ def check_daemon_version_current(facts: NodeFacts) -> Iterator[Finding]:
         f"the daemon still runs {facts.report.version or 'an earlier release'}, but {facts.version} is "
         "installed"
     )
-    yield Finding(Grade.WARNING, "release", what, "run standfast daemon restart; services keep running")
+    yield Finding(Grade.WARNING, "release", what, "run standfast node restart-daemon; services keep running")
 
 
 def check_watchdog(facts: NodeFacts) -> Iterator[Finding]:
@@ -387,7 +400,7 @@ def check_operator_group(facts: NodeFacts) -> Iterator[Finding]:
         yield Finding(Grade.OK, "group", what)
     else:
         what = f"groups {SERVICE_GROUP} and {GROUP} do not exist: only root may operate the cluster"
-        remedy = f"groupadd --system {SERVICE_GROUP}; then: standfast daemon restart"
+        remedy = f"groupadd --system {SERVICE_GROUP}; then: standfast node restart-daemon"
         yield Finding(Grade.WARNING, "group", what, remedy)
 
 
@@ -415,7 +428,7 @@ def check_fencing_configured(facts: NodeFacts) -> Iterator[Finding]:
         agents = [{step.agent.rpartition("/")[2] for step in method.steps} for method in node.methods]
         if not any(agents):
             what = f"{node.name} has no fence method; its services cannot fail over automatically"
-            remedy = "add a device with: ccs_tool addfence, and a method to the node"
+            remedy = "add a device with: standfast fence device add"
             yield Finding(Grade.ERROR, "fencing", what, remedy)
         elif all(method & MANUAL_AGENTS for method in agents if method):
             what = f"{node.name} has only manual fencing; its services cannot fail over automatically"
@@ -463,7 +476,7 @@ def check_corosync_version_and_key(facts: NodeFacts) -> Iterator[Finding]:
 
 
 def _check_corosync_key_file(key: CorosyncKeyInfo) -> Finding:
-    make = "create one with: standfast keygen, and copy it to all nodes"
+    make = "create one with: standfast cluster keygen, and copy it to all nodes"
     if key.refusal:
         return Finding(Grade.ERROR, "corosync key", f"{key.path}: {key.refusal}", make)
     if not KEY_BYTES_MIN <= key.length <= KEY_BYTES_MAX:

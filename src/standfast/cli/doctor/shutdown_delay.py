@@ -26,7 +26,7 @@ def find_delay_config_file(root: Path = Path("/")) -> str:
 
 def explain_short_delay(file: str) -> tuple[str, str]:
     """Return a note about the responsible file and a remedy, for a shutdown delay that is too short."""
-    restart = "systemctl restart systemd-logind; standfast daemon restart"
+    restart = "systemctl restart systemd-logind; standfast node restart-daemon"
     install = f"install systemd/logind.conf.d/{DROP_IN_NAME}, then: {restart}"
     name = Path(file).name
     if not file:

@@ -45,5 +45,5 @@ def check_storage_status(status: Status) -> Iterator[Finding]:
             )
     yield from (Finding(Grade.ERROR, SUBJECT, *split_remedy(text)) for text in list_disk_mismatches(items))
     if (locks := status.locks) is not None:
-        grade, remedy = (Grade.WARNING, "see: standfast locks") if locks.blocked else (Grade.OK, "")
+        grade, remedy = (Grade.WARNING, "see: standfast lock list") if locks.blocked else (Grade.OK, "")
         yield Finding(grade, "locks", describe_locks(locks), remedy)

@@ -12,7 +12,7 @@ DAY_S = 24 * 3600
 HOW = {
     "agent": "fenced",
     "external": "fenced by an operator",
-    "override": "declared off by an operator (fence_ack_manual)",
+    "override": "declared off by an operator (standfast fence confirm)",
     "member": "not fenced: it rejoined",
     "left": "not fenced: it had left",
 }

@@ -209,7 +209,7 @@ def _leave(ask: DaemonRequestSender, err: TextIO) -> int:
         err.write(f"{PROGRAM}: cannot leave due to active systems\n")
         return 1
     err.write(
-        f"{PROGRAM}: a node leaves the fence domain only when it leaves the cluster; run: standfast leave\n"
+        f"{PROGRAM}: a node leaves the fence domain only when it leaves the cluster; run: standfast node stop\n"
     )
     return 0
 

@@ -85,7 +85,7 @@ def main(
         ]
         args.out.write("\n".join(filter(None, blocks)) or _describe_never_fenced(name, at_ms))
         notes = query_context.list_gap_and_skew_caveats(lines, gap, now_ms)
-        args.err.writelines(f"{PROGRAM}: {replace_unprintable(note)}\n" for note in notes)
+        args.err.writelines(f"{args.command_name}: {replace_unprintable(note)}\n" for note in notes)
     return 1 if is_alone else 0
 
 

@@ -23,7 +23,7 @@ class _RestartTimeoutError(Exception):
 Command(PROGRAM, getopt=True)
 
 
-@Command(f"{PROGRAM} restart", description='To stop the services as well, use "standfast leave".')
+@Command(f"{PROGRAM} restart", description='To stop the services as well, use "standfast node stop".')
 def main(args: Invocation, ask: daemon_client.DaemonRequestSender | None = None) -> int:
     """Restart the daemon and wait until it is an active member again."""
     ask = ask or daemon_client.make_daemon_client(args.environ)

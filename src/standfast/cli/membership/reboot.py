@@ -23,14 +23,16 @@ CANCEL_S = 10  # how long an operator at a terminal has to react to a warning
 def main(args: Invocation, booted: Path = BOOTED) -> int:
     """Reboot through systemd. The path `booted` exists if the machine was booted with systemd."""
     if args.environ.get(PREFIX_VARIABLE) or not booted.is_dir():
-        args.print_error("this node was not booted with systemd; run standfast down, then reboot it manually")
+        args.print_error(
+            "this node was not booted with systemd; run standfast node stop, then reboot it manually"
+        )
         return 1
     warn_if_node_required(args.environ, args.err)
     # systemctl goes through logind, where the daemon holds an inhibitor lock until the node has left.
     try:
         status = subprocess.run(["systemctl", "reboot"], check=False, env=dict(args.environ)).returncode
     except OSError as failure:
-        args.print_error(f"systemctl: {failure.strerror}; run standfast down, then reboot it manually")
+        args.print_error(f"systemctl: {failure.strerror}; run standfast node stop, then reboot it manually")
         return 1
     if status == 0:
         args.out.write("This node will reboot once its services have moved or stopped.\n")

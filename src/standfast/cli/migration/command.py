@@ -119,4 +119,4 @@ def _mask_passwords(text: str) -> str:
 def _describe_output(path: str, verdict: Verdict) -> str:
     if verdict is Verdict.UNSUPPORTED:
         return f"Wrote {path}, but it is incomplete. Services that need something unsupported are disabled in it."
-    return f"Wrote {path}. Validate it on a node that has the agents: standfast check {path}"
+    return f"Wrote {path}. Validate it on a node that has the agents: standfast config check {path}"

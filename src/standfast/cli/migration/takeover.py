@@ -134,7 +134,9 @@ def _resume_standfast(session: TakeoverSession) -> None:
     if not isinstance(plan, MaintenancePlan):
         raise StandfastError(describe_unexpected_response(plan), code="request-failed")
     if problems := handover.compare_probes(state.places, plan):
-        problems.append("to accept this, run: standfast maintenance off --force; then repeat the takeover")
+        problems.append(
+            "to accept this, run: standfast cluster maintenance off --force; then repeat the takeover"
+        )
         summary = "maintenance mode is still on, because the probes differ from Pacemaker's last state"
         refuse_problems(summary, problems, "in-maintenance")
     leave = maintenance.LeaveMaintenance()

@@ -91,20 +91,23 @@ def refuse_live_takeover(cluster: Cluster | None, facts: Mapping[str, TakeoverFa
         "handlers that call crm-unfence-peer"
     )
     steps = (
-        "standfast import pacemaker -o /root/cluster.conf; review the report, and run: standfast check /root/cluster.conf",
-        "standfast keygen; copy /etc/cluster/authkey and /root/cluster.conf to the same paths on every node",
+        (
+            "standfast cluster import pacemaker -o /root/cluster.conf; review the report, and run: "
+            "standfast config check /root/cluster.conf"
+        ),
+        "standfast cluster keygen; copy /etc/cluster/authkey and /root/cluster.conf to the same paths on every node",
         "The outage begins. pcs cluster stop --all (or: crm cluster stop --all)",
         *([sbd_step] if uses_sbd else []),
         *([drbd_step] if drbd_files else []),
         (
             "On every node: systemctl mask pacemaker; install -m 600 /root/cluster.conf /etc/cluster/; "
-            "systemctl enable standfastd; standfast up --maintenance --no-wait"
+            "systemctl enable standfastd; standfast node start --maintenance --no-wait"
         ),
         (
             "If agents keep permanent node attributes, such as master-*, copy their values from "
-            "/var/lib/pacemaker/cib/cib.xml with: standfast attribute set NAME VALUE --node NODE"
+            "/var/lib/pacemaker/cib/cib.xml with: standfast node attribute set NAME VALUE --node NODE"
         ),
-        "standfast maintenance off --yes --wait. The outage ends.",
+        "standfast cluster maintenance off --yes --wait. The outage ends.",
     )
     reasons = "; ".join(text for text, applies in ((_DLM, uses_dlm), (_SBD, uses_sbd)) if applies)
     procedure = "".join(f"\n  {number}. {step}" for number, step in enumerate(steps, 1))

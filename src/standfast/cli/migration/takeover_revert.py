@@ -88,7 +88,7 @@ def _check_standfast(session: TakeoverSession) -> None:
     )
     problems = list(handover.list_revert_problems(imported, current, status))
     if status.maintenance is not None and status.maintenance.purpose != MAINTENANCE_PURPOSE:
-        problems.append("Standfast is in maintenance mode; end it with: standfast maintenance off")
+        problems.append("Standfast is in maintenance mode; end it with: standfast cluster maintenance off")
     refuse_problems(_REFUSAL, problems)
     if current.config_version != imported.config_version:
         operation.warn(

@@ -18,7 +18,10 @@ from standfast.wire.node_steps import NodeFacts
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.takeover_steps import Journal, PacemakerEdit, PacemakerFacts, Stage, TakeoverFacts
 
-TAKEOVER, REVERT = "standfast import pacemaker --takeover", "standfast import pacemaker --revert"
+TAKEOVER, REVERT = (
+    "standfast cluster import pacemaker --takeover",
+    "standfast cluster import pacemaker --revert",
+)
 STAGES = list(Stage)
 TAKEOVER_STAGES = STAGES[: STAGES.index(Stage.TAKEN_OVER)]
 REVERT_STAGES = STAGES[STAGES.index(Stage.PAUSE_STANDFAST) : STAGES.index(Stage.REVERTED)]

@@ -75,7 +75,7 @@ class ClusterClient:
 
 def _make_refusal_error(answer: Answer) -> StandfastError:
     if not isinstance(answer, Failure) or answer.code == "call-unreadable":
-        text = "this node's daemon still runs an earlier release; run: standfast daemon restart"
+        text = "this node's daemon still runs an earlier release; run: standfast node restart-daemon"
         return StandfastError(text, code="rollout-release")
     return (StandfastError if answer.code in _PERMANENT_CODES else UnreachableError)(
         answer.text, code=answer.code

@@ -37,7 +37,7 @@ def render_outcome(rollout: Rollout) -> str:
     if not rollout.is_cancelled:
         lines.append(RESUME_HINT)
     elif rollout.phase not in {RolloutPhase.WAITING, RolloutPhase.REFILLING}:
-        lines.append(f"{rollout.node} stays drained until you run: standfast undrain {rollout.node}")
+        lines.append(f"{rollout.node} stays drained until you run: standfast node unstandby {rollout.node}")
     return "".join(f"{line}\n" for line in lines)
 
 
@@ -70,7 +70,7 @@ def _poll_rollout(cluster: ClusterClient, last: Rollout, out: TextIO) -> Rollout
                 raise
             if away_s > 5 and not is_said:
                 out.write(
-                    'This node cannot reach the cluster now; run "standfast rollout" on another node.\n'
+                    'This node cannot reach the cluster now; run "standfast cluster rollout" on another node.\n'
                 )
                 out.flush()
                 is_said = True

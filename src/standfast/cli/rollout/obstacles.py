@@ -23,7 +23,7 @@ def describe_running_test(status: Status, *, except_on: str = "") -> str:
         if one.name == TEST_ATTRIBUTE and one.node != except_on:
             return (
                 f"a cluster test is running on {one.node}; wait for it, or if it was killed, run: "
-                f"standfast attribute delete {TEST_ATTRIBUTE} --node {one.node}"
+                f"standfast node attribute delete {TEST_ATTRIBUTE} --node {one.node}"
             )
     return ""
 
@@ -89,7 +89,7 @@ def predict_service_loss(plan: Moves, order: RolloutOrder, name: str) -> str:
             return f"{move.service} cannot leave {name}: {move.because}"
         if move.source and move.target is None and not (move.is_redundant or may_stop(move.service, order)):
             return (
-                f"{move.service} would be down without {name} (see: standfast drain {name} --plan); "
+                f"{move.service} would be down without {name} (see: standfast node standby {name} --dry-run); "
                 f"to allow that: --may-stop {get_configured_name(move.service)}"
             )
     return plan.refusal

@@ -36,6 +36,7 @@ from standfast.wire.rollout import (
 )
 
 PROGRAM = "standfast rollout"
+_PRIMARY_NAME = "standfast cluster rollout"
 LIMIT_S = 3600
 
 _ORDERING = {"--without", "--may-stop", "--limit", "--settle"}
@@ -102,11 +103,11 @@ def main(args: Invocation) -> int:
             case _:
                 return _show_or_control_rollout(cluster, verb, given, out)
     except StandfastError as error:
-        err.write(f"{PROGRAM}: {replace_unprintable(str(error))}\n")
+        err.write(f"{args.command_name}: {replace_unprintable(str(error))}\n")
         return 1
     except KeyboardInterrupt:
         err.write(
-            f"{PROGRAM}: a started rollout continues; to watch it: {PROGRAM}; to cancel it: {PROGRAM} "
+            f"{args.command_name}: a started rollout continues; to watch it: {_PRIMARY_NAME}; to cancel it: {_PRIMARY_NAME} "
             "--cancel\n"
         )
         return INTERRUPTED
@@ -117,7 +118,7 @@ def _find_usage_error(
 ) -> str:
     if rest:
         return (
-            f'unexpected argument "{replace_unprintable(rest[0])}"; put the command after "--": {PROGRAM} '
+            f'unexpected argument "{replace_unprintable(rest[0])}"; put the command after "--": {_PRIMARY_NAME} '
             f"-- {replace_unprintable(rest[0])}"
         )
     if verb == "--" and not (command and command[0]):
@@ -215,16 +216,14 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, given: Mapping[s
     if rollout is None or rollout.order.id != order.id:
         _check_no_rollout_running(rollout)
         raise StandfastError(
-            f"the cluster did not confirm the request; see: {PROGRAM}", code="rollout-refused"
+            f"the cluster did not confirm the request; see: {_PRIMARY_NAME}", code="rollout-refused"
         )
     return _watch_rollout(cluster, rollout, given, out)
 
 
 def _check_no_rollout_running(rollout: Rollout | None) -> None:
     if rollout is not None and not rollout.is_over:
-        text = (
-            f"another rollout is at {rollout.node}; to watch it: {PROGRAM}; to cancel it: {PROGRAM} --cancel"
-        )
+        text = f"another rollout is at {rollout.node}; to watch it: {_PRIMARY_NAME}; to cancel it: {_PRIMARY_NAME} --cancel"
         raise StandfastError(text, code="rollout-refused")
 
 
@@ -267,7 +266,9 @@ def _watch_rollout(
     cluster: ClusterClient, rollout: Rollout, given: Mapping[str, str], out: TextIO, told: int = 0
 ) -> int:
     rollout = follow_rollout(cluster, rollout, out, told=told, until=lambda _: "--no-wait" in given)
-    out.write(render_outcome(rollout) or f"The rollout continues; watch it on any node with: {PROGRAM}\n")
+    out.write(
+        render_outcome(rollout) or f"The rollout continues; watch it on any node with: {_PRIMARY_NAME}\n"
+    )
     return 0 if rollout.is_running or rollout.phase is RolloutPhase.DONE else 1
 
 

@@ -81,7 +81,7 @@ def _start_rollout_when_free(cluster: ClusterClient, order: RolloutOrder, out: T
             continue
         if rollout.stopped or time.monotonic() > deadline_s:
             raise _make_refusal_error(
-                order, f"the rollout at {rollout.node} has not finished; see: standfast rollout"
+                order, f"the rollout at {rollout.node} has not finished; see: standfast cluster rollout"
             )
         if awaited != rollout.node:
             awaited = rollout.node

@@ -53,7 +53,9 @@ def _get_attribute(args: Invocation) -> int:
     node, attributes = fetch_attributes(make_daemon_client(args.environ), _read_node(args))
     found = [one for one in attributes if (one.node, one.name) == (node, args.name)]
     if not found:
-        args.print_error(f"{args.name} is not set for {node or 'the cluster'}; see: {PROGRAM} list")
+        args.print_error(
+            f"{args.name} is not set for {node or 'the cluster'}; see: standfast node attribute list"
+        )
         return 1
     args.print_line(json.encode(found[-1]).decode() if args.json else found[-1].value or "")
     return 0

@@ -129,5 +129,5 @@ def _describe_refusal(answer: object) -> str:
         return answer.text
     return (
         "this node's daemon runs an older release without forecasts; after upgrading, run: standfast "
-        "daemon restart"
+        "node restart-daemon"
     )

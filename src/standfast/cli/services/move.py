@@ -39,7 +39,7 @@ PROGRAM = "standfast move"
         "- reads names from standard input",
     ),
     Argument("[<node>]", "The target node (default: the best other node)"),
-    Option("-m <node>", "The target node, as for clusvcadm"),
+    Option("-m <node>", "The same as <node>"),
     PLAN_ONLY,
     NEVER_ASKS,
     JSON,

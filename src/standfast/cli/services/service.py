@@ -73,7 +73,7 @@ def _show_plan(args: Invocation, plan: ControlPlan) -> int:
     if not args.dry_run:
         return 0
     return show_forecast(
-        f"{args.command.name}: nothing would be done",
+        f"{args.command_name}: nothing would be done",
         plan.forecast,
         (args.out, args.err),
         is_json=args.json,

@@ -162,10 +162,10 @@ def describe_ban(ban: Ban) -> str:
 
 def _list_service_notes(service: ServiceStatus, time_s: int) -> list[str]:
     name = service.name.removeprefix("service:")
-    notes = ["frozen: not managed until clusvcadm -U"] if service.frozen else []
+    notes = ["frozen: not managed until standfast service unfreeze"] if service.frozen else []
     if service.frozen and (lifetime := _LIFETIMES.get(service.freeze_lifetime)):
         target = service.unfreeze_name.removeprefix("service:")
-        notes = [f"frozen {lifetime}: not managed; unfreeze it with: clusvcadm -U {target}"]
+        notes = [f"frozen {lifetime}: not managed; unfreeze it with: standfast service unfreeze {target}"]
     if service.state == "started":
         if service.restarts_counted and service.max_restarts:
             notes.append(
@@ -179,7 +179,9 @@ def _list_service_notes(service: ServiceStatus, time_s: int) -> list[str]:
     because = service.because
     if service.state == "disabled":
         lifetime = _LIFETIMES.get(service.state_lifetime)
-        start = f"{'enable it with' if lifetime else 'it is not started until'}: clusvcadm -e {name}"
+        start = (
+            f"{'enable it with' if lifetime else 'it is not started until'}: standfast service enable {name}"
+        )
         has_remedy = "clusvcadm" in because if service.has_remedy is None else service.has_remedy
         parts = (because, lifetime and f"it is disabled {lifetime}", "" if has_remedy else start)
         because = "; ".join(part for part in parts if part)

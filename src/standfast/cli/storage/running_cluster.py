@@ -81,7 +81,7 @@ class RunningCluster:
             )
         if status.protocol < STORAGE_PROTOCOL:
             raise StorageError(
-                "shared storage requires all nodes to be upgraded; see: standfast version",
+                "shared storage requires all nodes to be upgraded; see: standfast cluster version",
                 code="storage-not-ready",
             )
         members = [node for node in status.nodes if node.online and node.manager and not node.estranged]

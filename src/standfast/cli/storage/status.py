@@ -65,7 +65,7 @@ def render_overview(overview: StorageOverview) -> str:
     if overview.unreported:
         notes.append(f"no storage report from {', '.join(overview.unreported)}")
     if overview.locks is not None:
-        notes.append(f"application locks: {describe_locks(overview.locks)}; see: standfast locks")
+        notes.append(f"application locks: {describe_locks(overview.locks)}; see: standfast lock list")
     if not overview.items:
         return join_printable_lines(["no node reports shared storage; see: standfast storage --help", *notes])
     table = format_table([tuple(map(replace_unprintable, row)) for row in rows])

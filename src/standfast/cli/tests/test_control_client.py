@@ -104,7 +104,7 @@ def test_missing_socket_is_no_daemon(place: Path) -> None:
     assert (error.code, get_os_error_text(error)) == ("daemon-down", "No such file or directory")
     assert (
         str(error)
-        == f"{place}: No such file or directory: the daemon is not running; start this node with: standfast up"
+        == f"{place}: No such file or directory: the daemon is not running; start this node with: standfast node start"
     )
 
 

@@ -160,7 +160,7 @@ def test_command_without_a_daemon_says_what_to_do(
     ran = run(prefix, program(module, *argv))
     assert (ran.returncode, ran.stdout) == (code, "")
     assert ran.stderr.startswith(first)
-    assert ran.stderr.endswith("the daemon is not running; start this node with: standfast up\n")
+    assert ran.stderr.endswith("the daemon is not running; start this node with: standfast node start\n")
 
 
 def test_operation_is_carried_out(prefix: Path, daemon: Callable[[Callable[[Call], Reply]], None]) -> None:

@@ -140,7 +140,7 @@ def test_status_tells_a_lock_and_services_that_are_frozen_partial_or_slow() -> N
         + "\nthe services are locked until the whole cluster is stopped, so none will start; "
         + "unlock them with: clusvcadm -u\n"
         + "service:a: a part of it is stopped\n"
-        + "service:b: frozen: not managed until clusvcadm -U\n"
+        + "service:b: frozen: not managed until standfast service unfreeze\n"
         + "service:c: starting for 62 s: why\n",
     )
 
@@ -382,4 +382,4 @@ def test_version_names_a_daemon_that_has_not_begun_anew_since_an_upgrade() -> No
     assert version.print_versions(asking(report), out) == 0
     first, second = out.getvalue().splitlines()
     assert re.fullmatch(r"standfast [0-9.]+", first)
-    assert second == "the daemon still runs 0.1.20250101.0.1; restart it with: standfast daemon restart"
+    assert second == "the daemon still runs 0.1.20250101.0.1; restart it with: standfast node restart-daemon"

@@ -7,7 +7,7 @@ from standfast.cluster.service_order import ClusterOrder
 from standfast.cluster.state import ClusterState
 from standfast.services.coordinator_decisions import decide_next_step
 from standfast.services.dependencies import iter_dependencies
-from standfast.services.operator_advice import format_clusvcadm_command
+from standfast.services.operator_advice import format_service_command
 from standfast.services.proposal import Start
 from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
@@ -52,5 +52,5 @@ def _describe_instance(record: ServiceRecord, state: ClusterState) -> str:
     if any(map(state.fence.victim, record.may_run_on)):
         return f"{text} (not fenced yet)"
     if record.state in (ServiceState.FAILED, ServiceState.DISABLED) and not record.is_new:
-        return f"{text} (stop it with: {format_clusvcadm_command('-d', record.name)})"
+        return f"{text} (stop it with: {format_service_command('disable', record.name)})"
     return text

@@ -17,6 +17,7 @@ from standfast.services.operator_advice import (
     explain_blocked_start,
     explain_failed_service,
     format_clusvcadm_command,
+    format_service_command,
     format_unfreeze_command,
     suggest_stop_confirmation,
 )
@@ -25,6 +26,7 @@ from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.targets import is_stuck
 from standfast.services.waiting import explain_stopped_service
+from standfast.wire.remedy_names import rename_commands
 
 NAMES_SHOWN = 5
 
@@ -40,11 +42,12 @@ def describe_handover_wait(record: ServiceRecord, state: ClusterState) -> str:
     for holder in holders:
         if holder.frozen:
             clauses.append(
-                f"{holder.name} is frozen, unfreeze it with: {format_unfreeze_command(holder.name)}"
+                f"{holder.name} is frozen, unfreeze it with: {rename_commands(format_unfreeze_command(holder.name))}"
             )
         elif holder.state in (ServiceState.FAILED, ServiceState.DISABLED) and not holder.is_new:
             clauses.append(
-                f"retry the stop with: {format_clusvcadm_command('-d', holder.name)}{advise_on_failed_stop(holder, state)}"
+                f"retry the stop with: {format_service_command('disable', holder.name)}"
+                f"{advise_on_failed_stop(holder, state)}"
             )
     return "; ".join(clauses)
 
@@ -101,7 +104,7 @@ def explain_service_state(record: ServiceRecord, state: ClusterState, context: S
     if record.removed and is_stuck(record):
         return (
             f"it is no longer configured, but may still run on {', '.join(names.values())} ({record.because}); "
-            f"repeat the stop with: {format_clusvcadm_command('-d', record.name)}{advise_on_failed_stop(record, state)}"
+            f"repeat the stop with: {format_service_command('disable', record.name)}{advise_on_failed_stop(record, state)}"
         )
     if record.state is ServiceState.FAILED:
         return (

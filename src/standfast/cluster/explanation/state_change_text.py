@@ -67,7 +67,9 @@ def collapse_new_service_events(
     added = {record.name for record in after.services}.difference(record.name for record in before.services)
     if len(added) <= NEW_SERVICES_LOGGED_MAX:
         return changes
-    summary = StateChange("services.added", after.config.name, f"{len(added)} services; see: clustat")
+    summary = StateChange(
+        "services.added", after.config.name, f"{len(added)} services; see: standfast status"
+    )
     return (summary, *(change for change in changes if change.subject not in added))
 
 

@@ -196,7 +196,7 @@ def describe_fenced_node(state: ClusterState, nodeid: NodeId) -> str:
     if last is None or last.how not in {"agent", "external", "override"} or last.boot_id != boot_id:
         return ""
     what = "an operator confirmed that it is powered off" if last.how == "override" else "it was fenced"
-    return f"{what}, and it has not rejoined yet; see: standfast why-fenced {state.name_of(nodeid)}"
+    return f"{what}, and it has not rejoined yet; see: standfast why --node {state.name_of(nodeid)}"
 
 
 def _is_online(node: Participant, nodeid: NodeId) -> bool:

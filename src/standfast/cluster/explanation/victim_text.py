@@ -7,6 +7,7 @@ from standfast.fencing.domain import Victim
 from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import NodeId
 from standfast.wire.maintenance import NOT_FENCED, describe_omitted_node
+from standfast.wire.remedy_names import rename_commands
 
 SERVICES_MAX = 4  # more waiting services are counted instead of named
 
@@ -17,9 +18,9 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
     waits = _describe_waiting_services(state, victim.nodeid)
     why = f"{victim.reason}{waits}"
     if state.node(victim.nodeid) is None and victim.incarnation is None:
-        return f"{name} {describe_omitted_node(name)}"
+        return f"{name} {rename_commands(describe_omitted_node(name))}"
     if state.maintenance is not None:
-        return f"{name} is absent and may be running services; {NOT_FENCED}; run on it: standfast up"
+        return f"{name} is absent and may be running services; {NOT_FENCED}; run on it: standfast node start"
     if not is_decided:
         return f"{name} cannot be fenced until the cluster has quorum: {why}"
     cut = find_running_fence_request(state.fence.cuts, victim.nodeid, victim.incarnation)
@@ -37,7 +38,7 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
         )
         return f"{name} is being fenced by {by}, attempt {victim.attempt.number}: {why}{late}"
     if victim.hold_until_ms is None:
-        remedy = f"start it, or, if it is off, run: fence_ack_manual {name}"
+        remedy = f"start it, or, if it is off, run: standfast fence confirm {name}"
         return f"{name} will not be fenced automatically: {why}; {remedy}"
     held_ms = victim.hold_until_ms - state.now_ms - max(0, time_s - state.wall_s) * 1000
     when = f"in {-(-held_ms // 1000)} s unless it comes back" if held_ms > 0 else "now"
@@ -48,7 +49,7 @@ def describe_fencing_remedy(name: str) -> str:
     """Return the remedy for a victim that cannot be fenced."""
     return (
         f"fix the cause (fencing is retried automatically), or power {name} off manually, then run: "
-        f"fence_ack_manual {name}"
+        f"standfast fence confirm {name}"
     )
 
 

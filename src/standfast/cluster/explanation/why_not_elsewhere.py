@@ -30,6 +30,7 @@ from standfast.services.placement import (
 from standfast.services.record import ServiceRecord, ServiceState, get_migration_target
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.waiting import explain_stopped_service
+from standfast.wire.remedy_names import rename_commands
 from standfast.wire.why_not_elsewhere import AlternativeNode
 
 
@@ -76,7 +77,8 @@ def _explain_not_running(record: ServiceRecord, service: Service, context: Sched
     if record.state is ServiceState.FAILED:
         return str(explain_failed_service(record, names))
     if record.frozen:
-        return f"it could run there, but is frozen; unfreeze it with: {format_unfreeze_command(record.name)}"
+        command = rename_commands(format_unfreeze_command(record.name))
+        return f"it could run there, but is frozen; unfreeze it with: {command}"
     if record.state is ServiceState.DISABLED:
         if record.may_run_on:
             return str(explain_blocked_start(record, names, context.reachable))

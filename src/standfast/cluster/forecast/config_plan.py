@@ -20,7 +20,7 @@ from standfast.ids import ServiceName
 from standfast.services.dependencies import build_dependency_graph, iter_dependencies
 from standfast.services.handover import Handovers
 from standfast.services.instance_index import index_instances
-from standfast.services.operator_advice import format_clusvcadm_command
+from standfast.services.operator_advice import format_service_command
 from standfast.services.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.sorted_records import find_by_name
 from standfast.services.targets import is_stuck
@@ -198,7 +198,7 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast) -> Iterat
     old = {node.nodeid for node in state.config.nodes}
     for nodeid, name in sorted(new.items()):
         if nodeid not in old:
-            yield f"copy the new cluster.conf and the key to {name}, then start it there: standfast up"
+            yield f"copy the new cluster.conf and the key to {name}, then start it there: standfast node start"
     existing = {get_configured_name(record.name) for record in state.services}
     added = sorted({get_configured_name(record.name) for record in forecast.after.services} - existing)
     if added := [name for name in added if not is_guest(name)]:  # guests keep running
@@ -208,7 +208,7 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast) -> Iterat
         )
     for record in state.services:
         later = forecast.after.service(record.name)
-        unfreeze = f"clusvcadm -U {get_configured_name(record.name)}"
+        unfreeze = f"standfast service unfreeze {get_configured_name(record.name)}"
         if record.frozen and later is not None and later.removed:
             yield f"{record.name} is frozen, and is removed when it is unfrozen: {unfreeze}"
         elif record.frozen and later is not None and later.definition != record.definition:
@@ -217,7 +217,7 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast) -> Iterat
         if is_changed and is_stuck(record):
             yield (
                 f"{record.name} has failed and may still run on {', '.join(map(state.name_of, record.may_run_on))}; "
-                f"if it does not stop, fix the cause and run: {format_clusvcadm_command('-d', record.name)}"
+                f"if it does not stop, fix the cause and run: {format_service_command('disable', record.name)}"
                 f"{advise_on_failed_stop(record, state)}"
             )
     for record in forecast.after.services:

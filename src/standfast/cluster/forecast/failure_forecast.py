@@ -173,7 +173,7 @@ def _describe_fencing_risk(state: ClusterState, lost: NodeId, fence_forecast: Fe
     if node is not None and has_only_bmc_fencing(node):
         return (
             f"if {name} loses all power, so does its fence device: its services then wait until an operator "
-            f"confirms that it is off, with: fence_ack_manual {name}"
+            f"confirms that it is off, with: standfast fence confirm {name}"
         )
     return ""
 

@@ -54,7 +54,7 @@ def _find_method_obstacle(
         if step.device == without:
             return f'device "{without}" is broken'
         if agent_name(step.agent) in MANUAL:
-            return f"an operator must power it off and confirm with: fence_ack_manual {state.name_of(victim)}"
+            return f"an operator must power it off and confirm with: standfast fence confirm {state.name_of(victim)}"
         if is_self_fencing(step) and by and all(_lacks_fence_disks(state, victim, nodeid) for nodeid in by):
             return f'too few disks of device "{step.device}" are working'
     devices = {step.device for step in method.steps}

@@ -163,7 +163,8 @@ def _list_remaining_services(state: ClusterState, nodeid: NodeId) -> list[Move]:
             source=name,
             target=name,
             keeps_running=True,
-            because=f"it is frozen and stays; unfreeze it with: clusvcadm -U {get_configured_name(record.name)}"
+            because="it is frozen and stays; unfreeze it with: "
+            f"standfast service unfreeze {get_configured_name(record.name)}"
             if record.frozen
             else f"it stays until the daemon of {name} is running again",
         )

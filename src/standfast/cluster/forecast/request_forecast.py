@@ -57,7 +57,7 @@ def forecast_request(
         dry_run.submit_request(one)
     dry_run.run()
     outcome = next((o for o in dry_run.state.outcomes if o.request == request.id), None)
-    obstacle = "a member is not responding; see: clustat"
+    obstacle = "a member is not responding; see: standfast status"
     if outcome is not None:
         obstacle = (
             "" if outcome.code is Code.SUCCESS else str(outcome.text) or f"the result is {outcome.code.name}"

@@ -105,7 +105,7 @@ def test_node_whose_device_fails_keeps_its_services_down() -> None:
 def test_node_that_a_person_has_to_switch_off_is_said_to_wait_for_him() -> None:
     state = with_device(known_after("service web", "begin"), "fence_manual")
     ((_, target, because),) = told(state, 1)
-    assert (target, because.endswith("fence_ack_manual node1")) == (None, True)
+    assert (target, because.endswith("standfast fence confirm node1")) == (None, True)
 
 
 def test_broken_fence_device_names_the_node_that_must_not_fail_then() -> None:

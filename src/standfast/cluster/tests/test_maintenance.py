@@ -100,7 +100,7 @@ def test_stack_restart_says_how_to_resolve_an_absent_node(state):
     request = HaltRequest(id="h", asked_by=1, document="", cluster=state.config, keeps_services=True)
     state = membership.mark_member_lost(state, state.members[-1], NO_REASON)
     (rejection,) = propose_config_step(state, request, 0)
-    assert "run standfast up there" in str(rejection.because)
+    assert "run standfast node start there" in str(rejection.because)
 
 
 def test_log_announces_no_fencing(state):
@@ -133,7 +133,7 @@ def test_watchdog_fencing_is_never_undermined(state):
     assert not can_detach(make_session(state, config))
     assert "watchdog fencing of node1" in requests.describe_config_obstacle(state, config)
     state = membership.mark_member_lost(replace(state, config=config), state.members[-1], NO_REASON)
-    assert "fence_ack_manual node3" in str(run_request(state, "off", force=True).outcomes[-1].text)
+    assert "standfast fence confirm node3" in str(run_request(state, "off", force=True).outcomes[-1].text)
 
 
 def test_stack_restart_is_refused_if_services_would_stop_or_be_forgotten(state):

@@ -87,7 +87,11 @@ def test_reasons_are_given_for_what_does_not_simply_move() -> None:
 def test_what_is_frozen_or_locked_is_said_to_stay() -> None:
     story = ("service web", "service mail", "begin")
     (frozen,) = forecast_moves(known_after(*story, "ask -Z mail by=1"), drained(1)).moves
-    assert (frozen.service, frozen.target, "clusvcadm -U" in frozen.because) == ("mail", "node1", True)
+    assert (frozen.service, frozen.target, "standfast service unfreeze" in frozen.because) == (
+        "mail",
+        "node1",
+        True,
+    )
     (locked,) = forecast_moves(known_after(*story, "lock by=1"), drained(1)).moves
     assert locked == Move(
         service=ServiceName("mail"),

@@ -57,7 +57,7 @@ def test_omitted_node_blocks_services_until_an_operator_confirms_it():
     assert "fences" not in cluster.tell("time 600000")
     status = build_cluster_status(cluster.world.machines[1].daemon, 0, addresses={}, clients=0)
     assert [(node.name, node.estranged) for node in status.nodes if node.victim] == [("node3", True)]
-    assert status.fencing[0].endswith("power it off, then run: fence_ack_manual node3")
+    assert status.fencing[0].endswith("power it off, then run: standfast fence confirm node3")
     assert "node3 is no longer in" in describe_exit_obstacle(
         SurveyComparison(cluster.state).differences, force=True
     )

@@ -84,7 +84,7 @@ def test_many_new_services_are_told_in_one_sentence() -> None:
 def test_node_that_is_new_has_to_be_prepared_by_a_person() -> None:
     plan = planned(known_after("service web", "begin"), "with=4")
     assert plan.needs == (
-        "copy the new cluster.conf and the key to node4, then start it there: standfast up",
+        "copy the new cluster.conf and the key to node4, then start it there: standfast node start",
     )
 
 
@@ -104,7 +104,7 @@ def test_deleting_a_service_in_transition_is_an_interruption() -> None:
 
 def test_daemon_that_is_away_keeps_a_configuration_from_being_taken() -> None:
     plan = planned(known_after("service web", "begin", "daemon 3 dies"), "add=new")
-    assert (plan.services, plan.refusals) == ((), ("a member is not responding; see: clustat",))
+    assert (plan.services, plan.refusals) == ((), ("a member is not responding; see: standfast status",))
 
 
 def test_configuration_of_another_cluster_would_not_be_taken() -> None:

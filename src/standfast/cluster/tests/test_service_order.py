@@ -310,14 +310,14 @@ def test_block_leaves_the_service_untouched_until_it_is_disabled():
         scene.run("check service:db failed", "daemon 2 dies", "daemon 2 starts", "ask -e service:db by=1")
         == ""
     )
-    assert "left untouched on node2; stop it with: clusvcadm -d db" in scene.explain("db")
+    assert "left untouched on node2; stop it with: standfast service disable db" in scene.explain("db")
     assert scene.finish("ask -d service:db by=1", "ask -e service:db by=2") == ["-db@2", "+db@2"]
 
 
 def test_block_outlasts_the_node():
     scene = Scene(define("db", 2, "", 'on_fail="block"'))
     assert scene.run("check service:db failed", "dies 2", "boots 2") == ""
-    assert "clear the block with: clusvcadm -d db" in scene.explain("db")
+    assert "clear the block with: standfast service disable db" in scene.explain("db")
 
 
 @pytest.mark.parametrize(

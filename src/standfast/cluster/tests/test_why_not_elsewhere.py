@@ -51,7 +51,7 @@ OUTSIDER = 'the node is not in failover domain "front", which has an online memb
             (*TWO, "dies 3"),
             {
                 "node1": AS_GOOD,
-                "node3": "it was fenced, and it has not rejoined yet; see: standfast why-fenced node3",
+                "node3": "it was fenced, and it has not rejoined yet; see: standfast why --node node3",
             },
         ),
         (
@@ -59,9 +59,9 @@ OUTSIDER = 'the node is not in failover domain "front", which has an online memb
             {
                 **dict.fromkeys(
                     ("node1", "node3"),
-                    "it could run there, but is frozen; unfreeze it with: clusvcadm -U web",
+                    "it could run there, but is frozen; unfreeze it with: standfast service unfreeze web",
                 ),
-                "node2": "it was fenced, and it has not rejoined yet; see: standfast why-fenced node2",
+                "node2": "it was fenced, and it has not rejoined yet; see: standfast why --node node2",
             },
         ),
         (

@@ -41,8 +41,8 @@ class Change(Struct, frozen=True):
 
 
 STOP = (
-    "stop the cluster on every node (standfast down), put the new cluster.conf on every node, then start "
-    "every node (standfast up); to do the first two steps, run: standfast reconfigure FILE"
+    "stop the cluster on every node (standfast node stop), put the new cluster.conf on every node, then start "
+    "every node (standfast node start); to do the first two steps, run: standfast config apply --full-stop FILE"
 )
 RESTART = f"corosync reads this only at startup: {STOP}"
 RESTART_DEVICE = f"corosync-qdevice reads this only at startup: {STOP}"
@@ -170,7 +170,7 @@ def _find_node_changes(old: Cluster, new: Cluster) -> Iterator[Change]:
             yield Change(
                 ReloadRequirement.LIVE,
                 f"node {node.name} is removed",
-                f"stop {node.name} (standfast down) before the update; the rest is {LIVE}, {quorum}",
+                f"stop {node.name} (standfast node stop) before the update; the rest is {LIVE}, {quorum}",
             )
     if old.expected_votes != new.expected_votes and not is_quorum_disk_switch(old, new):
         shown = tuple(

@@ -169,7 +169,7 @@ class ClusterRegistry:
             paired = [one for one in cluster.nodes if one.name == node]
             if not paired:
                 raise NotFoundError(
-                    f'{cluster.name}: "{node}" is not paired with this console; on that node: standfast pair',
+                    f'{cluster.name}: "{node}" is not paired with this console; on that node: standfast node pair',
                     code="node-not-paired",
                 )
         else:

@@ -38,7 +38,7 @@ async def pair(identity: ClientIdentity, address: AgentAddress, code: str) -> Pa
     typed = pairing.normalize_pairing_code(code)
     if not typed:
         raise RequestError(
-            f'invalid pairing code "{code}"; run "standfast pair" on the node to get one, such as K7QF-29XM',
+            f'invalid pairing code "{code}"; run "standfast node pair" on the node to get one, such as K7QF-29XM',
             code="pairing-code",
         )
     connection = await connect(identity, address)

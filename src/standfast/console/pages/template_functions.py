@@ -3,6 +3,7 @@
 Pure.
 """
 
+import shlex
 from collections.abc import Iterable, Mapping
 from shlex import join
 from time import gmtime, localtime, strftime
@@ -10,7 +11,7 @@ from urllib.parse import quote, urlencode
 
 from msgspec import json
 
-from standfast.alerting.problem import Place, Severity
+from standfast.alerting.problem import Place, Problem, Severity
 from standfast.alerting.problem_causes import find_root_cause
 from standfast.cli.fencing.fence_text import HOW
 from standfast.cli.times import LOCAL_TIME
@@ -28,6 +29,7 @@ from standfast.console.pages.paging import build_query_url
 from standfast.console.pages.problem_groups import group_problems
 from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.wire.control import CloneStatus, ServiceStatus
+from standfast.wire.remedy_names import PRIMARY_NAMES_SINCE, rename_commands
 from standfast.wire.ricci import Daemon, Right
 from standfast.wire.storage import describe_kind
 from standfast.wire.storage_overview import describe_locks, describe_properties
@@ -187,6 +189,12 @@ def describe_daemon_state(node: NodePicture) -> str:
             return "running, not responding"
 
 
+def format_remedy(cluster: ClusterPicture, problem: Problem) -> str:
+    """Return a problem's command as it is typed: by its primary name, unless a node may be too old to know that."""
+    command = shlex.join(problem.cure)
+    return rename_commands(command) if actions.supports_protocol(cluster, PRIMARY_NAMES_SINCE) else command
+
+
 def worst_tone(effects: Iterable[ServiceEffect]) -> str:
     """Return the tone of the worst effect on any service. A temporary outage counts as a warning."""
     tones = {effect.badge.tone for effect in effects}
@@ -202,6 +210,7 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "summarize_fencing": summarize_fencing,
     "describe_time_zone": describe_time_zone,
     "split_at_local_times": LOCAL_TIME.split,
+    "format_remedy": format_remedy,
     "format_bytes": format_bytes,
     "filter_allowed_actions": filter_allowed_actions,
     "clock": format_local_time,

@@ -79,7 +79,9 @@ class RollingReboot(Struct, eq=False):
                 except StandfastError as failure:
                     raise NodeError(str(failure), code=failure.code) from failure
             await asyncio.sleep(POLL_S)
-        raise NodeError("no node reports the rollout; see on a node: standfast rollout", code="node-silent")
+        raise NodeError(
+            "no node reports the rollout; see on a node: standfast cluster rollout", code="node-silent"
+        )
 
     def _list_reachable_members(self) -> list[str]:
         picture = self._clusters.get_status(self._cluster)

@@ -12,7 +12,8 @@ def make_connect_error(name: str, failure: CorosyncError) -> EngineError:
             code="corosync-denied",
         )
     return EngineError(
-        f"{name}: cannot connect to corosync ({failure}); start it with: standfast up", code="corosync-down"
+        f"{name}: cannot connect to corosync ({failure}); start it with: standfast node start",
+        code="corosync-down",
     )
 
 
@@ -20,7 +21,7 @@ def make_connection_lost_error(name: str, failure: CorosyncError) -> EngineError
     """Describe that corosync exited while the daemon was running."""
     return EngineError(
         f"{name}: lost the connection to corosync ({failure}); check its log, then start the node again "
-        "with: standfast up",
+        "with: standfast node start",
         code="corosync-gone",
     )
 
@@ -63,7 +64,7 @@ def make_cluster_mismatch_error(name: str, found: str, wanted: str) -> RefusedEr
     """Describe a corosync that belongs to another cluster."""
     return RefusedError(
         f'{name}: corosync is running for cluster "{found}", but cluster.conf names "{wanted}"; stop '
-        "corosync, then start the node with: standfast up",
+        "corosync, then start the node with: standfast node start",
         code="corosync-other-cluster",
     )
 
@@ -72,6 +73,6 @@ def make_nodeid_mismatch_error(name: str, found: int, wanted: int) -> RefusedErr
     """Describe a corosync whose node id differs from cluster.conf."""
     return RefusedError(
         f"{name}: corosync has node id {found}, but cluster.conf gives this node {wanted}; stop corosync, "
-        "then start the node with: standfast up",
+        "then start the node with: standfast node start",
         code="corosync-other-node",
     )

@@ -42,7 +42,7 @@ def test_node_that_came_later_tells_nothing_of_the_cluster() -> None:
 def test_next_teller_tells_again_what_lasts() -> None:
     assert told((0, look(STOPPED, me=2)), (30, look(STOPPED, me=2, joined=(None, 1)))) == [
         (30, "service:web is not running"),
-        (40, "vapp1 is down; next step on vapp1: standfast up"),
+        (40, "vapp1 is down; next step on vapp1: standfast node start"),
     ]
 
 

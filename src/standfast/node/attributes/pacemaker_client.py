@@ -52,7 +52,9 @@ def run_command(path: str, *arguments: str) -> int:
             answer = json.loads(_exchange_line(json.dumps({"v": 1, "call": call}).encode() + b"\n"))["answer"]
         except (OSError, ValueError) as error:
             if time.monotonic() >= deadline:
-                answer = {"text": f"not connected to the daemon ({error}); start it with: standfast up"}
+                answer = {
+                    "text": f"not connected to the daemon ({error}); start it with: standfast node start"
+                }
             else:
                 time.sleep(0.2)
     if message := answer.get("stderr") or answer.get("text"):

@@ -26,7 +26,7 @@ from standfast.wire.control import Answer, Failure
 AGENTS_S_MAX = 2.0  # total timeout for the metadata of all agents of one file
 METADATA_CACHE_S = 600.0  # cache lifetime of metadata, which may depend on more than the agent's own files
 _BUSY = Failure(
-    code="daemon-busy", text="the daemon cannot check this file immediately; use: standfast check"
+    code="daemon-busy", text="the daemon cannot check this file immediately; use: standfast config check"
 )
 
 # Per agent file version: the time of the query and its output.

@@ -190,7 +190,7 @@ class FenceHandler:
         busy = [record.name for record in state.services if node.nodeid in record.may_run_on]
         if busy:
             text = (
-                f"{', '.join(busy)} may be running on {node.name}; drain it first with: standfast drain "
+                f"{', '.join(busy)} may be running on {node.name}; drain it first with: standfast node standby "
                 f"{node.name}"
             )
             return Failure(code="fence-refused", text=text)

@@ -59,7 +59,7 @@ class FenceOverrideFifo:
             self._descriptor = _open_fifo(Path(path))
         except OSError as failure:
             if self._has_failed_fencing:
-                text = f"cannot create {path}: {failure.strerror}; use fence_ack_manual"
+                text = f"cannot create {path}: {failure.strerror}; use standfast fence confirm"
                 self._history.add("fence.no-override-file", "", text)
             return
         asyncio.get_running_loop().add_reader(self._descriptor, self._read_node_names, self._descriptor)

@@ -89,6 +89,8 @@ def _build_substitute_answers(question: PeerQuestion, name: str) -> tuple[PeerAn
         text = f"{name} did not report within {NODE_S_MAX:.0f} s whether it can be taken down safely"
         return Objections(), Objections((Objection("", text),))
     return (
-        StorageFacts(problems=("it is offline, or a member is not upgraded yet; see: standfast version",)),
+        StorageFacts(
+            problems=("it is offline, or a member is not upgraded yet; see: standfast cluster version",)
+        ),
         StorageFacts(problems=(f"it did not respond within {NODE_S_MAX:.0f} s; see: standfast status",)),
     )

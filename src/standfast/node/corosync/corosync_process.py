@@ -66,7 +66,7 @@ def check_key(path: Path) -> None:
         status = path.stat()
     except OSError as failure:
         raise EngineError(
-            f"{path}: {failure.strerror}; create the cluster key on one node with: standfast keygen, and "
+            f"{path}: {failure.strerror}; create the cluster key on one node with: standfast cluster keygen, and "
             "copy it to the same path on all other nodes",
             code="key-missing",
         ) from failure
@@ -74,7 +74,7 @@ def check_key(path: Path) -> None:
         raise EngineError(
             f"{path}: the key has {status.st_size} bytes, but corosync requires {KEY_BYTES_LEAST} to "
             f"{KEY_BYTES_MOST}; copy it again from another node, or create a new key for all nodes with: "
-            "standfast keygen",
+            "standfast cluster keygen",
             code="key-unusable",
         )
     if stat.S_IMODE(status.st_mode) & 0o077 or status.st_uid != os.geteuid():

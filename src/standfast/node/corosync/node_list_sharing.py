@@ -167,8 +167,8 @@ def check_node_is_listed(peer_conf: PeerCorosyncConf, nodeid: int, name: str) ->
         raise RefusedError(
             f"{name} with node id {nodeid} is not in version {peer_conf.version} of cluster.conf, which is "
             f"active on {peer_conf.sender}: it was removed or never added, or the local cluster.conf belongs "
-            "to another cluster with the same name; add it there with ccs_tool addnode and ccs_tool "
-            "update, fix the local file, or leave this node stopped",
+            "to another cluster with the same name; add it there with standfast node add, "
+            "fix the local file, or leave this node stopped",
             code="node-removed",
         )
 

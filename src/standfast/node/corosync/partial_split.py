@@ -101,7 +101,7 @@ def wait_until_ring_reachable(
             return answers
         why = (
             f"{partition.description}: joining would stall the cluster. This node waits; fix the link, or open "
-            f"port {list_link_ports(cluster)[0]}/{protocol} (standfast ports)"
+            f"port {list_link_ports(cluster)[0]}/{protocol} (standfast cluster ports)"
         )
         if why != last_message:
             last_message = why

@@ -52,7 +52,7 @@ class RunningCorosync(ProcessHandle):
         if not self.has_exited(limit_s):
             raise EngineError(
                 f"corosync, process {self.pid}, did not exit within {limit_s:.0f} s; see its log, or kill "
-                "it with: standfast down --force",
+                "it with: standfast node stop --force",
                 code="corosync-stays",
             )
 
@@ -144,7 +144,7 @@ def call_corosync_with_timeout(call: Callable[[], T], limit_s: float = ANSWER_S_
         ) from failures[0]
     raise EngineError(
         f"corosync has not answered for {limit_s:.0f} s; it is suspended or overloaded, see its log, or "
-        "kill it with: standfast down --force",
+        "kill it with: standfast node stop --force",
         code="corosync-hangs",
     )
 

@@ -77,6 +77,6 @@ def describe_address_change(name: str, now: str, before: str) -> str:
     return (
         f"{name} has the address {now}, but the running nodes still use {before}: corosync cannot change "
         f"the address of a known node. Restore the old address of {name}, or stop all nodes and start them "
-        f"again, or remove and re-add the node: on a running node, run ccs_tool delnode {name}, then apply "
-        "the previous cluster.conf with a higher config_version (ccs_tool update FILE)"
+        f"again, or remove and re-add the node: on a running node, run standfast node remove {name}, "
+        f"then standfast node add {name}"
     )

@@ -41,7 +41,7 @@ class ApplicationApi:
         else:
             text = f'permission denied: locks require root or membership in "{LOCK_GROUP}" or "{GROUP}"'
             if self._lock_gid is None:
-                text += f'; "{LOCK_GROUP}" did not exist at startup: create it, then run: standfast daemon restart'
+                text += f'; "{LOCK_GROUP}" did not exist at startup: create it, then run: standfast node restart-daemon'
             client.reply(Failure(code="permission-denied", text=text))
 
     def _subscribe(self, client: ClientConnection) -> None:

@@ -423,7 +423,7 @@ class Daemon:
         return await self._fencing.unfence(node, cancel)
 
     def _handle_sighup(self) -> None:
-        text = "SIGHUP is ignored; activate a new cluster.conf with: ccs_tool update"
+        text = "SIGHUP is ignored; activate a new cluster.conf with: standfast config apply FILE"
         self._runtime.record_event("daemon.signalled", text)
 
     def _request_exit(self, exit_reason: ExitReason) -> None:
@@ -456,7 +456,7 @@ class Daemon:
         if was_leaving and not self._is_leaving and not self._exit_reason.done():
             text = (
                 "the cluster cancelled this node's leave, possibly because a service failed to stop; see: "
-                "standfast history"
+                "standfast report --events"
             )
             self._fail_leave(text)
 

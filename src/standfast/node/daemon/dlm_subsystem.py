@@ -180,7 +180,7 @@ class DlmSubsystem:
         setup = self._runtime.setup
         if setup.engine != "corosync" or setup.paths.prefix:
             return (
-                "the lock manager needs corosync; start the node with: standfast up --engine corosync"
+                "the lock manager needs corosync; start the node with: standfast node start --engine corosync"
                 if plan.is_active
                 else ""
             )

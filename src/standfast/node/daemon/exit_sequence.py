@@ -157,7 +157,7 @@ class ExitSequence:
         """Exit without a graceful leave, which would let other nodes start services that may still be running here."""
         text = (
             f"{left} could not be stopped and may still run here; see the log, and start a new "
-            "daemon to recover: standfast up"
+            "daemon to recover: standfast node start"
         )
         self._call_handler.notify_leave_waiters(Failure(code="services-left", text=text))
         await self._engine.close()

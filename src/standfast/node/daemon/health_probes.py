@@ -38,7 +38,7 @@ from standfast.wire.paths import paths_under
 
 NAMES_MAX = 3  # listed in one warning
 _COROSYNC_PROCESSES = (
-    (PID_FILE, "one node at a time: standfast down && standfast up"),
+    (PID_FILE, "one node at a time: standfast node stop && standfast node start"),
     (
         Path("/run/corosync-qdevice/corosync-qdevice.pid"),
         "while all nodes are up: systemctl restart corosync-qdevice",
@@ -147,7 +147,7 @@ def describe_restart_only_changes(context: ProbeContext) -> Iterator[str]:
         if change.effect in {ReloadRequirement.STOP, ReloadRequirement.RESTART}:
             yield (
                 f"{path} has an inactive change that needs a full cluster stop ({change.summary}); "
-                f"undo it before this node restarts, or apply it: standfast reconfigure {path}"
+                f"undo it before this node restarts, or apply it: standfast config apply --full-stop {path}"
             )
 
 
@@ -168,7 +168,7 @@ class MissingProgramProbe:
 
 def probe_outdated_processes(context: ProbeContext) -> Iterator[str]:
     """Warn of cluster processes that still run a replaced program or library."""
-    processes = [("standfastd", os.getpid(), "services keep running during: standfast daemon restart")]
+    processes = [("standfastd", os.getpid(), "services keep running during: standfast node restart-daemon")]
     for pid_file, remedy in _COROSYNC_PROCESSES if context.has_corosync else ():
         if running := find_corosync_process(pid_file):
             with running:

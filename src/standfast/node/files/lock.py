@@ -46,7 +46,7 @@ def take_lock(path: Path) -> int:
         os.close(descriptor)
         raise RefusedError(
             f"another daemon is already running on this node, as process {pid} (it holds {path}); stop it "
-            "first with: standfast leave",
+            "first with: standfast node stop",
             code="daemon-running",
         ) from None
     # The start time survives a re-exec of the daemon, but differs if the PID is reused.

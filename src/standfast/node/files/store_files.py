@@ -146,7 +146,7 @@ def _read_store_file(path: Path, kind: type[T]) -> T | None:
     except FileNotFoundError:
         return None
     except (OSError, UnreadableError) as failure:
-        text = "a service that was disabled or stopped may start; see: clustat"
+        text = "a service that was disabled or stopped may start; see: standfast status"
         logger.warning(
             "decisions.unreadable", extra={"file": str(path), "reason": str(failure), "text": text}
         )

@@ -43,7 +43,7 @@ def main(argv: Sequence[str], prefix: str, out: TextIO, err: TextIO) -> int:
         return USAGE_ERROR if rest else 0
     if read_run_file(run_dir / SETTINGS_FILE, Settings) is None:
         err.write(
-            f"{PROGRAM}: no quorum disk is active on this node; as root, start the cluster (standfast up) and "
+            f"{PROGRAM}: no quorum disk is active on this node; as root, start the cluster (standfast node start) and "
             "enable the disk (standfast storage enable quorum-disk)\n"
         )
         return NOT_CONFIGURED

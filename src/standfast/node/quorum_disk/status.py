@@ -47,7 +47,7 @@ def _diagnose(state: State) -> tuple[Condition, str]:
     if failing := [number for number, passes in enumerate(state.passing, 1) if passes is False]:
         return Condition.DEGRADED if state.is_fit else Condition.FAILED, (
             f"heuristic {_join_numbers(failing)} fails (score {compute_score(disk, state.passing)} of "
-            f"{disk.max_score}, {disk.min_score} required); run it on this node, as listed by: ccs --lsquorum"
+            f"{disk.max_score}, {disk.min_score} required); run it on this node, as listed by: standfast config show"
         )
     if has_lease:
         return Condition.OK, "master" if election.own.is_master else ""

@@ -82,7 +82,7 @@ def await_running_daemon(
             if time.monotonic() >= deadline:
                 raise UnreachableError(
                     f"standfastd, process {silent.pid}, is running but not listening after {limit_s:.0f} s; "
-                    "see its log, or kill it with: standfast down --force",
+                    "see its log, or kill it with: standfast node stop --force",
                     code="daemon-stays",
                 )
         step.result = "it has exited"
@@ -149,7 +149,7 @@ def describe_call_failure(answer: Answer) -> str:
 def _build_timeout_error(path: Path) -> UnreachableError:
     return UnreachableError(
         f"{path}: the daemon is not responding; it is suspended or overloaded, check its log and the system "
-        "load, or kill it with: standfast down --force",
+        "load, or kill it with: standfast node stop --force",
         code="daemon-timeout",
     )
 

@@ -40,7 +40,7 @@ POLL_S = 0.3  # interval between checks for services that are still stopping
 TERM_S_MAX = 10.0  # timeout for the daemon's exit after SIGKILL
 INTERRUPTED = (
     "interrupted; a leave that has started continues: check it with standfast status, or resume waiting "
-    "with standfast down"
+    "with standfast node stop"
 )
 
 
@@ -73,14 +73,14 @@ def main(args: Invocation) -> int:
     def work(steps: StepRunner) -> str:
         if args.keep_services and read_stored_maintenance(read_store(paths, boot_id)) is None:
             raise StandfastError(
-                "this node is not in maintenance mode; run: standfast maintenance on",
+                "this node is not in maintenance mode; run: standfast cluster maintenance on",
                 code="not-in-maintenance",
             )
         steps.reporter.report_title("Stopping services" if args.services_only else "Stopping cluster")
         stop = _NodeStopSequence(args, paths, boot_id, steps)
         if args.services_only:
             return stop.stop_manager()
-        with hold_start_stop_lock(paths, PROGRAM):
+        with hold_start_stop_lock(paths, args.command_name):
             result = stop.run()
         if not args.after_leave:
             stop.deactivate_units(daemon_call.MANAGER_UNIT, daemon_call.MEMBERSHIP_UNIT)
@@ -133,7 +133,7 @@ class _NodeStopSequence:
         if self._has_killed and (left := self._list_remaining_services()):
             return (
                 f"the processes were killed; addresses, mounts and units of {', '.join(left)} may remain: "
-                "reboot this machine, or start a daemon to recover them: standfast up"
+                "reboot this machine, or start a daemon to recover them: standfast node start"
             )
         if self._in_maintenance:
             return "the cluster stack is down; services are left running in maintenance mode"
@@ -241,7 +241,7 @@ class _NodeStopSequence:
             step.note(answer.text)
             if not self._await_exit(daemon, lambda: self._report_remaining_services(step)):
                 raise StandfastError(
-                    "the cluster cancelled this node's leave; see: standfast history", code="not-left"
+                    "the cluster cancelled this node's leave; see: standfast report --events", code="not-left"
                 )
         elif isinstance(answer, control.Failure) and answer.code == "services-left":
             step.note(answer.text)
@@ -252,7 +252,7 @@ class _NodeStopSequence:
         if not daemon.has_exited(END_S_MAX):
             raise UnreachableError(
                 f"standfastd, process {daemon.pid}, left the cluster but has not exited; see its log, or "
-                "kill it with: standfast down --force",
+                "kill it with: standfast node stop --force",
                 code="daemon-stays",
             )
 
@@ -304,7 +304,7 @@ class _NodeStopSequence:
         if not self._options.force and (names := DlmFiles(self._paths.prefix).list_lockspaces()):
             raise StandfastError(
                 f"the daemon has exited, and lockspaces are still in use here: {', '.join(names)}; start a new "
-                "daemon (standfast up) and stop it cleanly, or have this node fenced: standfast down --force",
+                "daemon (standfast node start) and stop it cleanly, or have this node fenced: standfast node stop --force",
                 code="services-left",
             )
         left = self._list_remaining_services()
@@ -313,7 +313,7 @@ class _NodeStopSequence:
         if not self._options.force:
             raise StandfastError(
                 f"the daemon has exited, and these services may still run here: {', '.join(left)}; start a "
-                "new daemon (standfast up) and stop it cleanly, or kill them with: standfast down --force",
+                "new daemon (standfast node start) and stop it cleanly, or kill them with: standfast node stop --force",
                 code="services-left",
             )
         with self._steps.step("kill", "Killing remaining service processes") as step:

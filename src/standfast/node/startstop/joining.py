@@ -82,11 +82,11 @@ def suggest_next_step(status: Status) -> str:
     if away:
         return f"run the same command on {' and '.join(away)}"
     if status.maintenance is not None:
-        return "the cluster is in maintenance mode; end it with: standfast maintenance off"
+        return "the cluster is in maintenance mode; end it with: standfast cluster maintenance off"
     if status.services == ():
         return (
             "add services to a copy of cluster.conf (see: standfast config example), raise its "
-            "config_version, then run: standfast apply COPY"
+            "config_version, then run: standfast config apply COPY"
         )
     return "standfast status shows what runs where, and standfast doctor checks for problems"
 
@@ -148,7 +148,7 @@ def _await_status(paths: NodePaths) -> Status:
         if time.monotonic() >= deadline:
             raise StandfastError(
                 "standfastd has exited; see its log (journalctl -u standfastd, or "
-                f"{paths.prefix}/var/log/cluster/standfastd.log), then try again with: standfast up",
+                f"{paths.prefix}/var/log/cluster/standfastd.log), then try again with: standfast node start",
                 code="daemon-ended",
             )
         time.sleep(POLL_S)

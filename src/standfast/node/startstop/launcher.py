@@ -78,7 +78,7 @@ def launch_daemon(arguments: Sequence[str], environ: Mapping[str, str], logs: Pa
     except subprocess.TimeoutExpired as failure:
         raise StandfastError(
             f"standfastd is not listening after {DAEMON_READY_S_MAX:.0f} s, and was left running; kill it "
-            f"with: standfast down --force; last log lines ({log}):\n{read_log_tail(log, began)}",
+            f"with: standfast node stop --force; last log lines ({log}):\n{read_log_tail(log, began)}",
             code="daemon-failed",
         ) from failure
     if status != 0:

@@ -126,7 +126,12 @@ class CorosyncPreparation:
         try:
             data = read_file(conf)
         except OSError as failure:
-            remedy = "copy it from another node, or create one with: ccs_tool create"
+            remedy = "copy it from another node, or create one with: standfast cluster setup"
+            if isinstance(failure, PermissionError):
+                raise ConfError(
+                    f"{conf}: cannot read: {failure.strerror}; run this command as root",
+                    code="conf-unreadable",
+                ) from failure
             lines = [f"{conf}: cannot read: {failure.strerror}; {remedy}"]
             raise self._build_config_error(lines, code="conf-unreadable") from failure
         loaded = load(str(conf), data)

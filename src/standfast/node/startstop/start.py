@@ -72,7 +72,7 @@ class NodeStartSequence:
             joining.await_shared_storage(self._paths, self._steps)
         if self._options.membership_only:
             if self._paths.manager_stopped.exists():
-                self.advice = "to run services on it: service rgmanager start, or: standfast up"
+                self.advice = "to run services on it: service rgmanager start, or: standfast node start"
                 return f"{me.name} is a member, and rgmanager is stopped"
             self._activate_manager_unit()
         status = joining.report_service_summary(self._paths, self._steps, me.name)
@@ -107,7 +107,7 @@ class NodeStartSequence:
             return
         if has_daemon:
             raise RefusedError(
-                "this node is already up; run: standfast maintenance on", code="not-in-maintenance"
+                "this node is already up; run: standfast cluster maintenance on", code="not-in-maintenance"
             )
         now_s = int(time.time())
         store = put_record(
@@ -229,7 +229,7 @@ def _check_daemon_node_name(paths: NodePaths, name: str) -> None:
     known = next((node.name for node in status.nodes if node.local), name) if status is not None else name
     if known != name:
         raise RefusedError(
-            f"this machine is already up as {known}, not as {name}; stop it first: standfast down",
+            f"this machine is already up as {known}, not as {name}; stop it first: standfast node stop",
             code="node-is-another",
         )
 
@@ -241,6 +241,6 @@ def _build_connectivity_hints(cluster: Cluster, engine: str) -> str:
     key = get_key_path(cluster)
     return (
         f"if a running node is unreachable, check for a different key (compare: sha256sum {key}), a "
-        "firewall that blocks the ports (see: standfast ports), a network failure (try: ping), or a "
+        "firewall that blocks the ports (see: standfast cluster ports), a network failure (try: ping), or a "
         "different cluster.conf"
     )

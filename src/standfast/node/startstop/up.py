@@ -15,7 +15,7 @@ from standfast.wire.paths import PREFIX_VARIABLE
 PROGRAM = "standfast up"
 INTERRUPTED = (
     "interrupted; anything already started keeps running and joins when it can: check it with standfast "
-    "status, resume waiting with standfast up, or stop it with standfast down"
+    "status, resume waiting with standfast node start, or stop it with standfast node stop"
 )
 
 
@@ -35,7 +35,7 @@ INTERRUPTED = (
     Option("--no-wait", "Return once the daemon is running, without waiting for quorum or the fence domain"),
     Option(
         "--membership-only",
-        'Vote and fence, but run no services until the next "standfast up" (service cman start)',
+        'Vote and fence, but run no services until the next "standfast node start" (service cman start)',
     ),
     Option(
         "--prepare", "Only run the checks, wait for the network and write corosync.conf (used by systemd)"
@@ -57,7 +57,7 @@ def main(args: Invocation) -> int:
         from standfast.node.startstop.start import NodeStartSequence  # half of this program's imports
 
         steps.reporter.report_title("Starting cluster")
-        node_start = NodeStartSequence(PROGRAM, args, paths, steps)
+        node_start = NodeStartSequence(args.command_name, args, paths, steps)
         result = node_start.run()
         advice.append(node_start.advice)
         return result

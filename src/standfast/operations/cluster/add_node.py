@@ -135,7 +135,7 @@ def _plan_join(
         checked = [node for node in (*members, name) if node not in unreachable]
         preflight.run_preflight(context, checked, change.text if change else files.conf)
     elif change is not None:
-        preflight.refuse_problems([f'{name}: its daemon is running; run "standfast down" there first'])
+        preflight.refuse_problems([f'{name}: its daemon is running; run "standfast node stop" there first'])
     is_empty = not (found.is_running or found.has_conf)
     stale = _list_stale_attributes(context, running, name) if is_empty and not keeps_attributes else ()
     known = preflight.find_node_status(status, name)
@@ -178,7 +178,7 @@ def _list_stale_attributes(
     if kept := [one.name for one in own if not is_data_attribute(one.name, config)]:
         context.reporter.warn(
             f"{name} keeps the attributes {', '.join(kept)}; if one describes the old machine, "
-            f"run: standfast attribute delete NAME --node {name}"
+            f"run: standfast node attribute delete NAME --node {name}"
         )
     return tuple(one for one in own if one.name not in kept)
 

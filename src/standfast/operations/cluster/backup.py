@@ -52,7 +52,8 @@ class BackUpCluster(Struct, frozen=True):
         files = provisioning.export_files(context, context.coordinator.name)
         if not files.key:
             raise StandfastError(
-                "this node has no cluster key; use another node, or run: standfast keygen", code="key-missing"
+                "this node has no cluster key; use another node, or run: standfast cluster keygen",
+                code="key-missing",
             )
         summary = f"Version {cluster.config_version} of cluster {cluster.name} is saved in {path}"
         summary += ", with its key and passwords"

@@ -36,7 +36,7 @@ class DestroyCluster(Struct, frozen=True, kw_only=True):
             raise UnreachableError("\n".join((*errors.values(), remedy)), code="node-access")
         facts = preflight.inspect_nodes(context, nodes)
         preflight.refuse_problems(
-            f'{node}: services keep running in maintenance mode; end it with "standfast maintenance off", after '
+            f'{node}: services keep running in maintenance mode; end it with "standfast cluster maintenance off", after '
             '"standfast cluster start" if the cluster is stopped'
             for node, found in facts.items()
             if found.in_maintenance and found.cluster == cluster.name

@@ -33,12 +33,10 @@ def check_stack_restart(status: Status, cluster: Cluster) -> None:
     """Raise RefusedError if restarting corosync on all nodes of `cluster` would interrupt anything, or miss a node."""
     names = {node.name for node in cluster.nodes}
     if obstacle := describe_stack_dependency(cluster, [node.nodeid for node in cluster.nodes]):
-        obstacle += (
-            '; to accept the downtime, edit a copy of cluster.conf and run "standfast reconfigure COPY"'
-        )
+        obstacle += '; to accept the downtime, edit a copy of cluster.conf and run "standfast config apply --full-stop COPY"'
     elif status.locks is not None and status.locks.held:
         obstacle = (
-            "application locks would be lost; stop their holders first (list them with: standfast locks)"
+            "application locks would be lost; stop their holders first (list them with: standfast lock list)"
         )
     elif absent := [
         node.name for node in status.nodes if node.name in names and not (node.manager or node.estranged)
@@ -204,7 +202,7 @@ def _describe_missing_nodes(status: Status) -> str:
 def _end_own_maintenance(context: ClusterContext, *, is_resumed: bool) -> None:
     maintenance = fetch_status(context).maintenance
     if maintenance is not None and not maintenance.purpose:
-        context.reporter.report("Maintenance mode stays on; end it with: standfast maintenance off")
+        context.reporter.report("Maintenance mode stays on; end it with: standfast cluster maintenance off")
         return
     plan = LeaveMaintenance().plan(context)
     # Unless the change was interrupted, a duplicate comes from an agent that reports "running" on every node.

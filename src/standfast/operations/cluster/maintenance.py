@@ -16,6 +16,7 @@ from standfast.wire.maintenance import (
     MaintenancePlan,
     describe_exit_obstacle,
 )
+from standfast.wire.remedy_names import rename_commands
 
 STATUS_S_MAX = 30.0
 BUSY_S_MAX = 60.0  # how long to wait for operations in progress
@@ -61,7 +62,7 @@ class LeaveMaintenance(Struct, frozen=True, kw_only=True):
         if plan.id:
             context.reporter.report("Differences:" if plan.differences else "No differences")
         for one in plan.differences:
-            context.reporter.report(f"  {one.subject} {one.text}")
+            context.reporter.report(f"  {one.subject} {rename_commands(one.text)}")
         if plan.actions:
             context.reporter.report("The cluster will then:")
         for action in plan.actions:
@@ -70,9 +71,9 @@ class LeaveMaintenance(Struct, frozen=True, kw_only=True):
 
     def accept(self, plan: MaintenancePlan, confirm: Callable[[str], bool] | None) -> None:
         """Raise StandfastError if the plan needs `force`, or if `confirm` is given and declines it."""
-        obstacle = describe_exit_obstacle(plan.differences, force=self.force)
+        obstacle = rename_commands(describe_exit_obstacle(plan.differences, force=self.force))
         if not obstacle and confirm is not None and not confirm("End maintenance mode?"):
-            obstacle = "the plan was not confirmed; accept it with: standfast maintenance off --yes"
+            obstacle = "the plan was not confirmed; accept it with: standfast cluster maintenance off --yes"
         if obstacle:
             raise StandfastError(f"maintenance mode is still on: {obstacle}", code="in-maintenance")
 

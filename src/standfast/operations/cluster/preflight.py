@@ -83,7 +83,7 @@ def list_foreign_nodes(facts: Facts, cluster: str, key_digest: str | None = None
     """Yield an error for each machine whose cluster.conf is not of this cluster, by name and optionally by key."""
     for node, found in facts.items():
         if found.has_conf and not found.cluster:
-            yield f'{node}: its cluster.conf is invalid; run "standfast check" there, and fix or delete the file'
+            yield f'{node}: its cluster.conf is invalid; run "standfast config check" there, and fix or delete the file'
         elif found.in_maintenance and found.cluster == cluster and key_digest not in (None, found.key_digest):
             yield (
                 f'{node}: it has a different key; if "standfast cluster rotate-key" was interrupted, repeat it on the '
@@ -110,11 +110,13 @@ def refuse_active_predecessor(status: Status, name: str) -> None:
     node = find_node_status(status, name)
     if node is not None and node.online:
         refuse_problems(
-            [f'{name}: a machine with this name is still online; run "standfast down" on it first']
+            [f'{name}: a machine with this name is still online; run "standfast node stop" on it first']
         )
     if node is not None and node.victim and status.services != ():
         refuse_problems(
-            [f"{name}: it has not been fenced; power the old machine off, then run: fence_ack_manual {name}"]
+            [
+                f"{name}: it has not been fenced; power the old machine off, then run: standfast fence confirm {name}"
+            ]
         )
 
 

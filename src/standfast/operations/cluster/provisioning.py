@@ -119,7 +119,7 @@ def wait_for_members(
         text = ", ".join(pending)
         if text and time.monotonic() >= deadline:
             raise StandfastError(
-                f'timed out after {context.timeout_s} s: {text}; check the firewalls ("standfast ports") and '
+                f'timed out after {context.timeout_s} s: {text}; check the firewalls ("standfast cluster ports") and '
                 '"journalctl -u standfastd", or raise --timeout',
                 code="step-failed",
             )

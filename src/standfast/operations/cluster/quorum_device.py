@@ -75,5 +75,5 @@ def _describe_missing_vote(status: Status) -> str:
         return ""
     return (
         "the quorum device is configured but gives no vote; see: journalctl -u corosync-qdevice, "
-        "or undo this with: standfast quorum device remove"
+        "or undo this with: standfast cluster quorum device remove"
     )

@@ -130,12 +130,12 @@ class RemoveNode(Struct, frozen=True, kw_only=True):
 def _check_removal(status: Status, node: NodeStatus, reachable: Collection[str], error: str) -> None:
     if status.maintenance is not None and node.online:
         raise StandfastError(
-            f"{node.name} cannot hand over its services in maintenance mode; run first: standfast maintenance off",
+            f"{node.name} cannot hand over its services in maintenance mode; run first: standfast cluster maintenance off",
             code="in-maintenance",
         )
     if node.online and not reachable:
         preflight.refuse_problems(
-            filter(None, (error, f'{node.name}: it is online; run "standfast down" there first'))
+            filter(None, (error, f'{node.name}: it is online; run "standfast node stop" there first'))
         )
     if not node.online:
         preflight.refuse_active_predecessor(status, node.name)

@@ -130,7 +130,7 @@ def _warn_of_differences(context: ClusterContext, comparison: StoreComparison) -
         context.reporter.warn(f"the nodes' later decision is kept: {text}")
     if comparison.in_maintenance:
         context.reporter.warn(
-            "maintenance mode stays on; after the start, end it with: standfast maintenance off"
+            "maintenance mode stays on; after the start, end it with: standfast cluster maintenance off"
         )
     if comparison.in_maintenance and comparison.redefined:
         context.reporter.warn(
@@ -148,7 +148,7 @@ def _inspect_omitted_nodes(
         if name in comparison.unconfirmed:
             context.reporter.warn(
                 f"{name} is not in the backup and cannot be reached; unless the cluster saw it stop, no service "
-                f"starts until you power it off and run: fence_ack_manual {name}"
+                f"starts until you power it off and run: standfast fence confirm {name}"
             )
     facts = preflight.inspect_nodes(context, [name for name in comparison.omitted if name not in errors])
     problems = []
@@ -158,11 +158,11 @@ def _inspect_omitted_nodes(
         if found.in_maintenance:
             problems.append(
                 f"{name}: it is not in the backup, and may be running services in maintenance mode; power it off, or "
-                'run "standfast cluster start", "standfast maintenance off" and "standfast cluster stop" first'
+                'run "standfast cluster start", "standfast cluster maintenance off" and "standfast cluster stop" first'
             )
         elif found.is_running or found.has_corosync:
             problems.append(
-                f'{name}: it is not in the backup, but is running; run "standfast down" there first'
+                f'{name}: it is not in the backup, but is running; run "standfast node stop" there first'
             )
     preflight.refuse_problems(problems)
     return facts

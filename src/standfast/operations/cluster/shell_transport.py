@@ -50,7 +50,7 @@ _REMEDIES = (
     ("sudo: a password", "run this command on a terminal, or allow sudo without a password"),
     ("standfast: ", "install the same release of Standfast there"),
     ("sudo", "check the password and that the user may run standfast with sudo, or use --ssh-user root"),
-    ("", 'check that it is up and runs sshd, or run "standfast pair" there and use --pair {node}=CODE'),
+    ("", 'check that it is up and runs sshd, or run "standfast node pair" there and use --pair {node}=CODE'),
 )
 
 

@@ -43,7 +43,8 @@ class StartCluster(Struct, frozen=True, kw_only=True):
         )
         if all(found.in_maintenance for found in facts.values()):
             context.reporter.warn(
-                "maintenance mode is on, so no service is started or recovered; end it with: standfast maintenance off"
+                "maintenance mode is on, so no service is started or recovered; "
+                "end it with: standfast cluster maintenance off"
             )
         return StartPlan(
             summary=f"Cluster {cluster.name} is running on {', '.join(facts)}",
@@ -103,7 +104,7 @@ def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> 
     )
     running = tuple(node for node, found in facts.items() if found.is_running or found.has_corosync)
     preflight.refuse_problems(
-        f'{node}: its daemon does not respond; try again, or run "standfast down --force" there'
+        f'{node}: its daemon does not respond; try again, or run "standfast node stop --force" there'
         for node, found in facts.items()
         if found.is_running and found.status is None
     )
@@ -115,7 +116,7 @@ def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> 
     services = [one for one in quorate[leader].services or () if one.owner] if stops_services else []
     if stops_services:
         preflight.refuse_problems(
-            f"{one.name}: it is a member and would stop too; omit --without, or use standfast down on single nodes"
+            f"{one.name}: it is a member and would stop too; omit --without, or use standfast node stop on single nodes"
             for one in quorate[leader].nodes
             if one.manager and one.name not in facts
         )

@@ -58,7 +58,9 @@ def read_editable_conf(ask: Ask, paths: Paths) -> bytes:
         text = (
             f"{paths.cluster_conf} was edited and differs from the active configuration (version {version})"
         )
-        raise _make_not_running_error(f"{text}; activate it with: ccs --sync --activate")
+        raise _make_not_running_error(
+            f"{text}; activate it with: standfast config apply --auto-version {paths.cluster_conf}"
+        )
     return active.data
 
 
@@ -97,7 +99,7 @@ def _read_if_version_matches(archive: ConfigArchive, version: int) -> StoredVers
     if found != version:
         raise _make_not_running_error(
             f"version {version} is active, but the file has been changed to version {found}; activate it "
-            f"with: ccs_tool update {path}"
+            f"with: standfast config apply {path}"
         )
     return local
 

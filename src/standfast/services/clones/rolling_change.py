@@ -2,7 +2,7 @@
 
 from standfast.conf.instances import get_configured_name
 from standfast.services.clones.copy_set import CopySet, Decide
-from standfast.services.operator_advice import format_clusvcadm_command
+from standfast.services.operator_advice import format_service_command
 from standfast.services.proposal import ChangeCopy, Stop
 from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.sorted_records import select_by_prefix
@@ -61,7 +61,7 @@ def explain_pending_change(record: ServiceRecord, copies: CopySet) -> str:
     if failed := _find_failed_copy(copies):
         return (
             f"it keeps its previous definition because {failed.name} failed with the new one; correct cluster.conf, "
-            f"or fix the cause and run: {format_clusvcadm_command('-e', failed.name)}"
+            f"or fix the cause and run: {format_service_command('enable', failed.name)}"
         )
     if record.change_interrupts and (lagging := _find_lagging_copy(copies)):
         return f"it applies the current definition when {lagging.name} has caught up; see: standfast replica status"

@@ -43,7 +43,7 @@ def told(record: ServiceRecord = STOPPED, service: Service = SERVICE, *, victim:
         ({}, ""),
         ({"state": ServiceState.DISABLED}, ""),
         ({"intent": Intent(goal=Goal.START)}, ""),
-        ({"parked": True}, "it starts at the next membership change, or with: clusvcadm -e web"),
+        ({"parked": True}, "it starts at the next membership change, or with: standfast service enable web"),
         ({"may_run_on": (TWO,)}, "vapp2 has not yet reported whether it is running there"),
         ({"retry_at_ms": 47_500}, "it will be retried in 42 s"),
     ],
@@ -96,7 +96,7 @@ def test_failed_service_whose_node_was_fenced_runs_nowhere() -> None:
     failed = replace(STOPPED, state=ServiceState.FAILED, because=ReasonCode.STOP_FAILED(text="x"))
     assert str(explain_failed_service(failed, NAMES)) == (
         "it failed (stop failed: x), is no longer running and will not be retried; start it with: "
-        "clusvcadm -d web, then clusvcadm -e web"
+        "standfast service disable web, then standfast service enable web"
     )
 
 

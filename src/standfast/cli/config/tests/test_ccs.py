@@ -154,7 +154,7 @@ def test_what_runs_is_shown_and_a_file_that_was_edited_since_is_not_written_over
     status, _, err = run(prefix, "--addservice", "s")
     assert (
         status,
-        err.endswith("active configuration (version 4); activate it with: ccs --sync --activate\n"),
+        "active configuration (version 4); activate it with: standfast config apply --auto-version " in err,
     ) == (
         1,
         True,

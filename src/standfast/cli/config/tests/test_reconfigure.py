@@ -50,7 +50,7 @@ Interrupted until the nodes are started again: service:VirtualHTTP on vapp1
 Steps:
   1. write the new file on every member, or abort: vapp2, vapp1
   2. stop all services, then the daemon and corosync on: vapp2, vapp1
-  3. you start each node with: standfast up
+  3. you start each node with: standfast node start
 Copy the new file and the cluster's key to vapp3 before step 3.
 """
 
@@ -117,16 +117,16 @@ def test_yes_stops_the_cluster_and_says_what_is_left_to_do(file: str, options: l
     assert (status, err) == (0, "")
     assert out == PLAN.format(file=file) + ("" if options else PROMPT) + (
         "version 6 is on the disk of every member; all services stop, all nodes leave\n"
-        "All nodes have left. Start vapp1, vapp2, vapp3 with: standfast up\n"
+        "All nodes have left. Start vapp1, vapp2, vapp3 with: standfast node start\n"
     )
     assert daemon.calls[-1] == Reconfigure(TRIO)
 
 
-def test_change_that_needs_no_stop_is_left_to_ccs_tool(file: str) -> None:
+def test_change_that_needs_no_stop_is_left_to_config_apply(file: str) -> None:
     status, out, err = ran(Daemon(changes=replace(CHANGES, stop=())), "--yes", file)
     assert (status, out) == (1, "")
     assert err.endswith(
-        f"these changes do not require a full stop; activate them with: ccs_tool update {file}\n"
+        f"these changes do not require a full stop; activate them with: standfast config apply {file}\n"
     )
 
 

@@ -36,7 +36,7 @@ def test_findings_can_be_read_by_a_program() -> None:
     findings = json.loads(said)
     assert status == 2
     assert {"grade": "error", "subject": "daemon", "what": "the daemon is not running",
-            "cure": "standfast up"} in findings  # fmt: skip
+            "cure": "standfast node start"} in findings  # fmt: skip
 
 
 def test_doctor_that_is_called_wrongly_looks_at_nothing() -> None:

@@ -65,10 +65,10 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
     [
         (
             check_conf,
-            replace(WELL, conf=None, conf_refusal="Not here"),
+            replace(WELL, conf=None, conf_error=FileNotFoundError(2, "Not here")),
             "error",
             "cluster.conf: Not here",
-            "ccs_tool create",
+            "standfast cluster setup",
         ),
         (
             check_conf,
@@ -89,7 +89,7 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
             replace(AWAY, hostname="other"),
             "error",
             '"other" is not among the configured nodes: vapp2, vapp1',
-            "ccs_tool addnode",
+            "standfast node add",
         ),
         (
             check_membership_in_conf,
@@ -104,7 +104,7 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
             replace(WELL, status=replace(STATUS, config_version=4)),
             "warning",
             "version 4 is active, but the file has version 5",
-            "ccs_tool update",
+            "standfast config apply",
         ),
         (
             check_membership_in_conf,
@@ -113,7 +113,7 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
             "/etc/cluster/cluster.conf differs from the active version 5 but has the same number, so it is ignored",
             "standfast config diff",
         ),
-        (check_daemon, AWAY, "error", "the daemon is not running", "standfast up"),
+        (check_daemon, AWAY, "error", "the daemon is not running", "standfast node start"),
         (
             check_daemon,
             replace(WELL, status=replace(STATUS, quorate=False)),
@@ -161,7 +161,7 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
             replace(WELL, version="0.1.20270101.0.1"),
             "warning",
             "the daemon still runs an earlier release, but 0.1.20270101.0.1 is installed",
-            "standfast daemon restart",
+            "standfast node restart-daemon",
         ),
         (
             check_shutdown_delay,
@@ -246,7 +246,7 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
             replace(WELL, conf=load("c", UNFENCED.encode())),
             "error",
             "vapp1 has no fence method",
-            "ccs_tool addfence",
+            "standfast fence device add",
         ),
         (
             check_fencing_configured,
@@ -283,21 +283,21 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
             replace(WELL, key=CorosyncKeyInfo(path="/k", refusal="Not here")),
             "error",
             "/k: Not here",
-            "standfast keygen",
+            "standfast cluster keygen",
         ),
         (
             check_corosync_version_and_key,
             replace(WELL, key=CorosyncKeyInfo(path="/k", length=127)),
             "error",
             "127 bytes",
-            "standfast keygen",
+            "standfast cluster keygen",
         ),
         (
             check_corosync_version_and_key,
             replace(WELL, key=CorosyncKeyInfo(path="/k", length=4097)),
             "error",
             "4097 bytes",
-            "standfast keygen",
+            "standfast cluster keygen",
         ),
         (
             check_corosync_version_and_key,
@@ -327,7 +327,7 @@ def test_every_fault_comes_with_something_to_do(check: Check) -> None:
     nothing = replace(
         AWAY,
         conf=None,
-        conf_refusal="gone",
+        conf_error=FileNotFoundError(2, "gone"),
         watchdog_devices=(),
         has_group=False,
         clock_synced=None,
@@ -350,7 +350,7 @@ def test_setting_for_logind_is_not_to_be_installed_where_that_cannot_help(name: 
         replace(WELL, report=replace(REPORT, shutdown_wait_s=30.0), delay_file=file)
     )
     assert (told in found.what, "install" in found.cure) == (True, False)
-    assert found.cure.endswith("systemctl restart systemd-logind; standfast daemon restart")
+    assert found.cure.endswith("systemctl restart systemd-logind; standfast node restart-daemon")
 
 
 def test_node_alone_needs_nobody_who_fences_it() -> None:
@@ -393,3 +393,11 @@ def test_missing_kernel_module_is_an_error(tmp_path: Path, monkeypatch: pytest.M
 def test_systemd_must_not_use_the_same_watchdog(device: str, count: int) -> None:
     findings = check_systemd_watchdog(replace(WELL, systemd_watchdog=device))
     assert ["RuntimeWatchdogSec=0" in finding.cure for finding in findings] == [True] * count
+
+
+def test_file_that_the_user_may_not_read_is_not_to_be_replaced() -> None:
+    facts = replace(
+        WELL, conf=None, conf_error=PermissionError(13, "Permission denied"), restore_hint="cp old new"
+    )
+    (finding,) = check_conf(facts)
+    assert (finding.grade, finding.cure) == ("warning", "run this command as root to check it")

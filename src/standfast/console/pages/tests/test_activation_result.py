@@ -26,7 +26,7 @@ NODES = tuple(node(f"vapp{number}", number) for number in (1, 2, 3))
 DB = service("service:db", "started", "vapp2")
 FAILING_WEB = service("service:web", "stopped", None, "its start failed", fail_count=3, waits_for="retry")
 EDIT_DB = ("sleep 99998", "sleep 12345")
-NO_DAEMON = ("", "the daemon is not running; start this node with: standfast up\n", 1)
+NO_DAEMON = ("", "the daemon is not running; start this node with: standfast node start\n", 1)
 
 
 class Nodes(RecordedCommands):
@@ -156,7 +156,7 @@ def test_result_shows_the_storage_only_after_a_change_to_it(visitor, changes_sto
     [
         ({"vapp1": NO_DAEMON}, 2, ">Activate<"),
         ({"vapp1": NO_DAEMON, "vapp2": NodeError("timed out", code="node-silent")}, 3, ">Activate<"),
-        ({one.name: NO_DAEMON for one in NODES}, 3, "start vapp3 with: standfast up"),
+        ({one.name: NO_DAEMON for one in NODES}, 3, "start vapp3 with: standfast node start"),
         ({"vapp1": ("", "permission denied\n", 1)}, 1, "permission denied"),
     ],
     ids=["one daemon down", "second node silent", "all daemons down", "other error"],

@@ -90,7 +90,7 @@ def test_drawing_shows_who_hears_whom(visitor: Visitor) -> None:
 def test_console_without_clusters_says_how_one_comes(tmp_path: Path) -> None:
     page = look(Visitor(tmp_path, (), NOW_MS), "/")
     assert page.findtext(".//h1") == "No clusters yet"
-    assert "standfast pair" in texts(page, "empty")[0]
+    assert "standfast node pair" in texts(page, "empty")[0]
 
 
 def test_cluster_that_is_well_says_so(visitor: Visitor) -> None:

@@ -1,0 +1,29 @@
+"""Gives the commands in a remedy their primary names, for texts that cannot be reworded at their source.
+
+Such a text is part of the replicated state, where every release must compute the same words, or comes from a node of an
+earlier release. Rename only what is displayed. Pure.
+"""
+
+PRIMARY_NAMES_SINCE = 4  # the protocol version of the first release that knows the primary names
+
+_PRIMARY_PHRASES = {
+    "clusvcadm -d ": "standfast service disable ",
+    "clusvcadm -e ": "standfast service enable ",
+    "clusvcadm -r ": "standfast service move ",
+    "clusvcadm -U ": "standfast service unfreeze ",
+    "clusvcadm -Z ": "standfast service freeze ",
+    "run: fence_ack_manual ": "run: standfast fence confirm ",
+    "or: fence_node ": "or: standfast fence node ",
+    "standfast down": "standfast node stop",
+    "standfast maintenance off": "standfast cluster maintenance off",
+    "standfast undrain ": "standfast node unstandby ",
+    "standfast up": "standfast node start",
+}
+
+
+def rename_commands(text: str) -> str:
+    """Return `text` with the primary command in place of each released one."""
+    for released, primary in _PRIMARY_PHRASES.items():
+        if released in text:
+            text = text.replace(released, primary)
+    return text
