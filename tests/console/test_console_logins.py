@@ -93,3 +93,14 @@ def test_who_asks_nothing_has_to_go(printed: list[str], data: Path) -> None:
     ):
         silent.sendall(b"GET / HTTP/1.1\r\n")
         assert silent.recv(100) == b""
+
+
+def test_refusals_say_which_method_to_use_and_when_to_retry(tmp_path: Path) -> None:
+    with running_console(tmp_path / "data") as lines:
+        browser = signed_in(tmp_path / "data", lines)
+        wrong = browser.get("/api/password")
+        assert (wrong.status, wrong.headers["allow"]) == (405, "POST")
+        stranger = browser.another()
+        answers = (stranger.send("/login", user="nobody", password="wrong") for _ in range(20))
+        delayed = next(answer for answer in answers if answer.status == 429)
+        assert int(delayed.headers["retry-after"]) > 0

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 from lxml import html
@@ -107,7 +108,7 @@ def test_role_runs_exactly_its_commands(role: str, admin: Browser, data: Path) -
 def create_token(admin: Browser, grants: Grants | None) -> Browser:
     """Return a client that authenticates with a new token of the administrator."""
     client = admin.another()
-    client.bearer = admin.call("/api/tokens", name="test", grants=to_builtins(grants)).json["secret"]
+    client.bearer = admin.call("/api/tokens", name=uuid4().hex, grants=to_builtins(grants)).json["secret"]
     return client
 
 
@@ -115,6 +116,7 @@ def with_role(*names: str) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("role", names, indirect=True)
 
 
+@with_role(*sorted(ROLES.keys() - {"nothing"}))  # a token needs a permission
 def test_limited_token_cannot_manage_credentials(role: str, admin: Browser) -> None:
     client = create_token(admin, ROLES[role])
     other = admin.get("/api/tokens").json[0]["id"]

@@ -73,6 +73,39 @@ def test_file_that_cannot_be_used_is_refused_with_its_findings(admin: Browser) -
     assert "cluster.conf:" in answer.json["text"]
 
 
+def test_viewer_cannot_test_a_guessed_password_with_a_plan(admin: Browser) -> None:
+    viewer, text = admin.another(), admin.get("/api/clusters/town/config").json["text"]
+    viewer.bearer = admin.call("/api/tokens", name="v", grants={"clusters": {"town": ["view"]}}).json[
+        "secret"
+    ]
+    for words in (["plan"], ["config", "plan"], ["apply", "-n"]):
+        answer = viewer.call("/api/clusters/town/run", arguments=["standfast", *words, "-"], stdin=text)
+        assert answer.status == 403
+
+
+def test_unchanged_file_makes_no_version_and_an_invalid_one_no_task(admin: Browser) -> None:
+    config = admin.get("/api/clusters/town/config").json
+    plan = admin.call("/api/clusters/town/config/plan", **config).json
+    task = admin.call("/api/clusters/town/config/apply", **config, plan=plan["id"]).json
+    assert (plan["new"], "unchanged" in ended(admin, task["id"])) == (config["version"], True)
+    broken = {**config, "text": config["text"].replace('nodeid="2"', 'nodeid="1"')}
+    answer = admin.call("/api/clusters/town/config/apply", **broken, plan="x")
+    assert (answer.status, answer.json["code"], "nodeid" in answer.json["text"]) == (
+        400,
+        "config-refused",
+        True,
+    )
+    assert admin.get("/api/clusters/town/config").json == config
+
+
+def test_plan_warns_of_a_program_that_the_nodes_lack(admin: Browser) -> None:
+    config = admin.get("/api/clusters/town/config").json
+    service = '<service name="new"><process name="p" command="/nowhere/daemon"/></service></rm>'
+    text = config["text"].replace("</rm>", service)
+    plan = admin.call("/api/clusters/town/config/plan", version=config["version"], text=text).json
+    assert [line for line in plan["warnings"] if "/nowhere/daemon" in line and "vapp1" in line]
+
+
 def test_service_is_moved_by_the_cluster_and_the_ledger_knows_who_asked(
     admin: Browser, cluster: Town
 ) -> None:

@@ -51,7 +51,6 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast fence history", RemoteForm(_VIEW, f"<node> {_ANY_FENCE}")),
     ("standfast fence check", RemoteForm(_VIEW, f"<node> {_ANY_FENCE}", requires="--last")),
     ("standfast check", RemoteForm(_VIEW, "<file> --json --programs")),
-    ("standfast plan", RemoteForm(_VIEW, "<file> --json")),
     ("standfast place", RemoteForm(_VIEW, "<file> --online --running --attribute --json")),
     ("standfast ports", RemoteForm(_VIEW, "<file> --nftables --firewalld --metrics --json")),
     ("standfast config history", RemoteForm(_VIEW, _ANY_CONFIG)),
@@ -96,6 +95,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast fence confirm", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
     ("standfast fence why", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
 
+    # A plan tells whether the file has the stored passwords, so it would confirm a guess.
+    ("standfast plan", RemoteForm(_CONFIG, "<file> --json")),
     ("standfast apply", RemoteForm(_CONFIG, f"<file> --plan --auto-version {_CHANGE}", dry_run="-n")),
     ("standfast reconfigure", RemoteForm(_CONFIG, "<file> --yes")),
     ("standfast config get", RemoteForm(_CONFIG, f"<key> {_ANY_CONFIG}")),

@@ -11,6 +11,7 @@ class RequestError(StandfastError):
 
     status: ClassVar[int] = 400
     details: Mapping[str, object] = {}  # additional fields of the JSON error response
+    headers: Mapping[str, str] = {}  # additional HTTP headers
 
 
 class SignedOutError(RequestError):
@@ -47,6 +48,11 @@ class TooManyRequestsError(RequestError):
     """A rate limit was exceeded. Retry later."""
 
     status = 429
+
+    def __init__(self, text: str, *, code: str, retry_s: int | None = None) -> None:
+        """`retry_s` is the time until the limit ends, if that is known."""
+        super().__init__(text, code=code)
+        self.headers = {} if retry_s is None else {"retry-after": str(retry_s)}
 
 
 class NodeError(RequestError):

@@ -153,4 +153,5 @@ class Authenticator:
             raise TooManyRequestsError(
                 f"too many failed logins from {host}; try again in {wait_ms // 1000 + 1} s",
                 code="too-many-passwords",
+                retry_s=wait_ms // 1000 + 1,
             )

@@ -79,6 +79,7 @@ class TwoFactor:
                 raise TooManyRequestsError(
                     f"too many incorrect authentication codes; try again in {wait_ms // 1000 + 1} s",
                     code="too-many-passwords",
+                    retry_s=wait_ms // 1000 + 1,
                 )
         step = self._find_step(enrolment.secret, code, after=enrolment.used_step)
         if step is None:

@@ -1,6 +1,8 @@
 """REST API endpoints for clusters: status, commands, cluster.conf and membership."""
 
-from msgspec import Struct
+from typing import Annotated
+
+from msgspec import Meta, Struct
 
 from standfast.alerting.problem import Problem
 from standfast.console.api.calls import EndpointRegistry
@@ -62,7 +64,7 @@ class CommandToRun(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     With `dry_run`, the command only shows its plan. A command that cannot do that is refused.
     """
 
-    arguments: tuple[str, ...]
+    arguments: Annotated[tuple[str, ...], Meta(min_length=1)]
     node: str = ""
     stdin: str = ""
     dry_run: bool = False

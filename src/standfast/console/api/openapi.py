@@ -8,11 +8,12 @@ from collections.abc import Iterable
 from functools import cache
 from typing import Any
 
-from msgspec import Struct, json
+from msgspec import UNSET, Struct, UnsetType, json
 from starlette.responses import Response
 
 from standfast.console.api.calls import EndpointRegistry
 from standfast.console.api.reference_page import render_reference_page
+from standfast.console.config.configurations import Configuration
 from standfast.console.permissions import AccessRequirement
 from standfast.console.store.records import pin_released_name
 from standfast.console.web.endpoint import Endpoint, EndpointDocumentation
@@ -37,10 +38,15 @@ _PLACE = re.compile(r"{(\w+)}")
 
 @pin_released_name("Refusal")
 class ErrorResponse(Struct, frozen=True):
-    """An error response: a `code` from docs/errors.md and a human-readable `text`."""
+    """An error response: a `code` from docs/errors.md and a human-readable `text`.
+
+    After a concurrent change of cluster.conf, `current` is the active version and `differences` compares it to the edit.
+    """
 
     code: str
     text: str
+    current: Configuration | UnsetType = UNSET
+    differences: tuple[str, ...] | UnsetType = UNSET
 
 
 def build_openapi_document(endpoints: Iterable[Endpoint], release: str) -> dict[str, Any]:

@@ -5,12 +5,13 @@ from msgspec import Struct
 from standfast.console.accounts.account import Account
 from standfast.console.accounts.tokens import Token
 from standfast.console.api.calls import EndpointRegistry
+from standfast.console.http_errors import RequestError
 from standfast.console.permissions import AccessRequirement, Grants
 from standfast.console.store.audit import AuditLine
 from standfast.console.store.records import pin_released_name
 from standfast.console.web import operations
 from standfast.console.web.endpoint import QueryParameter
-from standfast.console.web.request_context import RequestContext, get_cookie_name
+from standfast.console.web.request_context import RequestContext
 from standfast.wire.ricci import Right
 
 ENDPOINTS = EndpointRegistry()
@@ -109,28 +110,22 @@ async def _add_user(visit: RequestContext, user: NewUser) -> UserSummary:
 @ENDPOINTS.route("POST", "/password", AccessRequirement.CREDENTIALS)
 async def _set_password(visit: RequestContext, password: NewPassword) -> None:
     """Change your own password."""
-    visit.audit_action = "change own password"
-    console = visit.console
-    if console.users.get(visit.account).password:
-        await console.logins.authenticate_by_password(visit.account, password.old, visit.host)
-    sealed = await console.logins.hash_new_password(password.new)
-    console.users.set_password(
-        visit.account, sealed, visit.request.cookies.get(get_cookie_name(visit.console), "")
-    )
+    await operations.change_own_password(visit, password.old, password.new)
 
 
 @ENDPOINTS.route("POST", "/users/{user}/password", AccessRequirement.ADMINISTRATOR)
 async def _reset_password(visit: RequestContext, password: NewPassword) -> None:
-    """Reset a user's password."""
-    visit.audit_action = f"change the password of {visit.path_params['user']}"
-    visit.console.users.set_password(
-        visit.path_params["user"], await visit.console.logins.hash_new_password(password.new)
-    )
+    """Reset a user's password. Their API tokens stay valid."""
+    await operations.reset_password(visit, password.new)
 
 
 @ENDPOINTS.route("POST", "/users/{user}/grants", AccessRequirement.ADMINISTRATOR)
 async def _set_permissions(visit: RequestContext, grants: NewGrants) -> UserSummary:
     """Replace a user's permissions."""
+    if not (await visit.request.body()).strip():
+        raise RequestError(
+            'invalid request body: it is empty; to remove all permissions, send {"clusters": {}}', code="body"
+        )
     operations.set_permissions(visit, grants)
     return _summarize_user(visit, visit.console.users.get(visit.path_params["user"]))
 
@@ -139,6 +134,12 @@ async def _set_permissions(visit: RequestContext, grants: NewGrants) -> UserSumm
 async def _list_tokens(visit: RequestContext) -> tuple[Token, ...]:
     """List your API tokens."""
     return visit.console.tokens.list_for_account(visit.account)
+
+
+@ENDPOINTS.route("GET", "/users/{user}/tokens", AccessRequirement.ADMINISTRATOR)
+async def _list_user_tokens(visit: RequestContext) -> tuple[Token, ...]:
+    """List a user's API tokens."""
+    return visit.console.tokens.list_for_account(visit.console.users.get(visit.path_params["user"]).name)
 
 
 @ENDPOINTS.route("POST", "/tokens", AccessRequirement.CREDENTIALS)
@@ -157,7 +158,8 @@ async def _get_audit_log(visit: RequestContext) -> tuple[AuditLine, ...]:
 @ENDPOINTS.route("GET", "/clusters/{cluster}/audit", Right.VIEW, _BEFORE)
 async def _get_cluster_audit_log(visit: RequestContext) -> tuple[AuditLine, ...]:
     """Get a cluster's audit log."""
-    return visit.console.audit.list_entries(visit.cluster, operations.parse_audit_cursor(visit))
+    cluster = visit.console.clusters.get_status(visit.cluster)
+    return visit.console.audit.list_entries(cluster.id, operations.parse_audit_cursor(visit))
 
 
 ENDPOINTS.route("POST", "/users/{user}/totp/reset", AccessRequirement.ADMINISTRATOR)(
@@ -165,3 +167,6 @@ ENDPOINTS.route("POST", "/users/{user}/totp/reset", AccessRequirement.ADMINISTRA
 )
 ENDPOINTS.route("POST", "/users/{user}/remove", AccessRequirement.ADMINISTRATOR)(operations.remove_user)
 ENDPOINTS.route("POST", "/tokens/{token}/remove", AccessRequirement.CREDENTIALS)(operations.remove_token)
+ENDPOINTS.route("POST", "/users/{user}/tokens/{token}/remove", AccessRequirement.ADMINISTRATOR)(
+    operations.remove_user_token
+)

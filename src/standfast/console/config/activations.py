@@ -1,6 +1,6 @@
 """Activates a new cluster.conf as a task, waits for the affected services, and records the author and comment."""
 
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from time import monotonic
 
@@ -105,6 +105,10 @@ class ActivationRunner:
             raise TooLargeError(
                 f"the comment exceeds {COMMENT_CHARS_MAX} characters; shorten it", code="too-large"
             )
+        if change.is_empty:
+            return self._start_task(
+                change, f"cluster.conf is unchanged (version {change.old})", asker, _do_nothing
+            )
         cluster, comment = change.cluster, collapse_to_line(comment, COMMENT_CHARS_MAX).strip()
         call = build_command_call(("standfast", "apply", "--plan", plan, "-"), asker, change.text)
         rows = self._clusters.get_status(cluster).services if services else ()
@@ -113,22 +117,16 @@ class ActivationRunner:
         async def work(progress: RunningTask) -> TaskOutcome:
             outcome = await self._commands.run_streaming(cluster, call, progress)
             if outcome.state is not TaskState.DONE:
-                return outcome
+                text = f"the node reported an error for version {change.new}; see the task's output"
+                return replace(outcome, text=outcome.text or text)
             self._record_success(activation)
             if not services:
                 return outcome
             return await _report_services(progress, change.new, await self._wait_for_services(activation))
 
         summary = "; ".join(map(shorten_change, change.differences)) or "comments, layout or passwords"
-        task = self._tasks.start(
-            work,
-            cluster=cluster,
-            title=f"Activate cluster.conf version {change.new}{f' ({comment})' if comment else ''}: {summary}",
-            account=asker.account,
-            host=asker.host,
-            token_id=asker.token_id,
-            permissions=[Right.CONFIG],
-        )
+        title = f"Activate cluster.conf version {change.new}{f' ({comment})' if comment else ''}: {summary}"
+        task = self._start_task(change, title, asker, work)
         activation = Activation(
             task=task.id,
             cluster=cluster,
@@ -147,6 +145,23 @@ class ActivationRunner:
         for old in self.list_activations(cluster)[:-KEPT_MAX]:
             self._records.remove(old.task)
         return task
+
+    def _start_task(
+        self,
+        change: PreparedChange,
+        title: str,
+        asker: Requester,
+        work: Callable[[RunningTask], Awaitable[TaskOutcome]],
+    ) -> Task:
+        return self._tasks.start(
+            work,
+            cluster=change.cluster,
+            title=title,
+            account=asker.account,
+            host=asker.host,
+            token_id=asker.token_id,
+            permissions=[Right.CONFIG],
+        )
 
     def list_unconfirmed(self, cluster: str) -> list[Activation]:
         """Return the activations whose task was interrupted before the cluster's answer."""
@@ -185,6 +200,10 @@ class ActivationRunner:
                 if tracker.is_final or monotonic() >= deadline:
                     return tracker.outcome
                 await listener.wait(_RECHECK_S)
+
+
+async def _do_nothing(_: RunningTask) -> TaskOutcome:
+    return TaskOutcome(TaskState.DONE, "", 0)
 
 
 async def _report_services(progress: RunningTask, version: int, outcome: WaitOutcome) -> TaskOutcome:

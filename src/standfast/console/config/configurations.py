@@ -14,9 +14,11 @@ from standfast.conf.edit.versions import set_config_version
 from standfast.conf.findings import Finding, Level, render_finding, split_new_findings
 from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import redact_document
+from standfast.conf.update import REFUSED_IN_EDITS
 from standfast.conf.validate import validate
 from standfast.console.config.drafts import parse_draft_text, restore_request_secrets
-from standfast.console.config.review import parse_findings
+from standfast.console.config.node_checks import NodeChecker
+from standfast.console.config.review import assign_findings, list_edited_services, parse_findings
 from standfast.console.http_errors import ConflictError, NodeError, RequestError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.store.records import pin_released_name
@@ -55,6 +57,11 @@ class PreparedChange(Struct, frozen=True):
     new: int
     text: str
     differences: tuple[str, ...]
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the text is the active one, so that no new version is needed."""
+        return self.new == self.old
 
 
 @pin_released_name("Plan")
@@ -120,14 +127,12 @@ class ConfigurationManager:
             document = parse_draft_text(out)
         return EditedConfiguration(version=get_config_version(document), text=document.text)
 
-    async def prepare(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> PreparedChange:
-        """Restore an edited file's passwords and number it; raises RequestError, ConcurrentUpdateError."""
-        return _prepare_change(cluster, await self._fetch_document(cluster, asker), edited)
-
     async def review(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> Review:
-        """Validate and plan an edited file on a node; raises RequestError, ConcurrentUpdateError."""
+        """Validate and plan an edited file on the nodes; raises RequestError, ConcurrentUpdateError."""
         current = await self._fetch_document(cluster, asker)
         change = _prepare_change(cluster, current, edited)
+        if change.is_empty:
+            return Review(change=change, plan=Plan(id="", old=change.old, new=change.old))
         plan, output = await self._request_plan(cluster, change.text, asker)
         if plan and not plan.refusals and (reason := self._find_unsupported_feature(current, change)):
             return Review(change=change, plan=replace(plan, refusals=(reason,)))
@@ -139,22 +144,54 @@ class ConfigurationManager:
             earlier, _ = parse_findings(output)
         new, known = split_new_findings(warnings, earlier)
         errors = tuple(one for one in findings if one.level is not Level.WARNING)
+        if plan and (refused := [f"{one.text} [{one.code}]" for one in new if one.code in REFUSED_IN_EDITS]):
+            plan = replace(plan, refusals=(*plan.refusals, *refused))
+        missing = (
+            await self._find_missing_programs(current, change, asker) if plan and not plan.refusals else {}
+        )
         return Review(
             change=change,
             plan=plan,
             errors=errors,
-            warnings=new,
+            warnings=(*new, *missing),
             known_warnings=known,
+            missing_programs=missing,
             error="" if plan or errors else rest or "the node returned no plan",
         )
 
     async def plan(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> PlanWithWarnings:
         """Return what an edited file would do; raises RequestError if it is invalid, and ConcurrentUpdateError."""
-        change = await self.prepare(cluster, edited, asker)
-        plan, output = await self._request_plan(cluster, change.text, asker)
-        if plan is None:
-            raise RequestError(f"cluster.conf was rejected: {output.strip()}", code="config-refused")
-        return PlanWithWarnings(**asdict(plan), warnings=tuple(output.splitlines()))
+        review = await self.review(cluster, edited, asker)
+        if review.plan is None:
+            raise _make_rejection(review)
+        warnings = sorted((*review.warnings, *review.known_warnings), key=lambda one: one.spot)
+        return PlanWithWarnings(
+            **asdict(review.plan), warnings=tuple(render_finding(FILE, one) for one in warnings)
+        )
+
+    async def prepare(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> PreparedChange:
+        """Return an edited file, ready for activation; raises RequestError unless its review allows that."""
+        review = await self.review(cluster, edited, asker)
+        if review.change is None or review.plan is None or review.plan.refusals:
+            raise _make_rejection(review)
+        return review.change
+
+    async def _find_missing_programs(
+        self, current: Document, change: PreparedChange, asker: Requester
+    ) -> dict[Finding, list[str]]:
+        """Return a warning for each program of a new or edited service that a node lacks, with those nodes."""
+        document = parse_draft_text(change.text)
+        edited = list_edited_services(current, document)
+        if not edited:
+            return {}
+        nodes = [
+            one.name for one in self._clusters.get_status(change.cluster).nodes if one.daemon is not None
+        ]
+        missing = await NodeChecker(self._commands, change.cluster, asker).find_missing_programs(
+            nodes, change.text
+        )
+        by_service = assign_findings(document, missing)
+        return {finding: missing[finding] for name in edited for finding in by_service.get(name, ())}
 
     def _find_unsupported_feature(self, current: Document, change: PreparedChange) -> str:
         """Return why a change needs upgraded nodes, or "". Earlier releases accept settings that they cannot apply."""
@@ -214,6 +251,12 @@ class ConfigurationManager:
         return document
 
 
+def _make_rejection(review: Review) -> RequestError:
+    reasons = review.plan.refusals if review.plan else [render_finding(FILE, one) for one in review.errors]
+    text = "\n".join(reasons) or review.error
+    return RequestError(f"cluster.conf was rejected: {text}", code="config-refused")
+
+
 def _prepare_change(cluster: str, current: Document, edited: EditedConfiguration) -> PreparedChange:
     version = get_config_version(current)
     if version != edited.version:
@@ -224,6 +267,8 @@ def _prepare_change(cluster: str, current: Document, edited: EditedConfiguration
             current=Configuration(version=version, text=mask_secrets(current)),
             differences=_list_differences(current, edited.text),
         )
+    if edited.text in (current.text, mask_secrets(current)):
+        return PreparedChange(cluster, version, version, current.text, ())
     text, new = restore_request_secrets(edited.text, current), version + 1
     document = parse_or_report(text.encode())
     if isinstance(document, Document):

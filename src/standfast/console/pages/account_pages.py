@@ -4,13 +4,13 @@ from collections.abc import Mapping
 
 from starlette.responses import Response
 
-from standfast.console.http_errors import ConflictError, RequestError
+from standfast.console.http_errors import RequestError
 from standfast.console.pages.page_rendering import WHOLE, list_visible_clusters, render_page
 from standfast.console.pages.template_functions import quote_path_segment
 from standfast.console.permissions import ROLES, Grants, find_role
 from standfast.console.store.audit import PAGE
 from standfast.console.web import operations
-from standfast.console.web.request_context import RequestContext, get_cookie_name
+from standfast.console.web.request_context import RequestContext
 from standfast.wire.ricci import Right
 
 RIGHTS = {  # labels
@@ -42,10 +42,16 @@ async def add_user(visit: RequestContext) -> Response:
 
 
 async def show_user(visit: RequestContext) -> Response:
-    """Show a user and their permissions."""
-    return _render_with_roles(
-        visit, "user.html", "users", user=visit.console.users.get(visit.path_params["user"])
-    )
+    """Show a user with their permissions and tokens."""
+    user = visit.console.users.get(visit.path_params["user"])
+    tokens = visit.console.tokens.list_for_account(user.name)
+    return _render_with_roles(visit, "user.html", "users", user=user, tokens=tokens)
+
+
+async def remove_user_token(visit: RequestContext) -> Response:
+    """Revoke one of a user's API tokens."""
+    await operations.remove_user_token(visit)
+    return visit.redirect(f"/users/{quote_path_segment(visit.path_params['user'])}")
 
 
 async def set_permissions(visit: RequestContext) -> Response:
@@ -56,11 +62,7 @@ async def set_permissions(visit: RequestContext) -> Response:
 
 async def reset_password(visit: RequestContext) -> Response:
     """Give a user another password."""
-    name, fields = visit.path_params["user"], await visit.read_form()
-    visit.audit_action = f"change the password of {name}"
-    visit.console.users.set_password(
-        name, await visit.console.logins.hash_new_password(fields.get("password", ""))
-    )
+    await operations.reset_password(visit, (await visit.read_form()).get("password", ""))
     return visit.redirect("/users")
 
 
@@ -71,14 +73,8 @@ async def show_account(visit: RequestContext) -> Response:
 
 async def set_password(visit: RequestContext) -> Response:
     """Change one's own password."""
-    fields, console = await visit.read_form(), visit.console
-    visit.audit_action = "change own password"
-    sealed = await console.logins.hash_new_password(fields.get("new", ""))
-    if console.users.get(visit.account).password:
-        await console.logins.authenticate_by_password(visit.account, fields.get("old", ""), visit.host)
-    console.users.set_password(
-        visit.account, sealed, visit.request.cookies.get(get_cookie_name(visit.console), "")
-    )
+    fields = await visit.read_form()
+    await operations.change_own_password(visit, fields.get("old", ""), fields.get("new", ""))
     return visit.redirect("/account")
 
 
@@ -89,26 +85,9 @@ async def add_token(visit: RequestContext) -> Response:
     visit.audit_action = f"create the token {name}"
     if not days.isascii() or not days.isdecimal() or len(days) > 6:
         raise RequestError(f'"{days}" is not a valid number of days', code="token-days")
-    if any(
-        token.name == name for token in visit.console.tokens.list_for_account(visit.account)
-    ):  # as after a page reload
-        raise ConflictError(
-            f'a token named "{name}" already exists; remove it, or choose another name', code="token-name"
-        )
-    secret, token = operations.create_token(visit, name, int(days), _read_token_grants(visit, fields))
+    grants = None if "unlimited" in fields else read_form_grants(fields, _map_cluster_names(visit))
+    secret, token = operations.create_token(visit, name, int(days), grants)
     return _render_account_page(visit, secret, token.name)
-
-
-def _read_token_grants(visit: RequestContext, fields: Mapping[str, str]) -> Grants | None:
-    """Return the permissions selected in the token form; None for all permissions of the account."""
-    if "unlimited" in fields:
-        return None
-    grants = read_form_grants(fields, _map_cluster_names(visit))
-    if grants == Grants():
-        raise RequestError(
-            "the token would have no permissions; select at least one", code="token-permissions"
-        )
-    return grants
 
 
 async def show_audit_log(visit: RequestContext) -> Response:

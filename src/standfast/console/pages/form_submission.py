@@ -17,9 +17,9 @@ from standfast.console.composer.field_findings import FindingLocator
 from standfast.console.composer.fields import Field, FieldMessage, FormSubmission
 from standfast.console.composer.validation import find_new_findings
 from standfast.console.config.drafts import Draft, parse_draft_text
+from standfast.console.config.node_checks import NodeChecker
 from standfast.console.http_errors import RequestError
 from standfast.console.pages.editing import is_offline, review_url, set_audit_action
-from standfast.console.pages.node_validation import check_on_node
 from standfast.console.web.request_context import RequestContext
 from standfast.errors import ConfError
 
@@ -121,5 +121,7 @@ async def _check_on_node(visit: RequestContext, text: str) -> list[Finding]:
     """Return a node's findings. They are only warnings here, since a missing program can still be installed."""
     return [
         replace(finding, level=Level.ERROR) if finding.code in REFUSED_IN_EDITS else finding
-        for finding in await check_on_node(visit, text)
+        for finding in await NodeChecker(
+            visit.console.commands, visit.cluster, visit.requester
+        ).list_findings(text)
     ]

@@ -106,6 +106,7 @@ def _render_form(
         length_min=LENGTH_MIN,
     )
     page.status_code = failure.status if failure else 200
+    page.headers.update(failure.headers if failure else {})
     return page
 
 

@@ -32,7 +32,6 @@ from standfast.console.pages.editing import (
     render_editor_page,
     review_url,
 )
-from standfast.console.pages.node_validation import find_missing_programs
 from standfast.console.pages.page_rendering import get_requested_cluster, render_page
 from standfast.console.web.request_context import RequestContext
 from standfast.ids import ServiceName
@@ -62,7 +61,7 @@ async def activate_draft(visit: RequestContext) -> Response:
     """Activate the draft if its warnings and effects are still those that the user reviewed."""
     visit.audit_action = "activate the draft of cluster.conf"
     draft, fields = await load_draft(visit), await visit.read_form()
-    if not draft.steps:  # for example after an activation in another tab
+    if not draft.steps or draft.text == draft.base:  # for example after an activation in another tab
         visit.audit_outcome = "config-changed"
         return visit.redirect(review_url(visit))
     comment = fields.get("comment", "")
@@ -107,26 +106,11 @@ async def _request_review(visit: RequestContext, draft: Draft) -> Review:
         return Review()
     edited = EditedConfiguration(version=draft.version, text=draft.text)
     try:
-        review = await visit.console.configurations.review(visit.cluster, edited, visit.requester)
+        return await visit.console.configurations.review(visit.cluster, edited, visit.requester)
     except ConcurrentUpdateError:
         raise
     except RequestError as failure:
         return Review(error=str(failure))
-    return await _add_missing_programs(visit, draft, review)
-
-
-async def _add_missing_programs(visit: RequestContext, draft: Draft, review: Review) -> Review:
-    """Add a warning for each program of a new or edited service that a node lacks."""
-    if review.plan is None or review.change is None or review.plan.refusals:
-        return review
-    document = parse_draft_text(review.change.text)
-    edited = list_edited_services(parse_draft_text(draft.base), document)
-    if not edited:
-        return review
-    missing = await find_missing_programs(visit, review.change.text)
-    by_service = assign_findings(document, missing)
-    relevant = {finding: missing[finding] for name in edited for finding in by_service.get(name, ())}
-    return replace(review, warnings=(*review.warnings, *relevant), missing_programs=relevant)
 
 
 def _list_retried_services(visit: RequestContext, draft: Draft) -> set[str]:

@@ -167,6 +167,7 @@ _PEOPLE = (
     Endpoint("POST", "/users", _ADMIN, account_pages.add_user),
     Endpoint("GET", "/users/{user}", _ADMIN, account_pages.show_user),
     Endpoint("POST", "/users/{user}/grants", _ADMIN, account_pages.set_permissions),
+    Endpoint("POST", "/users/{user}/tokens/{token}/remove", _ADMIN, account_pages.remove_user_token),
     Endpoint("POST", "/users/{user}/password", _ADMIN, account_pages.reset_password),
     Endpoint(
         "POST", "/users/{user}/remove", _ADMIN, _make_redirecting_handler(operations.remove_user, "/users")

@@ -64,7 +64,9 @@ class AccessControl(Struct, eq=False):
                 return Response(status_code=408)
             except StandfastError as failure:
                 outcome = failure.code
-                return _build_error_response(visit, failure)
+                response = _build_error_response(visit, failure)
+                response.headers.update(failure.headers if isinstance(failure, RequestError) else {})
+                return response
             else:
                 outcome = visit.audit_outcome or ("request-unfit" if response.status_code >= 400 else "")
                 return response
@@ -86,6 +88,7 @@ class AccessControl(Struct, eq=False):
             reason = RequestError(f"invalid request for {path} ({failure.detail})", code="request-unfit")
         answer = _build_error_response(visit, reason)
         answer.status_code = failure.status_code
+        answer.headers.update(failure.headers or {})
         return answer
 
     async def handle_internal_error(self, request: Request, _: Exception) -> Response:

@@ -40,13 +40,15 @@ class WebhookManager:
         return tuple(self._hooks.all().values())
 
     def add(self, url: str, kind: str = HookFormat.AUTO, proxy: str = "") -> Hook:
-        """Add a webhook; raises RequestError."""
+        """Add a webhook, or return an identical one that exists; raises RequestError."""
         if not webhook_delivery.is_webhook_url(url):
             raise RequestError("invalid webhook URL; use the form https://HOST/PATH", code="hook-address")
         if kind not in tuple(HookFormat):
             raise RequestError(f"the format must be one of: {', '.join(HookFormat)}", code="hook-address")
         if proxy and not webhook_delivery.is_proxy_url(proxy):
             raise RequestError(f"the proxy must be {webhook_delivery.PROXY_FORM}", code="hook-address")
+        if same := [one for one in self.all() if (one.url, one.format, one.proxy) == (url, kind, proxy)]:
+            return same[0]
         if len(self.all()) >= webhook_delivery.HOOKS_MAX:
             raise RequestError(
                 f"limit of {webhook_delivery.HOOKS_MAX} webhooks reached; remove one", code="hook-many"
