@@ -98,6 +98,29 @@ def test_rename_keeps_a_disable_and_a_replacement_asks(cluster: Town) -> None:
     assert "to discard the decisions about service:shop" in run(node, f"apply --auto-version {path}", 1)
 
 
+def test_resources_run_in_their_new_order_and_move_to_another_service(cluster: Town) -> None:
+    node, log = cluster.nodes[0], cluster.folder / "order"
+    a, b = (cluster.script(name, f'[ "$1" = status ] || echo "$1 {name}" >>{log}') for name in "ab")
+
+    def list_actions(line: str) -> list[str]:
+        log.write_text("")
+        run(node, f"{line} --yes --wait")
+        return log.read_text().splitlines()
+
+    run(node, f"resource add web script name=a file={a} --wait")
+    run(node, f"resource add web script name=b file={b} --before a --wait")
+    assert list_actions("service restart web") == ["stop a", "stop b", "start b", "start a"]
+    assert list_actions("resource move web b --after a") == []
+    assert list_actions("service restart web") == ["stop b", "stop a", "start a", "start b"]
+
+    run(node, "service create page --wait")
+    moved = list_actions("resource move web a --to page")
+    assert (set(moved[:-1]), moved[-1]) == ({"stop a"}, "start a")
+    assert list_actions("service disable page") == ["stop a"]
+    assert "which stays disabled" in run(node, "service rename page site")
+    assert cluster.owner("web").runs("b")
+
+
 def test_wait_reports_slow_and_failed_starts(cluster: Town) -> None:
     node, gate = cluster.nodes[0], cluster.folder / "gate"
     slow = cluster.script("slow", f'while [ "$1" = start ] && [ ! -e {gate} ]; do sleep 0.1; done')

@@ -30,6 +30,7 @@ from standfast.errors import ConfError
 from standfast.operations.configuration.resource_order import (
     DescribeAgent,
     Position,
+    check_start_order_kept,
     insert_resource,
     lift_nested_resources,
     move_resource,
@@ -144,14 +145,17 @@ def _set_resource(args: Invocation) -> int:
 def _move_resource(args: Invocation) -> int:
     position, describe = _parse_position(args), _make_agent_lookup(args)
     if position is None and args.to is None:
-        raise UsageError("give the destination with --to, --before, --after or --parent")
+        raise UsageError(
+            "give the destination with --to, --before, --after or --parent; "
+            "to move a service to another node, use: standfast service move"
+        )
 
     def edit(conf: Document) -> Document:
         source, target = args.service, args.to or args.service
         if not _has_resource(conf, source, args.resource) and _has_resource(conf, target, args.resource):
             source = target  # the command is repeated
         if args.keep_nested:
-            conf = lift_nested_resources(conf, source, args.resource)
+            conf = _lift_nested(args, conf, source)
         return move_resource(conf, source, args.resource, target=target, position=position, describe=describe)
 
     return run_edit(args, edit)
@@ -171,7 +175,7 @@ def _remove_resource(args: Invocation) -> int:
     def remove(conf: Document) -> Document:
         resource = _require_resource(conf, args.service, args.resource)
         if args.keep_nested:
-            conf = lift_nested_resources(conf, args.service, args.resource)
+            conf = _lift_nested(args, conf, args.service)
         conf = resource_edits.remove_resource(
             conf, require_service(conf, args.service), args.resource, cascade=args.cascade
         )
@@ -197,6 +201,13 @@ def _require_resource(conf: Document, service: str, selector: str) -> LocatedEle
 
 def _has_resource(conf: Document, service: str, selector: str) -> bool:
     return bool(resource_edits.select_resources(require_service(conf, service), selector))
+
+
+def _lift_nested(args: Invocation, conf: Document, service: str) -> Document:
+    lifted = lift_nested_resources(conf, service, args.resource)
+    if not args.force:
+        check_start_order_kept(conf, lifted, service, args.resource, _make_agent_lookup(args))
+    return lifted
 
 
 def _parse_position(args: Invocation) -> Position | None:

@@ -91,7 +91,7 @@ def _create_service(args: Invocation) -> int:
     SETTINGS,
     Option("--all", "Change every service; omit <service>"),
     *EDIT_OPTIONS,
-    synopsis=("[options] <service> <setting>...", "[options] --all <setting>..."),
+    synopsis=("[<options>] <service> <setting>...", "[<options>] --all <setting>..."),
     description=f"{_SETTINGS_HELP}\n\nServices have no cluster-wide defaults, so --all does not apply to those "
     "that are created later.\n\n  standfast service set --all max_restarts=3 restart_expire_time=10m",
 )

@@ -111,6 +111,22 @@ def lift_nested_resources(document: Document, service: str, selector: str) -> Do
     return document
 
 
+def check_start_order_kept(
+    old: Document, new: Document, service: str, selector: str, describe: DescribeAgent
+) -> None:
+    """Raise ConfError if an edit changes the start order of a service's resources, other than the selected one."""
+    name = _get_id(require_resource(require_service(old, service), selector))
+    before, after = (
+        [one for one in _compute_order(require_service(document, service), describe).start[1:] if one != name]
+        for document in (old, new)
+    )
+    if before != after:
+        raise make_edit_error(
+            f"outside {name}, the resources would start by type, in the order {', '.join(after)}; "
+            "if this is intended, add --force"
+        )
+
+
 def _place_resource(
     document: Document, service: str, name: str, position: Position, describe: DescribeAgent
 ) -> Document:

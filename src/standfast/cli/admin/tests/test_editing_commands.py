@@ -272,6 +272,18 @@ def test_rename_takes_the_private_domain_and_event_filters_along(file: Path) -> 
     assert run(file, "config get event.a.service") == "event.a.service  service:shop\n"
 
 
+def test_nested_resources_are_kept_only_in_their_start_order(file: Path) -> None:
+    run(file, "resource add web script file=/x --parent nginx")
+    run(file, "resource add web ip address=192.0.2.9")
+    run(file, "resource move web ip --before script")
+    run(file, "resource add web process name=p command=/p --before nginx")
+    error = run(file, "resource remove web nginx --keep-nested", fails=True)
+    assert "in the order ip:192.0.2.9, script:web, process:p" in error
+    run(file, "resource remove web p")
+    run(file, "resource remove web nginx --keep-nested")
+    assert run(file, "service show web").endswith("\n  ip address=192.0.2.9\n  script name=web file=/x\n")
+
+
 def test_listed_settings_are_those_that_were_set(file: Path) -> None:
     given = {
         "totem.token": "5000",
