@@ -140,7 +140,7 @@ def _attach_node(
 def add_unfencing(document: Document, node: str, name: str) -> Document:
     """Give the node at the place `node` an unfencing step for a device, with the settings of its fencing step."""
     steps = list_node_steps(locate_element(document, node), name)
-    if any(one.parent.name == "unfence" for one in steps):
+    if not steps or any(one.parent.name == "unfence" for one in steps):
         return document
     values = {**_omit_action(dict(steps[0].element.attributes)), "action": "on"}
     return named.append_element(document, node, ("unfence", "device"), values)[0]

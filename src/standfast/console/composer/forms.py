@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from standfast.conf.document import Document, Element
 from standfast.conf.edit.element_edits import add_element, set_attributes
 from standfast.conf.edit.element_paths import get_display_name, iter_located_children, locate_element
+from standfast.conf.edit.fence_edits import add_unfencing
 from standfast.conf.edit.references import describe_element
-from standfast.conf.fencing.fence_option_names import ACTION_KEYS, normalize_option_name
 from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer.domains import (
     KIND as DOMAIN,
@@ -239,8 +239,14 @@ def apply_submission(
         )
         edited = set_members(edited, place, read_submitted_members(form.members, typed.members))
         return assign_services(edited, typed.get("name"), typed.ticks.get(SERVICES, ())).text
-    if subject.kind == "device" and not subject.place and not subject.section:
-        return _add_unfencing_if_needed(edited, subject, values, said).text
+    if (
+        subject.kind == "device"
+        and not subject.place
+        and not subject.section
+        and requires_unfencing(subject.agent, said)
+    ):
+        node = "/".join(subject.into.split("/")[:2])
+        return add_unfencing(edited, node, values.get("name") or subject.ref).text
     return edited.text
 
 
@@ -283,19 +289,6 @@ def _find_last_domain_path(document: Document) -> str:
         one for one in iter_located_children(rm.element, rm.place) if one.element.name == "failoverdomains"
     )
     return tuple(iter_located_children(section.element, section.place))[-1].place
-
-
-def _add_unfencing_if_needed(
-    document: Document, subject: FormTarget, values: Mapping[str, str], said: AgentMetadata | None
-) -> Document:
-    """Add unfencing for a node if the fence device only cuts off its storage access."""
-    node = subject.into.split("/")[:2]
-    place = "/".join(node)
-    given = locate_element(document, place).element.find_all("unfence", "device")
-    if not requires_unfencing(subject.agent, said) or any(one.get("name") == subject.ref for one in given):
-        return document
-    kept = {name: value for name, value in values.items() if normalize_option_name(name) not in ACTION_KEYS}
-    return add_element(document, place, ("unfence",), "device", {**kept, "action": "on"})
 
 
 def _choose_method_name(document: Document, node: str) -> str:
