@@ -51,7 +51,7 @@ from standfast.cluster.store.restart_records import (
     restore_restart_record,
 )
 from standfast.cluster.store.store_replication import write_record, write_record_if_changed
-from standfast.cluster.store.stored_nodes import record_nodes, release_returned_nodes
+from standfast.cluster.store.stored_nodes import list_added_nodes, record_nodes, release_returned_nodes
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.membership.quorum import Ballot, is_durable_majority
@@ -106,7 +106,8 @@ def restore_at_cluster_formation(state: ClusterState, stores: Iterable[Store]) -
     rollout = decode_value(get_record(state.store, ROLLOUT), Rollout)
     if rollout is not None and rollout.is_running:  # absent nodes may have taken it further
         rollout = replace(rollout, step=rollout.step + 1, stopped="all daemons restarted at the same time")
-    return restore_decisions((), replace(state, rollout=rollout))
+    state = restore_decisions((), replace(state, rollout=rollout))
+    return stored_services.extend_clone_decisions(state, list_added_nodes(state))
 
 
 def merge_joiner_stores(state: ClusterState, joiners: Collection[Joiner]) -> ClusterState:

@@ -74,6 +74,12 @@ def find_omitted_nodes(config: Cluster, hellos: Collection[Hello]) -> tuple[tupl
     return tuple(sorted(omitted))
 
 
+def list_added_nodes(state: ClusterState) -> list[NodeId]:
+    """Return the nodes of a new cluster that were added while it was stopped; none if the store remembers no nodes."""
+    stored = index_stored_nodes(state.store) if state.protocol >= NODE_REMOVAL_SINCE else {}
+    return [node.nodeid for node in state.config.nodes if stored and node.name not in stored]
+
+
 def release_returned_nodes(state: ClusterState, joiners: Collection[Joiner]) -> ClusterState:
     """Stop waiting for omitted nodes that have joined under another name or ID. Their inventories take over."""
     if state.protocol < NODE_REMOVAL_SINCE or not state.estranged:

@@ -3,6 +3,8 @@
 Part of `apply`.
 """
 
+from collections.abc import Collection
+
 from msgspec.structs import replace
 
 from standfast.cluster.maintenance.freeze_requests import needs_survey
@@ -23,7 +25,7 @@ from standfast.cluster.store.store_replication import write_record, write_record
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster, Recovery
 from standfast.conf.policy_model import Role
-from standfast.ids import ServiceName
+from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import (
     index_instances,
@@ -130,6 +132,19 @@ def restore_service(state: ClusterState, record: StoredRecord) -> ClusterState:
     ):
         service = _set_state(service, ServiceState.STOPPED, record)
     return _enforce_stored_decision(_upsert_service_state(state, service), service)
+
+
+def extend_clone_decisions(state: ClusterState, added: Collection[NodeId]) -> ClusterState:
+    """Give the copies on added nodes the decisions about their whole clones.
+
+    `restore_service` omits those of a node that was removed earlier: their emptied records look like an operator's enable.
+    """
+    for name in [record.name for record in state.services if record.pinned_to in added]:
+        for kind in (SERVICE, FREEZE):
+            state = _inherit_clone_decision(state, kind, name)
+            if (record := get_record(state.store, kind, name)).value:
+                state = restore_service(state, record)
+    return state
 
 
 def _request_stored_unfreeze(state: ClusterState, name: ServiceName) -> ClusterState:

@@ -165,6 +165,28 @@ def test_removed_node_takes_its_records_with_it(remove):
     assert "copy:db@node3" in cluster.world.machines[3].truth
 
 
+@pytest.mark.parametrize(
+    ("remove", "option"),
+    [
+        (remove_online, "-d"),
+        (remove_with_full_stop, "-d"),
+        (remove_from_files, "-d"),
+        (remove_from_files, "-Z"),
+    ],
+)
+def test_copy_on_a_node_that_is_added_again_follows_the_decision_about_its_clone(remove, option):
+    cluster = ConstrainedCluster('<clone><service name="db"/></clone>')
+    cluster.tell(f"ask {option} service:db by=1 how=permanent")
+    remove(cluster)
+
+    tell_at_once(cluster, "dies 1", "dies 2", "heal")
+    edit_files(cluster, node1=1, node2=2, node3=3)
+    tell_at_once(cluster, "boots 1", "boots 2", "boots 3")
+    assert cluster.world.machines[3].truth == {}
+    cluster.tell(f"ask {'-e' if option == '-d' else '-U'} service:db by=1")
+    assert "copy:db@node3" in cluster.world.machines[3].truth
+
+
 def test_outdated_file_does_not_discard_the_records_of_a_newer_node():
     cluster = ConstrainedCluster(WEB)
     old = cluster.state.config
