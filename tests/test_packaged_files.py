@@ -58,5 +58,5 @@ def test_firewalld_reads_the_ports_that_an_ordinary_cluster_needs(tmp_path: Path
 
 def test_documented_apt_command_installs_new_kernels_and_never_prompts() -> None:
     lines = (ROOT / "docs/updating.md").read_text().splitlines()
-    command = next(line for line in lines if line.startswith("standfast rollout"))
+    command = next(line for line in lines if line.startswith("standfast cluster rollout"))
     assert {"--with-new-pkgs", "Dpkg::Options::=--force-confold"} <= set(command.split())

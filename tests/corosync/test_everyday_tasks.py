@@ -232,10 +232,10 @@ def control_service(site: Site) -> None:
     site.perform(17, "service cleanup db")
     assert not get_service(site.run("status --json"), "db").get("fail_count")
 
-    site.perform(15, "maintenance on")
+    site.perform(15, "cluster maintenance on")
     site.vapp1.must("/opt/db", "stop")
     site.vapp3.must("/opt/db", "start")
-    result = json.loads(site.perform(15, "maintenance off --yes --wait --json"))
+    result = json.loads(site.perform(15, "cluster maintenance off --yes --wait --json"))
     assert [one["kind"] for one in result["differences"]] == ["moved"]
     assert site.find_nodes("db") == [site.vapp3]
 
@@ -250,7 +250,7 @@ def add_alert(site: Site) -> None:
     assert not json.loads(site.run(command))["changed"]
 
     assert re.search(r"web.*vapp[13]", site.perform(30, "forecast vapp2"))
-    site.perform(30, "support /root/support.tar.gz --yes")
+    site.perform(30, "report --bundle /root/support.tar.gz --yes")
     with tarfile.open(site.vapp1.seen("/root/support.tar.gz")) as archive:
         assert all(one.name in " ".join(archive.getnames()) for one in site.nodes)
 
@@ -298,7 +298,7 @@ def make_live_changes(site: Site) -> None:
         site.perform(23, "node remove vapp3")
         assert (site.count_votes(), site.vapp3.seen(CONF_PATH).exists()) == (2, False)
 
-        site.perform(25, "quorum device add vapp4")
+        site.perform(25, "cluster quorum device add vapp4")
         eventually("the quorum device votes", lambda: site.count_votes() == 3)
         assert "client certificate verified" in site.client.must("corosync-qnetd-tool", "-lv")
         site.run("quorum device remove --yes")
@@ -314,7 +314,7 @@ def make_live_changes(site: Site) -> None:
 
         for number, node in enumerate(site.nodes, 1):
             node.must("ip", "address", "add", f"10.78.0.{number}/24", "dev", "eth0")
-        site.perform(24, "link add vapp1=10.78.0.1 vapp2=10.78.0.2 vapp3=10.78.0.3")
+        site.perform(24, "cluster link add vapp1=10.78.0.1 vapp2=10.78.0.2 vapp3=10.78.0.3")
         eventually(
             "both links reach both peers",
             lambda: site.vapp2.run("corosync-cfgtool", "-n").stdout.count("enabled connected") == 4,
@@ -324,7 +324,7 @@ def make_live_changes(site: Site) -> None:
 def apply_and_roll_back(site: Site) -> None:
     site.vapp1.write("/root/template.conf", site.run("config show --show-secrets"), 0o600)
     site.run("service create app --resource script file=/opt/app -f /root/template.conf")
-    command = "apply --auto-version /root/template.conf --json"
+    command = "config apply --auto-version /root/template.conf --json"
     result = json.loads(site.perform(29, f"{command} --wait"))
     assert site.find_nodes("app")
     assert not json.loads(site.run(command))["changed"]

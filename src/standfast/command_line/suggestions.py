@@ -29,6 +29,7 @@ PCS_EQUIVALENTS = {
     "cluster cib": "config show",
     "cluster cib-push": "config apply",
     "cluster config": "config show",
+    "cluster edit": "config edit",
     "cluster node add": "node add",
     "cluster node delete": "node remove",
     "cluster node remove": "node remove",
