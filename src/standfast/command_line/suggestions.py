@@ -55,10 +55,10 @@ PCS_EQUIVALENTS = {
     "node delete": "node remove",
     "node fence": "fence node",
     "node list": "status",
-    "node maintenance": "cluster maintenance on",
+    "node maintenance": "node maintenance on",
     "node online": "node unstandby",
     "node status": "status",
-    "node unmaintenance": "cluster maintenance off",
+    "node unmaintenance": "node maintenance off",
     "pcsd": "console",
     "property": "config set",
     "property config": "config get",
@@ -123,7 +123,6 @@ PCS_EQUIVALENTS = {
 """Our subcommand for a command of pcs or crm, or for a common guess such as "resource stop"."""
 
 _NOTES = {
-    "node maintenance": "It applies to all nodes. To move the services off one node, use: standfast node standby NODE",
     "resource disable": "It stops the whole service; a single resource cannot be disabled.",
 }
 _PCS_GROUPS = {
@@ -146,7 +145,12 @@ def describe_unknown_command(parent: str, words: Sequence[str]) -> str:
             if equivalent := PCS_EQUIVALENTS.get(prefix + typed):
                 question = _format_question([f"{MAIN_PROGRAM} {equivalent}"])
                 return f'unknown command "{typed}"{question} {_NOTES.get(prefix + typed, "")}'.rstrip()
-    return f'unknown command "{words[0]}"{_format_question(_find_similar_commands(parent, words[0]))}'
+    similar = _find_similar_commands(parent, words[0])
+    if not similar and (equivalent := PCS_EQUIVALENTS.get(group, "")).startswith(f"{group} "):
+        similar = [
+            f"{MAIN_PROGRAM} {equivalent} {words[0]}"
+        ]  # pcs has the argument in place of our subcommand
+    return f'unknown command "{words[0]}"{_format_question(similar)}'
 
 
 def describe_unknown_option(command: Command, name: str, flag: str) -> str:

@@ -1,0 +1,163 @@
+"""Maintenance of one node: its services keep running but are frozen, and its standby keeps others from starting there.
+
+There is no state besides those freezes and the standby, so a request that was interrupted can be repeated or reversed.
+"""
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.errors import StandfastError
+from standfast.ids import ServiceName
+from standfast.operations.daemon_client import extract_status
+from standfast.operations.operation import Context
+from standfast.operations.services.control import ControlServices
+from standfast.operations.services.selection import resolve_node_name
+from standfast.operations.services.service_operation import STATUS_S_MAX, describe_failure, is_success
+from standfast.operations.services.standby import SetStandby
+from standfast.wire.control import PERMANENT, GetStatus, Move, ServiceStatus, Status
+from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.wire.operations import Operation
+
+
+class NodeMaintenancePlan(Struct, frozen=True, kw_only=True):
+    """The `services` to freeze or unfreeze, and the `moves` that the end of the standby causes."""
+
+    node: str
+    services: tuple[ServiceName, ...]
+    changes_standby: bool
+    warnings: tuple[str, ...] = ()
+    moves: tuple[Move, ...] = ()
+
+    @property
+    def changed(self) -> bool:
+        """Whether there is anything to do."""
+        return bool(self.services) or self.changes_standby
+
+
+class BeginNodeMaintenance(Struct, frozen=True):
+    """Freeze what runs on a node, and then put the node in standby. A primary is frozen with its whole clone."""
+
+    node: str
+
+    def plan(self, context: Context) -> NodeMaintenancePlan:
+        """Return the services to freeze. Raises StandfastError."""
+        status, rows, node = _fetch_status(context, self.node)
+        if not any(one.name == node and one.online for one in status.nodes):
+            raise StandfastError(
+                f"{node} is offline; to keep services off it, run: standfast node standby {node}",
+                code="node-not-member",
+            )
+        own = [row for row in rows if row.owner == node]
+        if busy := next((row for row in own if row.state != "started"), None):
+            raise StandfastError(
+                f"{busy.name} is {busy.state}; retry after: standfast wait", code="request-failed"
+            )
+        clones = {get_configured_name(row.name) for row in own if is_primary(row.name)}
+        subjects = {row.name: row.service if row.service in clones else row.name for row in own}
+        pending = dict.fromkeys(ServiceName(subjects[r.name]) for r in own if r.freeze_lifetime != PERMANENT)
+        is_drained = node in _list_drained_nodes(status)
+        warnings = [
+            f"{name} has a primary on {node}, so its other copies are frozen too"
+            for name in pending
+            if name in clones
+        ]
+        if not is_drained:
+            frozen = dict.fromkeys(subjects[row.name] for row in own if row.frozen)
+            warnings += [
+                f"{name} is frozen already, and is unfrozen when this maintenance ends" for name in frozen
+            ]
+        return NodeMaintenancePlan(
+            node=node, services=tuple(pending), changes_standby=not is_drained, warnings=tuple(warnings)
+        )
+
+    def execute(self, context: Context, plan: NodeMaintenancePlan) -> None:
+        """Freeze first, because the standby moves whatever is not frozen. Raises StandfastError."""
+        for name in plan.services:
+            _control_service(context, Operation.FREEZE, name)
+        if late := self.plan(context).services:
+            raise StandfastError(
+                f"{late[0]} has started on {plan.node} meanwhile; repeat: standfast node maintenance on {plan.node}",
+                code="request-failed",
+            )
+        if plan.changes_standby:
+            _set_standby(context, plan.node, standby=True)
+
+
+class EndNodeMaintenance(Struct, frozen=True):
+    """Take a node out of standby, and then unfreeze its services."""
+
+    node: str
+
+    def plan(self, context: Context) -> NodeMaintenancePlan:
+        """Return the services to unfreeze. Raises StandfastError."""
+        status, rows, node = _fetch_status(context, self.node)
+        drained = _list_drained_nodes(status)
+        services, warnings = [], []
+        for name in dict.fromkeys(_iter_frozen_subjects(rows, node)):
+            others = {row.owner for row in rows if row.service == name and row.frozen} & (drained - {node})
+            if others:  # their copies would be stopped
+                names = ", ".join(sorted(filter(None, others)))
+                warnings.append(f"{name} stays frozen until the maintenance of {names} ends")
+            else:
+                services.append(name)
+        request = SetStandby(nodes=(node,), standby=False)
+        return NodeMaintenancePlan(
+            node=node,
+            services=tuple(services),
+            changes_standby=node in drained,
+            warnings=tuple(warnings),
+            moves=request.plan(context).forecast.moves if node in drained else (),
+        )
+
+    def execute(self, context: Context, plan: NodeMaintenancePlan) -> None:
+        """End the standby first, because it would move the unfrozen services. Raises StandfastError."""
+        if plan.changes_standby:
+            _set_standby(context, plan.node, standby=False)
+        for name in plan.services:
+            _control_service(context, Operation.UNFREEZE, name)
+
+
+def _fetch_status(context: Context, node: str) -> tuple[Status, tuple[ServiceStatus, ...], str]:
+    """Return the status, its services and the node's full name."""
+    status = extract_status(context.ask(GetStatus(), timeout_s=STATUS_S_MAX))
+    if status.maintenance is not None:
+        raise StandfastError(MAINTENANCE_NOTE, code="in-maintenance")
+    if status.services is None:
+        raise StandfastError(f"{status.unavailable}; see: standfast status", code="request-failed")
+    return status, status.services, resolve_node_name(status, node)
+
+
+def _list_drained_nodes(status: Status) -> set[str]:
+    return {node.name for node in status.nodes if node.drained}
+
+
+def _iter_frozen_subjects(rows: tuple[ServiceStatus, ...], node: str) -> Iterator[ServiceName]:
+    """Yield what is frozen on a node, also after its reboot. A copy stands for its clone if the primary is frozen."""
+    clones = {row.service for row in rows if row.frozen and is_primary(row.name)}
+    for row in rows:
+        if row.frozen and (row.owner or row.last_owner) == node:
+            yield ServiceName(row.service) if row.service in clones else row.name
+
+
+def _control_service(context: Context, operation: Operation, name: ServiceName) -> None:
+    request = ControlServices(operation=operation, services=(name,), needs_forecast=False)
+    plan = request.plan(context)
+    result = request.execute(context, plan)
+    if result.is_interrupted:
+        raise KeyboardInterrupt
+    (answer,) = result.answers
+    if not is_success(answer):
+        raise StandfastError(
+            f"{name}: {describe_failure(answer)}; then repeat the command", code="request-failed"
+        )
+    context.reporter.report(plan.steps[0].describe(answer))
+
+
+def _set_standby(context: Context, node: str, *, standby: bool) -> None:
+    request = SetStandby(nodes=(node,), standby=standby)
+    if not request.execute(context, request.plan(context)):
+        raise StandfastError(
+            f"the standby of {node} was not changed completely; see: standfast status", code="request-failed"
+        )

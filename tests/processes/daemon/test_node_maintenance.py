@@ -1,0 +1,37 @@
+"""Maintenance of one node, with real daemons."""
+
+import os
+import signal
+
+import pytest
+from tests.processes.daemon.test_service_commands import run
+from tests.processes.daemon.town import eventually, town
+
+pytestmark = pytest.mark.timeout(300)
+
+
+def test_only_the_services_of_that_node_are_left_alone():
+    with town() as cluster:
+        cluster.start(cluster.conf(cluster.service("web") + cluster.service("mail"), join_s=120))
+        node = cluster.owner("web")
+        other = cluster.other(node)
+        cluster.owner("mail")
+        run(node, f"service move mail {other.name}")
+        calls = node.calls("web")
+
+        plan = run(other, f"node maintenance on {node.name} -n --json")
+        assert plan["changes"] == ["freeze service:web", f"put {node.name} in standby"]
+        assert not node.service("web").frozen
+        assert run(other, f"node maintenance on {node.name} --json") == plan
+        assert not run(other, f"node maintenance on {node.name} --json")["changed"]
+        run(other, f"service move mail {node.name}", 241)
+
+        stopped = {"web": node.pid_of("web"), "mail": other.pid_of("mail")}
+        for pid in stopped.values():
+            os.kill(pid, signal.SIGKILL)
+        eventually(lambda: other.runs("mail") and other.pid_of("mail") != stopped["mail"])
+        assert node.calls("web") == calls
+
+        run(other, f"node maintenance off {node.name}")
+        eventually(lambda: node.runs("web") and node.pid_of("web") != stopped["web"])
+        assert not other.sees(node.name).drained
