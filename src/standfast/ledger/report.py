@@ -71,7 +71,7 @@ class QuorumLoss(Struct, frozen=True, kw_only=True):
 
 
 class OperatorAction(Struct, frozen=True, kw_only=True):
-    """An operator's request, and the result if it was refused."""
+    """An operator's request, the value that it replaces if that is known, and the result if it was refused."""
 
     at_ms: int
     operator: str
@@ -79,6 +79,12 @@ class OperatorAction(Struct, frozen=True, kw_only=True):
     subject: str
     text: str
     refusal: str = ""
+    previous: str = ""
+
+    @property
+    def description(self) -> str:
+        """The request with the old value."""
+        return f"{self.text}, was {self.previous}" if self.previous else self.text
 
 
 class NewConfig(Struct, frozen=True, kw_only=True):
@@ -297,4 +303,5 @@ def _build_operator_action(line: LedgerLine, refusal: str) -> OperatorAction:
         subject=line.subject,
         text=line.text,
         refusal=refusal,
+        previous=line.previous,
     )

@@ -29,6 +29,8 @@ PARTS_STOP = "parts.stopping"  # some resources of a service stop for a new clus
 PART_DOWN = "part.down"  # a resource of a running service failed and will restart in place
 PARTS_RUN = "parts.started"  # all resources are running again
 STOPPED_ALONE = "stop.alone"  # a service is stopping while this node cannot report it
+CALL_RECEIVED = "operator.called"  # a daemon was asked for a change; see ledger/operator_calls.py
+CALL_FAILED = "operator.call-failed"
 
 
 class CauseKind(StrEnum):
@@ -70,6 +72,7 @@ class LedgerLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
     cause: Cause | None = None
     request: str = ""
     operator: str = ""
+    previous: str = ""  # the value that the operator's request replaces
     words: str = ""  # output of the agent or device
     took_ms: int = 0
     silent_ms: int = 0

@@ -1,5 +1,6 @@
-"""Service commands that name several services, and a failed move, with real daemons."""
+"""Service commands that name several services, a failed move, and the audit trail, with real daemons."""
 
+import getpass
 import json
 import signal
 import subprocess
@@ -85,6 +86,33 @@ def test_interrupted_command_changes_no_further_service(cluster):
     eventually(lambda: node.service("web").state == "disabled")
     assert node.service("app").state == "started"
     run(node, "service enable web mail")
+
+
+def test_changes_are_reported_on_the_other_node_with_user_command_and_old_value(cluster):
+    node = cluster.owner("web")
+    other = cluster.other(node)
+    commands = {
+        f"service ban web {other.name} --for 2h": (f"ban service:web from {other.name} for ", "not banned"),
+        "service clear web": (f"clear the ban of service:web from {other.name}", "banned for "),
+        "attribute set site a": (f"set the durable attribute site of {node.name} to 'a'", "not set"),
+        "attribute set site b": (f"set the durable attribute site of {node.name} to 'b'", "'a'"),
+        "service restart web": ("restart service:web", f"started on {node.name}"),
+    }
+    for command in commands:
+        run(node, command)
+
+    def list_entries():
+        found = run(other, "report --json")["deeds"][-len(commands) :]
+        return found if found[-1]["previous"] and found[0]["text"].startswith("ban") else None
+
+    for entry, (command, (text, previous)) in zip(eventually(list_entries), commands.items(), strict=True):
+        assert (entry["command"], entry["refusal"]) == (f"standfast {command}", "")
+        assert getpass.getuser() in entry["operator"]
+        assert entry["text"].startswith(text)
+        assert entry["previous"].startswith(previous)
+    history = run(node, "history")
+    assert "#ban" not in history
+    assert "standfast attribute set site b; was 'a'" in history
 
 
 def test_failed_move_shows_the_error_of_the_agent(cluster):

@@ -115,7 +115,8 @@ def _read_logged_history(here: QueryContext, last: int) -> History:
 
 
 def _format_event_text(line: LedgerLine) -> str:
-    return f"{line.text}, by {line.operator}" if line.operator else line.text
+    text = f"{line.text}, by {line.operator}" if line.operator else line.text
+    return f"{text}; was {line.previous}" if line.previous else text
 
 
 def _merge_histories(own: Sequence[HistoryLine], shared: Sequence[HistoryLine]) -> tuple[HistoryLine, ...]:

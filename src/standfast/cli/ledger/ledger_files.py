@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from standfast.ledger.last_states import find_last_states
+from standfast.ledger.operator_calls import merge_operator_calls
 from standfast.wire import ledger
 from standfast.wire.paths import paths_under
 
@@ -26,9 +27,8 @@ def read_ledger(
         found.extend(
             ledger.read_lines(_read_bytes_or_empty(directory / ledger.make_log_file_name(day, number)))
         )
-    return ledger.merge_log_lines(
-        line for line in found if since_ms <= line.at_ms <= until_ms
-    ), _read_gap_file(directory)
+    lines = ledger.merge_log_lines(line for line in found if since_ms <= line.at_ms <= until_ms)
+    return merge_operator_calls(lines), _read_gap_file(directory)
 
 
 def read_with_preceding_month(

@@ -240,7 +240,7 @@ def _build_request_rows(report: Report, at: report_text.TimeFormatter) -> list[t
         (
             at(one.at_ms),
             escape(one.operator),
-            f"{escape(one.text)}<br><code>{escape(one.command)}</code>",
+            f"{escape(one.description)}<br><code>{escape(one.command)}</code>",
             escape(one.refusal or "done"),
         )
         for one in report.deeds

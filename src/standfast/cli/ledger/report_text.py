@@ -97,6 +97,7 @@ def render_report_text(
         lines += ["", "Operator requests"]
         for request in report.deeds:
             said = f"{request.text}{f' ({request.command})' if request.command else ''}"
+            said += f"; was {request.previous}" if request.previous else ""
             refusal = f"; failed: {request.refusal}" if request.refusal else ""
             lines.append(_wrap_item(f"{at(request.at_ms)}  {request.operator}: {said}{refusal}", width))
     missing = [

@@ -276,7 +276,7 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
         yield Event(
             at_ms=action.at_ms,
             subject=action.operator or "unknown user",
-            text=f"asked to {action.text}",
+            text=f"asked to {action.description}",
             badge=Badge("off" if action.refusal else "hint", "Operator"),
             why=action.refusal,
             command=action.command,

@@ -52,7 +52,7 @@ from standfast.node.control.local_status import (
 from standfast.node.control.monitoring_handler import LinkStatisticsHandler
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
 from standfast.node.control.operator_requests import OutcomeCallback, PendingRequests
-from standfast.node.control.peer_credentials import GROUP, SERVICE_GROUP, AccessLevel
+from standfast.node.control.peer_credentials import AccessLevel
 from standfast.node.control.peer_questions import PeerQuestionHandler
 from standfast.node.control.rollout_handler import RolloutHandler
 from standfast.node.control.status_watch import StatusLongPollHandler
@@ -136,7 +136,7 @@ class DaemonContext(Protocol):
 
 
 class CallHandler:
-    """Authorizes and dispatches control socket calls, and tracks the clients that wait for a result."""
+    """Dispatches authorized control socket calls, and tracks the clients that wait for a result."""
 
     def __init__(
         self,
@@ -175,13 +175,6 @@ class CallHandler:
         self, call: control.OperatorCall, access_level: AccessLevel, reply: ReplyCallback
     ) -> None:
         """Handle a call, possibly replying later."""
-        needed = (
-            AccessLevel.SERVICES
-            if isinstance(
-                call, control.OperateService | control.PlanOperation | control.PlanOperations | GetConfig
-            )
-            else AccessLevel.ALL
-        )
         match call:
             case control.GetStatus():
                 reply(self.build_status())
@@ -200,10 +193,6 @@ class CallHandler:
                 reply(control.History(self._history.list_last(last)))
             case GetAlternativeNodes(service=service):
                 reply(self._list_alternative_nodes(service))
-            case GetFencing():
-                self._fencing.handle_call(call, reply, self._build_and_submit)
-            case _ if access_level < needed:
-                reply(build_permission_failure(needed))
             case control.OperateService() | control.PlanOperation():
                 self._operate_service(call, reply)
             case GetConfig():
@@ -237,7 +226,7 @@ class CallHandler:
                 self._restart_daemon(reply)
             case control.SetExpectedVotes() | control.SetNodeVotes() | control.KillNode():
                 self._change_membership(call, reply)
-            case FenceNode() | CheckFencing() | ConfirmFenced():
+            case GetFencing() | FenceNode() | CheckFencing() | ConfirmFenced():
                 self._fencing.handle_call(call, reply, self._build_and_submit)
             case GetObjections() | InspectStorage():
                 self._ask_node(call, reply)
@@ -653,17 +642,6 @@ def build_membership_answer(outcome: Outcome) -> control.Answer:
 def build_invalid_value_failure(text: str) -> control.Failure:
     """Return the failure for an invalid value."""
     return control.Failure(code="value-refused", text=text)
-
-
-def build_permission_failure(needed: AccessLevel) -> control.Failure:
-    """Return the failure for a caller who lacks the `needed` access level."""
-    who = (
-        f'the groups "{SERVICE_GROUP}" and "{GROUP}"'
-        if needed is AccessLevel.SERVICES
-        else f'group "{GROUP}"'
-    )
-    text = f"permission denied: only root and the members of {who} may do this"
-    return control.Failure(code="permission-denied", text=text)
 
 
 def validate_permanent_operation(

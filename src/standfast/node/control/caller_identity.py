@@ -32,6 +32,10 @@ current_caller: ContextVar[Callable[[], str]] = ContextVar("asking", default=str
 """Holds a function that describes the caller of the current call. It returns "" for the daemon's own requests."""
 
 
+reserved_request_ids: ContextVar[list[str] | None] = ContextVar("reserved", default=None)
+"""Holds the request IDs under which the current call is recorded in the event log, and that no request has yet."""
+
+
 watch_caller: ContextVar[Callable[[Callable[[], None]], None] | None] = ContextVar("watch", default=None)
 """Holds a function that registers a callback for the case that the current caller disconnects before its answer."""
 

@@ -15,7 +15,8 @@ from typing import Protocol
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
 from standfast.node.control import peer_credentials
-from standfast.node.control.caller_identity import current_caller, describe_caller, watch_caller
+from standfast.node.control.call_gate import Caller, CallGate
+from standfast.node.control.caller_identity import describe_caller, watch_caller
 from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.node.files.log import FailureStreak
 from standfast.node.listener import BackoffListener
@@ -42,12 +43,12 @@ logger = logging.getLogger(__name__)
 class ReplyCallback(Protocol):
     """The callback that sends the answer to one call, optionally preceded by Progress messages."""
 
-    def __call__(self, answer: control.Answer) -> None:
+    def __call__(self, answer: control.Answer, /) -> None:
         """Send `answer` if the client is still connected."""
 
 
 HandleCall = Callable[[control.OperatorCall, peer_credentials.AccessLevel, ReplyCallback], None]
-"""Handles one call, subject to the client's access level."""
+"""Handles an authorized call. The access level only selects how much the answer reveals."""
 
 
 def open_control_socket(path: Path) -> socket.socket:
@@ -77,16 +78,20 @@ class ControlServer:
         self,
         path: Path,
         listener: socket.socket,
+        gate: CallGate,
+        *,
         handle_call: HandleCall,
         reserve: DescriptorReserve,
-        handle_application_call: Callable[[ApplicationCall | AttributeCall, "ClientConnection"], None],
+        handle_application_call: Callable[
+            [ApplicationCall | AttributeCall, "ClientConnection", ReplyCallback], None
+        ],
     ) -> None:
         self._path = path
         self._listener = listener
         self.handle_call = handle_call
         self.handle_application_call = handle_application_call
         self._reserve = reserve
-        self.groups = peer_credentials.find_operator_groups()
+        self.gate = gate
         self._server: asyncio.Server | None = None
         self._clients: set[ClientConnection] = set()
         self._overloads = FailureStreak()  # limits log messages about dropped clients
@@ -151,10 +156,9 @@ class ClientConnection(asyncio.Protocol):
     """One client connection. Each call is answered before the next one is read."""
 
     def __init__(self, server: ControlServer) -> None:
-        self.access_level = peer_credentials.AccessLevel.READ_ONLY
+        self.caller = Caller(peer_credentials.AccessLevel.READ_ONLY, str)
         self.peer: peer_credentials.PeerCredentials
         self._on_stream_end: Callable[[bool], None] | None = None
-        self._operator: Callable[[], str] = str
         self._server = server
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
@@ -166,8 +170,8 @@ class ClientConnection(asyncio.Protocol):
 
     @property
     def is_operator(self) -> bool:
-        """Whether the user has more than read-only access."""
-        return self.access_level is not peer_credentials.AccessLevel.READ_ONLY
+        """Whether the user may operate services, and so is not subject to the limits for other users."""
+        return self.caller.level >= peer_credentials.AccessLevel.SERVICES
 
     @property
     def is_streaming(self) -> bool:
@@ -196,8 +200,8 @@ class ClientConnection(asyncio.Protocol):
             logger.warning("control.unknown-peer", extra={"reason": failure.strerror})
             transport.abort()
             return
-        self.access_level = peer_credentials.get_access_level(peer, self._server.groups)
-        self._operator = partial(describe_caller, peer)
+        level = peer_credentials.get_access_level(peer, self._server.gate.groups)
+        self.caller = Caller(level, partial(describe_caller, peer))
         if refusal := self._server.admit_client(self):
             self._send_failure_and_close(control.Failure(code="daemon-busy", text=refusal))
             return
@@ -324,15 +328,17 @@ class ClientConnection(asyncio.Protocol):
             return
         self._is_busy = True
         self._cancel_idle_timer()
-        if isinstance(call, ApplicationCall | AttributeCall):
-            self._server.handle_application_call(call, self)
-            return
-        asked, watched = current_caller.set(self._operator), watch_caller.set(self._watch_for_hangup)
+        watched = watch_caller.set(self._watch_for_hangup)
         try:
-            self._server.handle_call(call, self.access_level, self.reply)
+            self._server.gate.pass_call(call, self.caller, self.reply, partial(self._dispatch_call, call))
         finally:
-            current_caller.reset(asked)
             watch_caller.reset(watched)
+
+    def _dispatch_call(self, call: control.Call, reply: ReplyCallback) -> None:
+        if isinstance(call, ApplicationCall | AttributeCall):
+            self._server.handle_application_call(call, self, reply)
+        else:
+            self._server.handle_call(call, self.caller.level, reply)
 
     def _watch_for_hangup(self, on_hangup: Callable[[], None]) -> None:
         """Call `on_hangup` if the client closes the connection before the current call is answered.

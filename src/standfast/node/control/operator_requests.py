@@ -7,7 +7,7 @@ from standfast.cluster.maintenance.withdrawal import ends_with_command
 from standfast.cluster.participant_events import Event, RequestAbandoned, RequestSubmitted
 from standfast.cluster.state import OperatorRequest, Outcome
 from standfast.ids import Incarnation, NodeId
-from standfast.node.control.caller_identity import current_caller, watch_caller
+from standfast.node.control.caller_identity import current_caller, reserved_request_ids, watch_caller
 from standfast.wire.operations import Code
 from standfast.wire.reasons import ReasonCode
 
@@ -31,7 +31,12 @@ class PendingRequests:
         self._last_number = 0
 
     def allocate_id(self) -> str:
-        """Return a unique request ID."""
+        """Return a unique request ID: the next one that is reserved for the current call, or a new one."""
+        reserved = reserved_request_ids.get()
+        return reserved.pop(0) if reserved else self.create_id()
+
+    def create_id(self) -> str:
+        """Return a new request ID."""
         self._last_number += 1
         return f"{self._incarnation}-{self._last_number}"
 

@@ -9,16 +9,17 @@ import asyncio
 import os
 import re
 import stat
-from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import Cluster
-from standfast.node.control.control_socket import ReplyCallback
+from standfast.node.control.call_gate import Caller, CallGate
+from standfast.node.control.control_socket import HandleCall
 from standfast.node.control.peer_credentials import AccessLevel
 from standfast.node.files.event_history import NodeHistory
-from standfast.wire.control import AcknowledgeFencing, Answer, Failure, OperatorCall, Progress
+from standfast.wire.control import AcknowledgeFencing, Answer, Failure, Progress
 
 DEFAULT_PATH = "/run/cluster/fenced_override"
 READ_BYTES_MAX = 4096  # per read from the FIFO
@@ -30,13 +31,15 @@ class FenceOverrideFifo:
 
     def __init__(
         self,
-        handle_call: Callable[[OperatorCall, AccessLevel, ReplyCallback], None],
+        gate: CallGate,
+        handle_call: HandleCall,
         history: NodeHistory,
         prefix: str,
     ) -> None:
         """`handle_call` handles the acknowledgement as an operator's call. `prefix` applies only to the default path."""
         self._prefix = prefix
         self._has_failed_fencing = self._is_closed = False
+        self._gate = gate
         self._handle_call = handle_call
         self._history = history
         self._path = ""
@@ -97,7 +100,11 @@ class FenceOverrideFifo:
             self._history.add("fence.override", name, text)
 
         if self._has_failed_fencing:
-            self._handle_call(AcknowledgeFencing(name), AccessLevel.ALL, note)  # only root can write there
+            call = AcknowledgeFencing(name)
+            caller = Caller(
+                AccessLevel.ALL, lambda: f"root: a write to {self._path}"
+            )  # only root can write there
+            self._gate.pass_call(call, caller, note, partial(self._handle_call, call, caller.level))
         else:
             text = "ignored a write to the override file because no fencing has failed"
             self._history.add("fence.override", name, text)

@@ -21,8 +21,9 @@ class AccessLevel(IntEnum):
     """A user's access level. Each level includes the lower ones."""
 
     READ_ONLY = 0
-    SERVICES = 1
-    ALL = 2
+    LOCKS = 1
+    SERVICES = 2
+    ALL = 3
 
 
 class OperatorGroups(Struct, frozen=True):
@@ -30,6 +31,7 @@ class OperatorGroups(Struct, frozen=True):
 
     operators: int | None
     services: int | None
+    locks: int | None = None
 
 
 class PeerCredentials(Struct, frozen=True, kw_only=True):
@@ -54,14 +56,16 @@ def read_peer_credentials(connection: socket.socket) -> PeerCredentials:
 
 def find_operator_groups() -> OperatorGroups:
     """Look up the operator groups on this machine."""
-    return OperatorGroups(find_gid(GROUP), find_gid(SERVICE_GROUP))
+    return OperatorGroups(find_gid(GROUP), find_gid(SERVICE_GROUP), find_gid(LOCK_GROUP))
 
 
 def get_access_level(peer: PeerCredentials, groups: OperatorGroups) -> AccessLevel:
     """Return the peer's access level: full for root and the daemon's own user, otherwise according to its groups."""
     if peer.uid in (0, os.getuid()) or groups.operators in peer.gids:
         return AccessLevel.ALL
-    return AccessLevel.SERVICES if groups.services in peer.gids else AccessLevel.READ_ONLY
+    if groups.services in peer.gids:
+        return AccessLevel.SERVICES
+    return AccessLevel.LOCKS if groups.locks in peer.gids else AccessLevel.READ_ONLY
 
 
 def find_gid(name: str) -> int | None:

@@ -1,9 +1,8 @@
-"""Authorizes and dispatches the control socket calls of applications, and serves their event subscriptions."""
+"""Dispatches the control socket calls of applications, and serves their event subscriptions."""
 
 from msgspec.structs import asdict
 
-from standfast.node.control.control_socket import ClientConnection
-from standfast.node.control.peer_credentials import GROUP, LOCK_GROUP, find_gid
+from standfast.node.control.control_socket import ClientConnection, ReplyCallback
 from standfast.node.daemon.attribute_subsystem import AttributeSubsystem
 from standfast.node.daemon.lock_subsystem import LockSubsystem
 from standfast.node.files.event_history import NodeHistory
@@ -21,28 +20,24 @@ class ApplicationApi:
     def __init__(self, locks: LockSubsystem, attributes: AttributeSubsystem, history: NodeHistory) -> None:
         self._attributes = attributes
         self._locks = locks
-        self._lock_gid = find_gid(LOCK_GROUP)
         self._subscribers: set[ClientConnection] = set()
         history.listeners.append(self._publish)
 
-    def handle_call(self, call: ApplicationCall | AttributeCall, client: ClientConnection) -> None:
+    def handle_call(
+        self, call: ApplicationCall | AttributeCall, client: ClientConnection, reply: ReplyCallback
+    ) -> None:
         """Answer a call, or turn its connection into a stream."""
         if isinstance(call, GetLocks):
-            client.reply(self._locks.list_locks())
+            reply(self._locks.list_locks())
         elif client.is_streaming and not isinstance(call, ReleaseLock):
             text = "this connection already has a lock or a subscription; open another one"
-            client.reply(Failure(code="value-refused", text=text))
+            reply(Failure(code="value-refused", text=text))
         elif isinstance(call, AttributeCall):
-            self._attributes.handle_call(call, client.access_level, client.reply)
+            self._attributes.handle_call(call, client.caller, reply)
         elif isinstance(call, SubscribeEvents):
             self._subscribe(client)
-        elif client.is_operator or self._lock_gid in client.peer.gids:
-            self._locks.handle_call(call, client)
         else:
-            text = f'permission denied: locks require root or membership in "{LOCK_GROUP}" or "{GROUP}"'
-            if self._lock_gid is None:
-                text += f'; "{LOCK_GROUP}" did not exist at startup: create it, then run: standfast node restart-daemon'
-            client.reply(Failure(code="permission-denied", text=text))
+            self._locks.handle_call(call, client)
 
     def _subscribe(self, client: ClientConnection) -> None:
         if sum(other.is_operator is client.is_operator for other in self._subscribers) >= SUBSCRIBERS_MAX:

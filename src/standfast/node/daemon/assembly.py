@@ -20,6 +20,7 @@ from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agreed_timers import get_effective_config
+from standfast.node.control.call_gate import CallGate
 from standfast.node.control.call_handler import CallHandler, can_leave_gracefully
 from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_handler import ConfigHandler
@@ -27,6 +28,7 @@ from standfast.node.control.control_socket import ControlServer
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.last_status import LastStatusFile
 from standfast.node.control.override_file import FenceOverrideFifo
+from standfast.node.control.peer_credentials import find_operator_groups
 from standfast.node.control.peer_questions import PeerQuestionHandler
 from standfast.node.control.status_line import (
     format_status_line,
@@ -129,7 +131,7 @@ class Daemon:
         self._runtime = runtime = DaemonRuntime(
             setup, self._dispatcher, self._sender, history, tasks, self._request_exit
         )
-        EventLogSubsystem(runtime)
+        event_log = EventLogSubsystem(runtime)
         self._locks = LockSubsystem(runtime)
         self._receiver = EngineReceiver(runtime, engine, self._locks)
         self._corosync: CorosyncSubsystem | None = None
@@ -200,8 +202,16 @@ class Daemon:
             rollout=RolloutSubsystem(runtime).handler,
             peers=peers,
         )
-        self._attributes = AttributeSubsystem(runtime, executor)
-        self._override = FenceOverrideFifo(self._call_handler.handle_call, self._history, setup.paths.prefix)
+        gate = CallGate(
+            groups=find_operator_groups(),
+            get_session=lambda: self._dispatcher.participant.session,
+            allocate_id=self._call_handler.requests.create_id,
+            record=event_log.writer.record_local_event,
+        )
+        self._attributes = AttributeSubsystem(runtime, executor, gate)
+        self._override = FenceOverrideFifo(
+            gate, self._call_handler.handle_call, self._history, setup.paths.prefix
+        )
         self._scripts = EventScriptRunner(
             executor, runtime.get_participant, history.add, path=setup.path, prefix=paths.prefix
         )
@@ -242,9 +252,10 @@ class Daemon:
         self._control = ControlServer(
             paths.control_socket,
             listener,
-            self._call_handler.handle_call,
-            self._reserve,
-            ApplicationApi(self._locks, self._attributes, history).handle_call,
+            gate,
+            handle_call=self._call_handler.handle_call,
+            reserve=self._reserve,
+            handle_application_call=ApplicationApi(self._locks, self._attributes, history).handle_call,
         )
 
     async def start(self, longest_silence_ms: int | None) -> None:

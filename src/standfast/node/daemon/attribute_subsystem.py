@@ -17,7 +17,7 @@ from standfast.node.attributes.ban_expiry import BanExpiry
 from standfast.node.attributes.health_checks import HealthCheckRunner
 from standfast.node.attributes.pacemaker_commands import META_PREFIX, CommandError
 from standfast.node.attributes.writer import AttributeWriter
-from standfast.node.control.call_handler import build_permission_failure
+from standfast.node.control.call_gate import Caller, CallGate
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.node_lookup import build_unknown_node_failure
 from standfast.node.control.peer_credentials import AccessLevel
@@ -31,6 +31,7 @@ from standfast.wire.attributes import (
     CommandOutput,
     NodeAttribute,
     RunPacemakerCommand,
+    SetAttribute,
 )
 from standfast.wire.bans import list_bans
 from standfast.wire.control import Acknowledged, Answer, Failure
@@ -45,7 +46,8 @@ WARNINGS_MAX = 5
 class AttributeSubsystem:
     """Connects agents, operators and health checks to the node attributes."""
 
-    def __init__(self, runtime: DaemonRuntime, executor: AgentExecutor) -> None:
+    def __init__(self, runtime: DaemonRuntime, executor: AgentExecutor, gate: CallGate) -> None:
+        self._gate = gate
         self._runtime = runtime
         self._writer = AttributeWriter(runtime.dispatcher, runtime.setup.paths)
         self._ban_expiry = BanExpiry(self._writer, runtime.get_participant)
@@ -91,16 +93,14 @@ class AttributeSubsystem:
             if time.monotonic() < until_s:
                 yield Check.PACEMAKER_COMMANDS, text
 
-    def handle_call(self, call: AttributeCall, access_level: AccessLevel, reply: ReplyCallback) -> None:
+    def handle_call(self, call: AttributeCall, caller: Caller, reply: ReplyCallback) -> None:
         """Answer a call, possibly later."""
 
         async def answer() -> None:
             if isinstance(call, RunPacemakerCommand):
-                reply(await self._run_command(call, may_write=access_level is AccessLevel.ALL))
-            elif access_level is AccessLevel.ALL:
-                reply(await self._set_attribute(call.attribute))
+                reply(await self._run_command(call, caller))
             else:
-                reply(build_permission_failure(AccessLevel.ALL))
+                reply(await self._set_attribute(call.attribute))
 
         self._runtime.tasks.create_task(answer())
 
@@ -112,9 +112,7 @@ class AttributeSubsystem:
             await self._write_confirmed(replace(attribute, damping_ms=0, damped_value=None))
         except RefusedError as error:
             return Failure(code=error.code, text=str(error))
-        change = "deleted" if attribute.value is None else f"set to {attribute.value!r}"
-        text = f"{attribute.name} of {attribute.node or 'the cluster'} was {change} by an operator"
-        self._runtime.record_event("attribute.changed", text)
+        self._runtime.record_event("attribute.changed", f"{_describe_write(attribute)} by an operator")
         return Acknowledged()
 
     async def _write_confirmed(self, attribute: NodeAttribute) -> None:
@@ -123,15 +121,13 @@ class AttributeSubsystem:
         if reason := await self._writer.write(attribute, CONFIRM_S_MAX):
             raise RefusedError(f"the change of {attribute.name} may be lost: {reason}", code="request-failed")
 
-    async def _run_command(self, call: RunPacemakerCommand, *, may_write: bool) -> CommandOutput:
+    async def _run_command(self, call: RunPacemakerCommand, caller: Caller) -> CommandOutput:
         session = self._runtime.get_participant().session
         try:
             result = commands.interpret_command(call, session, self._writer.list_attributes())
             if isinstance(result, str):
                 return CommandOutput(result and f"{result}\n")
-            if not may_write:
-                raise CommandError(build_permission_failure(AccessLevel.ALL).text, commands.DENIED)
-            await self._write_for_agent(call, result)
+            await self._write_for_command(call, caller, result)
             for ban in list_bans([result]):
                 self._report_call(call, f"it banned {ban.service} from {ban.node}")
         except CommandError as error:
@@ -145,9 +141,24 @@ class AttributeSubsystem:
             return CommandOutput()
         if status == commands.UNSUPPORTED:
             text = f"not supported by Standfast: {text}"
-        if may_write and status != commands.NOT_FOUND:
+        if caller.level is AccessLevel.ALL and status != commands.NOT_FOUND:
             self._report_call(call, text)
         return CommandOutput(stderr=text, status=status)
+
+    async def _write_for_command(
+        self, call: RunPacemakerCommand, caller: Caller, attribute: NodeAttribute
+    ) -> None:
+        """Make a command's write. An agent's is part of its work, and an operator's is recorded as a change."""
+        write = SetAttribute(attribute)
+        if refusal := self._gate.authorize(write, caller):
+            raise CommandError(refusal.text, commands.DENIED)
+        is_agent = "OCF_RESOURCE_INSTANCE" in call.environment
+        lines = [] if is_agent else self._gate.record_changes(write, caller.describe)
+        try:
+            await self._write_for_agent(call, attribute)
+        except RefusedError as error:
+            self._gate.record_failure(lines, Failure(code=error.code, text=str(error)))
+            raise
 
     async def _write_for_agent(self, call: RunPacemakerCommand, attribute: NodeAttribute) -> None:
         if attribute.kind is not AttributeKind.DURABLE:
@@ -173,6 +184,15 @@ class AttributeSubsystem:
         self._warnings[key] = text, time.monotonic() + WARNING_S
         if len(self._warnings) > WARNINGS_MAX:
             del self._warnings[next(iter(self._warnings))]
+
+
+def _describe_write(attribute: NodeAttribute) -> str:
+    for ban in list_bans([replace(attribute, value=attribute.value or "")]):
+        if attribute.value is None:
+            return f"the ban of {ban.service} from {ban.node} was cleared"
+        return f"{ban.service} was banned from {ban.node}"
+    change = "deleted" if attribute.value is None else f"set to {attribute.value!r}"
+    return f"{attribute.name} of {attribute.node or 'the cluster'} was {change}"
 
 
 def _is_stopping(environment: Mapping[str, str]) -> bool:

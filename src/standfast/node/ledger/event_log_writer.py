@@ -75,9 +75,9 @@ class EventLogWriter:
         late = self._get_detection_delay(after.session) if self._has_corosync else NO_DETECTION_DELAY
         self._absent.track_view(before.session, after.session, now_ms())
         for line in self._unreplicated.collect_delayed_lines(before, after, now_ms()):
-            self._record_local_event(line)
+            self.record_local_event(line)
         for line in local_ledger_lines.build_local_lines(before, event, after, late):
-            self._record_local_event(self._absent.add_absence_time(line, now_ms()))
+            self.record_local_event(self._absent.add_absence_time(line, now_ms()))
         old, new = before.session.state, after.session.state
         if new is None or old is new or not isinstance(event, EntryDelivered):
             return
@@ -94,23 +94,23 @@ class EventLogWriter:
         if lines:
             self._ledger.add(_add_config_changes(lines, old, new))
             for line in self._absent.list_backdated_host_losses(lines, now_ms(), late):
-                self._record_local_event(line)
+                self.record_local_event(line)
 
     def record_history_entry(self, event: str, subject: str, text: str, unsure_ms: int = 0) -> None:
         """Copy a history entry to the event log, unless it was already recorded from a state machine step."""
         if ledger_lines.is_replicated_event(event) or event == WOKE:
             return
         if event == DAEMON_STARTED:
-            self._record_local_event(
+            self.record_local_event(
                 local_ledger_lines.build_daemon_started_line(self._me, self._last_liveness, now_ms())
             )
             return
         text = collapse_to_line(text, TEXT_CHARS_MAX)
-        self._record_local_event(
+        self.record_local_event(
             LedgerLine(id="", at_ms=0, event=event, subject=subject, text=text, unsure_ms=unsure_ms)
         )
 
-    def _record_local_event(self, line: LedgerLine) -> None:
+    def record_local_event(self, line: LedgerLine) -> None:
         """Record a locally observed event and pass it on for sharing."""
         self._count += 1
         line = replace(

@@ -2,6 +2,7 @@
 
 import asyncio
 
+from standfast.node.control.tests.test_call_gate import Gate
 from standfast.cluster.participant_events import RequestAbandoned
 from standfast.cluster.state import MaintenanceRequest
 from standfast.node.control.control_socket import ControlServer, open_control_socket
@@ -17,7 +18,7 @@ def test_only_a_closed_connection_abandons_its_request(tmp_path):
         requests = PendingRequests(1, "life", events.put_nowait)
 
         def handle(call, _access_level, reply):
-            request = MaintenanceRequest(id=requests.allocate_id(), asked_by=1, action=call.action)
+            request = MaintenanceRequest(id=requests.create_id(), asked_by=1, action=call.action)
             requests.submit(request, lambda _: reply(control.Acknowledged()))
 
         async def submit():
@@ -25,7 +26,7 @@ def test_only_a_closed_connection_abandons_its_request(tmp_path):
             writer.write(control.encode_call(ChangeMaintenance(action=MaintenanceAction.OFF)))
             return writer, (await events.get()).request.id
 
-        server = ControlServer(path, open_control_socket(path), handle, DescriptorReserve(), print)
+        server = ControlServer(path, open_control_socket(path), Gate().gate, handle_call=handle, reserve=DescriptorReserve(), handle_application_call=print)
         await server.start()
         half_closed, first = await submit()
         half_closed.write_eof()

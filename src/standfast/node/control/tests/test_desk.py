@@ -137,21 +137,6 @@ def test_daemon_that_ends_says_so_to_those_who_wait_and_to_those_who_come(tmp_pa
     assert codes == ["not-synced", "not-synced", "leaving-already", "leaving-already"]
 
 
-def test_who_may_act_on_services_may_do_nothing_else(tmp_path: Path) -> None:
-    said: list[Answer] = []
-    desk = desk_of(starting(), Around(), tmp_path)
-    desk.handle_call(
-        OperateService(operation=Operation.ENABLE, service=ServiceName("service:web")),
-        AccessLevel.SERVICES,
-        hearing(said),
-    )
-    assert said == []  # it waits for the cluster
-    for call in (UpdateConfig(document=CONF), LockServices(locked=True), KillNode("a"), SetDebug(1)):
-        desk.handle_call(call, AccessLevel.SERVICES, hearing(said))
-    codes = {answer.code if isinstance(answer, Failure) else None for answer in said}
-    assert (len(said), codes) == (4, {"permission-denied"})
-
-
 def test_node_that_is_no_member_yet_cannot_be_removed_and_says_so(tmp_path: Path) -> None:
     around = Around()
     (answer,) = answers(starting(), around, tmp_path, LeaveCluster(remove=True))

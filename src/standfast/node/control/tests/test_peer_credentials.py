@@ -12,7 +12,7 @@ from standfast.node.control.peer_credentials import (
 )
 
 SOMEBODY = 4_000_000
-HERE = OperatorGroups(operators=10, services=20)
+HERE = OperatorGroups(operators=10, services=20, locks=40)
 
 
 @pytest.mark.parametrize(
@@ -22,6 +22,8 @@ HERE = OperatorGroups(operators=10, services=20)
         (os.getuid(), set(), HERE, AccessLevel.ALL),
         (SOMEBODY, {10, 20}, HERE, AccessLevel.ALL),
         (SOMEBODY, {20}, HERE, AccessLevel.SERVICES),
+        (SOMEBODY, {20, 40}, HERE, AccessLevel.SERVICES),
+        (SOMEBODY, {40}, HERE, AccessLevel.LOCKS),
         (SOMEBODY, {30}, HERE, AccessLevel.READ_ONLY),
         (SOMEBODY, {10, 20}, OperatorGroups(None, None), AccessLevel.READ_ONLY),
     ],

@@ -1,0 +1,277 @@
+"""Declares, for every call of the control socket, who may make it and what it changes. Pure."""
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+from msgspec import Struct
+
+from standfast.cluster.attributes.values import get_attribute_key, list_attributes
+from standfast.cluster.replication.replica import Session
+from standfast.cluster.state import ClusterState
+from standfast.conf.instances import get_configured_name
+from standfast.ids import NodeId
+from standfast.node.control.node_lookup import find_node
+from standfast.node.control.peer_credentials import AccessLevel
+from standfast.services.record import ServiceRecord
+from standfast.text import format_duration
+from standfast.wire import attributes, config, control, daemon, fencing, locks, rollout
+from standfast.wire.bans import Ban, list_bans
+from standfast.wire.forecast import GetForecast
+from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
+from standfast.wire.monitoring import GetMonitoring
+from standfast.wire.objections import GetObjections
+from standfast.wire.replicas import ChangeReplica, ReplicaAction
+from standfast.wire.storage_inspection import InspectStorage
+from standfast.wire.support import GatherSupport
+from standfast.wire.why_not_elsewhere import GetAlternativeNodes
+
+
+class Change(Struct, frozen=True):
+    """What a call is about to change. `text` can follow "asked to". `previous` is the old value, or "" if unknown."""
+
+    subject: str
+    text: str
+    previous: str = ""
+
+
+class CallContext(Struct, frozen=True):
+    """What the description of a change may read: this node's view of the cluster, and the Unix time."""
+
+    session: Session
+    now_s: int
+
+
+class CallPolicy(Struct, frozen=True):
+    """The access level that a call needs, and the function that lists its changes; None if it changes nothing."""
+
+    level: AccessLevel
+    list_changes: Callable[[Any, CallContext], Iterator[Change]] | None
+
+
+def _list_service_changes(call: control.OperateService, context: CallContext) -> Iterator[Change]:
+    text = f"{call.operation} {call.service}{f' to {call.target}' if call.target else ''}"
+    yield Change(call.service, text, _describe_instances(call.service, context.session.state))
+
+
+def _describe_instances(service: str, state: ClusterState | None) -> str:
+    """Return the state of a service, or of each instance of a clone."""
+    if state is None:
+        return ""
+    return "; ".join(
+        f"{'' if one.name == service else f'{one.name} '}{_describe_service(one, state)}"
+        for one in state.services
+        if service in (one.name, get_configured_name(one.name))
+    )
+
+
+def _describe_service(record: ServiceRecord, state: ClusterState) -> str:
+    where = "" if record.owner is None else f" on {state.name_of(record.owner)}"
+    return f"{record.state.value}{where}{', frozen' if record.frozen else ''}"
+
+
+def _list_attribute_changes(call: attributes.SetAttribute, context: CallContext) -> Iterator[Change]:
+    write, state = call.attribute, context.session.state
+    key = get_attribute_key(write)
+    old = [one for one in (list_attributes(state) if state else ()) if get_attribute_key(one) == key]
+    if bans := list_bans([attributes.NodeAttribute(write.node, write.name, write.value or "")]):
+        ban = bans[0]
+        text = f"ban {ban.service} from {ban.node}{_describe_ban_time(ban, context.now_s)}"
+        if write.value is None:
+            text = f"clear the ban of {ban.service} from {ban.node}"
+        previous = [f"banned{_describe_ban_time(one, context.now_s)}" for one in list_bans(old)]
+        yield Change(ban.service, text, "".join(previous) or ("not banned" if state else ""))
+        return
+    what = f"the {write.kind} attribute {write.name} of {write.node or 'the cluster'}"
+    yield Change(
+        write.node or context.session.config.name,
+        f"delete {what}" if write.value is None else f"set {what} to {write.value!r}",
+        repr(old[0].value) if old else "not set" if state else "",
+    )
+
+
+def _describe_ban_time(ban: Ban, now_s: int) -> str:
+    return f" for {format_duration(max(0, ban.until_s - now_s) * 1000)}" if ban.until_s else ""
+
+
+def _list_standby_changes(call: control.DrainNode, context: CallContext) -> Iterator[Change]:
+    state = context.session.state
+    names = (call.nodename, *(call.others if isinstance(call, control.DrainNodes) else ()))
+    for name, nodeid in () if call.plan else (_find_node(one, context) for one in names):
+        was_drained = state is not None and any(one.nodeid == nodeid for one in state.drained)
+        previous = (
+            "" if state is None or nodeid is None else "in standby" if was_drained else "not in standby"
+        )
+        yield Change(name, f"{'drain' if call.drained else 'undrain'} {name}", previous)
+
+
+def _list_lock_changes(call: control.LockServices, context: CallContext) -> Iterator[Change]:
+    state = context.session.state
+    yield Change(
+        context.session.config.name,
+        "start no service" if call.locked else "start services again",
+        "" if state is None else "locked" if state.locked else "unlocked",
+    )
+
+
+def _list_maintenance_changes(call: ChangeMaintenance, context: CallContext) -> Iterator[Change]:
+    state = context.session.state
+    if call.action is not MaintenanceAction.PROBE:
+        previous = "" if state is None else "off" if state.maintenance is None else "on"
+        yield Change(context.session.config.name, f"turn maintenance mode {call.action}", previous)
+
+
+def _list_replica_changes(call: ChangeReplica, context: CallContext) -> Iterator[Change]:
+    verb = "reseed" if call.action is ReplicaAction.RESEED else "force the promotion of"
+    previous = _describe_instances(call.service, context.session.state)
+    yield Change(call.service, f"{verb} {call.service} on {call.node}", previous)
+
+
+def _list_config_changes(
+    call: config.UpdateConfig | config.Reconfigure, context: CallContext
+) -> Iterator[Change]:
+    active = context.session.state.config if context.session.state else context.session.config
+    how = "" if isinstance(call, config.UpdateConfig) else " with a stop of the cluster"
+    yield Change(active.name, f"change cluster.conf{how}", f"version {active.config_version}")
+
+
+def _list_cluster_stop(_call: config.StopCluster, context: CallContext) -> Iterator[Change]:
+    yield Change(context.session.config.name, "stop the cluster", "running")
+
+
+def _list_vote_changes(
+    call: control.SetExpectedVotes | control.SetNodeVotes, context: CallContext
+) -> Iterator[Change]:
+    state = context.session.state
+    if isinstance(call, control.SetExpectedVotes):
+        previous = "" if state is None else str(state.ballot.expected)
+        yield Change(context.session.config.name, f"expect {call.votes} votes", previous)
+        return
+    name, nodeid = _find_node(call.nodename, context)
+    votes = [str(count) for one, count in (state.ballot.table.votes if state else ()) if one == nodeid]
+    yield Change(name, f"give {name} {call.votes} votes", "".join(votes))
+
+
+def _list_fencing_changes(call: fencing.FenceNode, context: CallContext) -> Iterator[Change]:
+    if not call.ask_only:
+        verb = "unfence" if call.unfence else "fence"
+        yield _build_node_change(f"{verb} {{}}{' as a drill' if call.drill else ''}", call.nodename, context)
+
+
+def _list_acknowledgement(call: control.AcknowledgeFencing, context: CallContext) -> Iterator[Change]:
+    yield _build_node_change("acknowledge that {} is powered off", call.nodename, context)
+
+
+def _list_kill(call: control.KillNode, context: CallContext) -> Iterator[Change]:
+    yield _build_node_change("kill the daemon of {}", call.nodename, context)
+
+
+def _list_leave(call: control.LeaveCluster, context: CallContext) -> Iterator[Change]:
+    yield _build_node_change(f"let {{}} leave{' permanently' if call.remove else ''}", None, context)
+
+
+def _list_restart(_call: daemon.RestartDaemon, context: CallContext) -> Iterator[Change]:
+    yield _build_node_change("restart the daemon of {}", None, context)
+
+
+def _list_debug_change(call: daemon.SetDebug, context: CallContext) -> Iterator[Change]:
+    name = context.session.me.name
+    yield Change(name, f"{'enable' if call.mask else 'disable'} debug logging on {name}")
+
+
+def _list_manager_change(call: control.SwitchManager, context: CallContext) -> Iterator[Change]:
+    me, state = context.session.me, context.session.state
+    member = None if state is None else state.member(me.nodeid)
+    previous = "" if member is None else "stopped" if member.manager_stopped else "running"
+    yield Change(me.name, f"{'stop' if call.stopped else 'start'} rgmanager on {me.name}", previous)
+
+
+def _list_rollout_changes(
+    call: rollout.BeginRollout | rollout.ChangeRollout, context: CallContext
+) -> Iterator[Change]:
+    """List what an operator does to a rollout. The other verbs are the progress reports of its workers."""
+    cluster, state = context.session.config.name, context.session.state
+    if isinstance(call, rollout.BeginRollout):
+        yield Change(cluster, f"start a rollout on {', '.join(call.order.nodes)}")
+    elif call.change.verb in (rollout.RolloutVerb.RESUME, rollout.RolloutVerb.CANCEL):
+        current = None if state is None else state.rollout
+        previous = (
+            "" if current is None else f"{'stopped' if current.stopped else current.phase} at {current.node}"
+        )
+        yield Change(cluster, f"{call.change.verb} the rollout", previous)
+
+
+def _build_node_change(template: str, nodename: str | None, context: CallContext) -> Change:
+    (name, nodeid), state = _find_node(nodename, context), context.session.state
+    if state is None or nodeid is None:
+        return Change(name, template.format(name))
+    previous = "a member" if state.member(nodeid) else "not a member"
+    return Change(
+        name, template.format(name), "waiting to be fenced" if state.fence.victim(nodeid) else previous
+    )
+
+
+def _find_node(name: str | None, context: CallContext) -> tuple[str, NodeId | None]:
+    """Return the full name and the ID of a node (None: this one), or the given name and None if it is unknown."""
+    if name is None:
+        return context.session.me.name, context.session.me.nodeid
+    names = {node.nodeid: node.name for node in context.session.config.nodes}
+    nodeid = find_node(((full, one) for one, full in names.items()), name)
+    return name if nodeid is None else names[nodeid], nodeid
+
+
+_READ, _LOCKS, _SERVICES, _ALL = AccessLevel
+
+CALL_POLICIES: Mapping[type, CallPolicy] = {
+    control.GetStatus: CallPolicy(_READ, None),
+    control.AwaitStatus: CallPolicy(_READ, None),
+    control.GetHistory: CallPolicy(_READ, None),
+    daemon.GetDaemon: CallPolicy(_READ, None),
+    fencing.GetFencing: CallPolicy(_READ, None),
+    locks.GetLocks: CallPolicy(_READ, None),
+    locks.SubscribeEvents: CallPolicy(_READ, None),
+    GetAlternativeNodes: CallPolicy(_READ, None),
+    GetForecast: CallPolicy(_READ, None),
+    GetMonitoring: CallPolicy(_READ, None),
+    # If the command writes an attribute, that write passes the gate as a SetAttribute.
+    attributes.RunPacemakerCommand: CallPolicy(_READ, None),
+    # An application's own locks are its ordinary work, and `standfast lock list` names their holders.
+    locks.AcquireLock: CallPolicy(_LOCKS, None),
+    locks.ResumeLock: CallPolicy(_LOCKS, None),
+    locks.ReleaseLock: CallPolicy(_LOCKS, None),
+    config.GetConfig: CallPolicy(_SERVICES, None),  # with the secrets masked, below full access
+    control.PlanOperation: CallPolicy(_SERVICES, None),
+    control.PlanOperations: CallPolicy(_SERVICES, None),
+    control.OperateService: CallPolicy(_SERVICES, _list_service_changes),
+    control.OperatePermanently: CallPolicy(_SERVICES, _list_service_changes),
+    control.PlanAttributes: CallPolicy(_ALL, None),
+    config.CheckConfig: CallPolicy(_ALL, None),
+    config.GetChanges: CallPolicy(_ALL, None),
+    config.GetPlan: CallPolicy(_ALL, None),
+    fencing.CheckFencing: CallPolicy(_ALL, None),
+    fencing.ConfirmFenced: CallPolicy(_ALL, None),
+    rollout.GetRollout: CallPolicy(_ALL, None),
+    GatherSupport: CallPolicy(_ALL, None),
+    GetObjections: CallPolicy(_ALL, None),
+    InspectStorage: CallPolicy(_ALL, None),
+    attributes.SetAttribute: CallPolicy(_ALL, _list_attribute_changes),
+    config.UpdateConfig: CallPolicy(_ALL, _list_config_changes),
+    config.Reconfigure: CallPolicy(_ALL, _list_config_changes),
+    config.ReconfigureInMaintenance: CallPolicy(_ALL, _list_config_changes),
+    config.StopCluster: CallPolicy(_ALL, _list_cluster_stop),
+    control.AcknowledgeFencing: CallPolicy(_ALL, _list_acknowledgement),
+    control.DrainNode: CallPolicy(_ALL, _list_standby_changes),
+    control.DrainNodes: CallPolicy(_ALL, _list_standby_changes),
+    control.KillNode: CallPolicy(_ALL, _list_kill),
+    control.LeaveCluster: CallPolicy(_ALL, _list_leave),
+    control.LockServices: CallPolicy(_ALL, _list_lock_changes),
+    control.SetExpectedVotes: CallPolicy(_ALL, _list_vote_changes),
+    control.SetNodeVotes: CallPolicy(_ALL, _list_vote_changes),
+    control.SwitchManager: CallPolicy(_ALL, _list_manager_change),
+    daemon.RestartDaemon: CallPolicy(_ALL, _list_restart),
+    daemon.SetDebug: CallPolicy(_ALL, _list_debug_change),
+    fencing.FenceNode: CallPolicy(_ALL, _list_fencing_changes),
+    rollout.BeginRollout: CallPolicy(_ALL, _list_rollout_changes),
+    rollout.ChangeRollout: CallPolicy(_ALL, _list_rollout_changes),
+    ChangeMaintenance: CallPolicy(_ALL, _list_maintenance_changes),
+    ChangeReplica: CallPolicy(_ALL, _list_replica_changes),
+}
