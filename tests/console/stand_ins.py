@@ -44,6 +44,7 @@ from standfast.wire.ricci import (
     DropCluster,
     FoundCluster,
     Greeting,
+    InterruptCommand,
     NodeReport,
     Output,
     Pair,
@@ -194,6 +195,8 @@ class StandIn:
                 for line in text.splitlines(keepends=True):
                     await say(Output(line))
                 await say(CommandExited(status))
+            case InterruptCommand():
+                pass  # as an earlier release does
             case ReadFiles():
                 await say(self.files)
             case FoundCluster() if self.files.cluster_conf:

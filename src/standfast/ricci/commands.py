@@ -1,6 +1,7 @@
 """Runs Standfast commands for a console, as root and without a shell, and streams their output.
 
-If the console disconnects, read-only commands are terminated. Commands that make changes run to completion.
+If the console disconnects, read-only commands are terminated. Commands that make changes run to completion,
+unless the console interrupts them.
 """
 
 import asyncio
@@ -149,7 +150,11 @@ class RunningCommand:
         while not self._output_queue.empty():
             self._output_queue.get_nowait()
         if self._is_read_only:
-            self._signal(signal.SIGTERM)
+            self.interrupt()
+
+    def interrupt(self) -> None:
+        """Ask the command to stop."""
+        self._signal(signal.SIGTERM)
 
     async def relay_io(self, given: bytes) -> None:
         """Write the command's input and forward its output until it exits."""

@@ -107,6 +107,8 @@ class Session:
                 return False
             case ricci.RunCommand():
                 await self._run_command(call)
+            case ricci.InterruptCommand():
+                pass  # its command has ended meanwhile
             case ricci.FoundCluster() | ricci.ReadFiles() | ricci.DropCluster():
                 await self._send_answer(await asyncio.to_thread(self._handle_cluster_files_call, call))
             case _:
@@ -161,7 +163,7 @@ class Session:
                 await self._send_answer(piece)
 
         try:
-            await self._run_while_connected(tell)
+            await self._run_while_connected(tell, running.interrupt)
         finally:
             running.detach_client()
 
@@ -195,12 +197,14 @@ class Session:
             f"this node belongs to cluster {agent.own().cluster} now; start it with: standfast node start"
         )
 
-    async def _run_while_connected(self, work: Callable[[], Awaitable[None]]) -> None:
+    async def _run_while_connected(
+        self, work: Callable[[], Awaitable[None]], interrupt: Callable[[], None] = lambda: None
+    ) -> None:
         """Run `work`. If the client disconnects, cancel it and raise ClientDisconnectedError."""
         is_gone = False
         try:
             async with asyncio.TaskGroup() as tasks:
-                watcher = tasks.create_task(self._await_disconnect())
+                watcher = tasks.create_task(self._await_disconnect(interrupt))
                 await work()
                 watcher.cancel()
         except* (
@@ -212,10 +216,15 @@ class Session:
         if is_gone:
             raise ClientDisconnectedError
 
-    async def _await_disconnect(self) -> None:
-        while data := await self._connection.receive(None):
-            self._buffer += data
-            if len(self._buffer) > ricci.LINE_BYTES_MAX:
+    async def _await_disconnect(self, interrupt: Callable[[], None]) -> None:
+        line = ricci.encode_call(ricci.InterruptCommand())
+        while len(self._buffer) <= ricci.LINE_BYTES_MAX:
+            if self._buffer.startswith(line):
+                self._buffer = self._buffer[len(line) :]
+                interrupt()
+            elif data := await self._connection.receive(None):
+                self._buffer += data
+            else:
                 break
         raise ClientDisconnectedError
 

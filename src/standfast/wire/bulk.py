@@ -1,10 +1,16 @@
-"""The JSON output of a service command that names several services. The console reads it."""
+"""What the console knows about the service commands that take several services: their names and JSON output."""
 
+from collections.abc import Sequence
 from enum import StrEnum
 
 from msgspec import Struct
 
 from standfast.wire.control import Move
+
+BULK_SINCE = (
+    4  # the cluster protocol version from which every node has these commands, and can interrupt them
+)
+_VERBS = ("enable", "disable", "restart", "cleanup", "freeze", "unfreeze", "move")
 
 
 class StepState(StrEnum):
@@ -32,3 +38,9 @@ class BulkOutput(Struct, frozen=True, kw_only=True):
     diff: str = ""  # as in the output of the other commands that make changes
     moves: tuple[Move, ...]
     services: tuple[StepOutcome, ...]
+
+
+def is_bulk_capable(words: Sequence[str]) -> bool:
+    """Return True if a command line names a command that takes several services and can be interrupted safely."""
+    is_service_verb = tuple(words[:3]) in {("standfast", "service", verb) for verb in _VERBS}
+    return is_service_verb or tuple(words[:2]) == ("standfast", "move")

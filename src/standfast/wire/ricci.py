@@ -83,6 +83,10 @@ class RunCommand(Struct, frozen=True, tag="run", kw_only=True):
     rights: frozenset[Right] = frozenset()
 
 
+class InterruptCommand(Struct, frozen=True, tag="interrupt"):
+    """Send SIGTERM to the command that runs on this connection. It has no response, and earlier releases ignore it."""
+
+
 class FoundCluster(Struct, frozen=True, tag="found", kw_only=True):
     """Install cluster.conf and the base64-encoded cluster key on a node. Refused if the node has a
     cluster.conf.
@@ -119,7 +123,16 @@ class DropCluster(Struct, frozen=True, tag="drop", kw_only=True):
     rights: frozenset[Right] = frozenset()
 
 
-Call = Pair | Unpair | SubscribeToReports | RunCommand | FoundCluster | ReadFiles | DropCluster
+Call = (
+    Pair
+    | Unpair
+    | SubscribeToReports
+    | RunCommand
+    | InterruptCommand
+    | FoundCluster
+    | ReadFiles
+    | DropCluster
+)
 
 
 class Paired(Struct, frozen=True, tag="paired"):

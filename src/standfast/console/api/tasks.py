@@ -6,6 +6,7 @@ from standfast.console.permissions import AccessRequirement
 from standfast.console.web.endpoint import Endpoint, EndpointDocumentation, QueryParameter
 from standfast.console.web.events import stream_task_events
 from standfast.console.web.request_context import RequestContext
+from standfast.console.web.task_cancellation import cancel_requested_task
 from standfast.console.work.task import OutputChunk, Task
 from standfast.wire.ricci import Right
 
@@ -35,6 +36,12 @@ async def _get_task_output(visit: RequestContext) -> tuple[OutputChunk, ...]:
             code="forbidden",
         )
     return output
+
+
+@ENDPOINTS.route("POST", "/tasks/{task}/cancel", AccessRequirement.ACCOUNT)
+async def _cancel_task(visit: RequestContext) -> Task:
+    """Stop a task with `is_cancellable` before its remaining steps. This requires the permissions of its commands."""
+    return await cancel_requested_task(visit)
 
 
 ENDPOINTS.append(

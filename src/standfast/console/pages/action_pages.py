@@ -8,16 +8,19 @@ from starlette.responses import Response
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
 from standfast.console.pages import actions, bulk_actions
-from standfast.console.pages.actions import Action, Values
+from standfast.console.pages.action import Action, Values, build_preview
 from standfast.console.pages.clone_actions import list_clone_actions
 from standfast.console.pages.cluster_pages import resolve_selected_services
 from standfast.console.pages.consequences import PredictedEffects
 from standfast.console.pages.node_queries import predict_consequences, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, list_visible_clusters, render_page
+from standfast.console.pages.service_actions import list_service_actions
 from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.console.pages.template_functions import cluster_url, node_url, service_url
 from standfast.console.web.request_context import RequestContext
+from standfast.console.web.task_cancellation import cancel_requested_task
 from standfast.console.work.batches import BatchCommand
+from standfast.console.work.service_batches import start_service_batch
 from standfast.console.work.task import TaskState
 
 PLAN_S = 12.0
@@ -35,7 +38,7 @@ async def show_confirmation(visit: RequestContext) -> Response:
     is_previewed = not action.has_form or "preview" in query
     if is_previewed:
         _validate_fields(action, values)
-    found = await _predict_effects(visit, action) if is_previewed and action.plan else None
+    found = await _predict_effects(visit, action) if is_previewed and action.preview else None
     is_rejected = action.has_form and found is not None and found.refusal
     return render_page(
         visit,
@@ -96,7 +99,7 @@ def _find_action(cluster: ClusterPicture, key: str, name: str, values: Values) -
     ]
     for service in cluster.rows:
         if service.name == name:
-            found += actions.list_service_actions(cluster, service, values)
+            found += list_service_actions(cluster, service, values)
             found += list_clone_actions(cluster, service, values)
     for node in cluster.nodes:
         if node.name == name:
@@ -120,11 +123,11 @@ def _validate_fields(action: Action, values: Values) -> None:
 
 async def _predict_effects(visit: RequestContext, action: Action) -> PredictedEffects:
     """Run the action's dry runs. A plan without a JSON form is shown as the node prints it."""
-    if "--json" in action.plan:
-        return await predict_consequences(visit, action.plan, PLAN_S)
+    if "--json" in action.preview:
+        return await predict_consequences(visit, action.preview, PLAN_S)
     texts = []
     for part in (action, *action.followed_by):
-        result = await run_read_only_command(visit, part.plan, node=part.node, within_s=CHECKS_S)
+        result = await run_read_only_command(visit, part.preview, node=part.node, within_s=CHECKS_S)
         if result.status:
             return PredictedEffects(refusal=result.error or result.errors.strip() or result.output.strip())
         texts += [result.errors.strip(), result.output.strip()]
@@ -155,7 +158,22 @@ async def show_task(visit: RequestContext) -> Response:
     found = visit.get_requested_task()
     printed = visit.read_task_output(found)
     is_waiting = found.state is TaskState.RUNNING
-    return render_page(visit, "task.html", here="tasks", task=found, printed=printed, is_waiting=is_waiting)
+    can_cancel = is_waiting and found.is_cancellable and not found.cancelled_by
+    return render_page(
+        visit,
+        "task.html",
+        here="tasks",
+        task=found,
+        printed=printed,
+        is_waiting=is_waiting,
+        can_cancel=can_cancel
+        and all(visit.has_permission(right, found.cluster) for right in found.permissions),
+    )
+
+
+async def cancel_task(visit: RequestContext) -> Response:
+    """Stop a task before its remaining steps, and return to its page."""
+    return visit.redirect(f"/tasks/{(await cancel_requested_task(visit)).id}")
 
 
 async def show_bulk_confirmation(visit: RequestContext) -> Response:
@@ -164,10 +182,7 @@ async def show_bulk_confirmation(visit: RequestContext) -> Response:
     if "resume" in fields:
         fields = _build_resume_fields(visit, fields["resume"])
     key, several = fields.get("do", ""), _plan_requested_action(visit, fields)
-    found = await predict_consequences(visit, several.plan, PLAN_S) if several.plan else None
-    if several.service_plans:
-        predictions = await _predict_separately(visit, several.service_plans)
-        several, found = bulk_actions.apply_predictions(several, predictions, fields.get("target", ""))
+    several, found = await _predict_bulk_effects(visit, several, key, fields.get("target", ""))
     return render_page(
         visit,
         "bulk_action.html",
@@ -175,10 +190,26 @@ async def show_bulk_confirmation(visit: RequestContext) -> Response:
         key=key,
         selection={name: value for name, value in fields.items() if name != "target"},
         target=fields.get("target", ""),
-        found=found,
+        found=found and bulk_actions.describe_other_nodes(found, fields.get("node", "")),
         cluster=get_requested_cluster(visit),
         back=cluster_url(visit.cluster, "services" if key in bulk_actions.BULK_SERVICE_ACTIONS else "nodes"),
     )
+
+
+async def _predict_bulk_effects(
+    visit: RequestContext, several: bulk_actions.BulkAction, key: str, target: str
+) -> tuple[bulk_actions.BulkAction, PredictedEffects | None]:
+    """Return the action without the services that would be refused, and its effects if it has a dry run."""
+    if batch := several.batch:
+        found = await predict_consequences(visit, build_preview(batch.arguments), CHECKS_S, batch.stdin)
+        return bulk_actions.apply_batch_prediction(several, batch, found, target)
+    if previews := bulk_actions.list_separate_previews(several, key):
+        return bulk_actions.apply_predictions(several, await _predict_separately(visit, previews), target)
+    if key in ("drain", "undrain") and len(several.commands) == 1:
+        return several, await predict_consequences(
+            visit, build_preview(several.commands[0].arguments), PLAN_S
+        )
+    return several, None
 
 
 async def _predict_separately(
@@ -198,6 +229,18 @@ async def start_bulk_action(visit: RequestContext) -> Response:
     fields = await visit.read_form()
     several = _plan_requested_action(visit, fields)
     visit.audit_action = several.title
+    if several.batch:
+        task = start_service_batch(
+            visit.console.commands,
+            visit.console.tasks,
+            several.batch,
+            visit.requester,
+            cluster=visit.cluster,
+            title=several.title,
+            action=fields["do"],
+            target=fields.get("target", ""),
+        )
+        return visit.redirect(f"/tasks/{task.id}")
     task = visit.console.series.start(
         visit.cluster,
         several.title,
@@ -232,7 +275,7 @@ def _plan_requested_action(visit: RequestContext, fields: Mapping[str, str]) -> 
             not (names or "selection" in fields) and key in bulk_actions.ALL_SERVICES_KEYS,
         )
         found = bulk_actions.plan_bulk_service_action(
-            cluster, key, None if is_all else names, fields.get("target", "")
+            cluster, key, None if is_all else names, fields.get("target", ""), node=fields.get("node", "")
         )
     else:
         kind, is_all = "node", False

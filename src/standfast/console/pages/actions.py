@@ -1,132 +1,26 @@
-"""The actions currently available for a service, node or cluster, each with its command and dry run.
+"""The actions currently available for a node or a cluster, and those that fix a problem. Pure."""
 
-Pure.
-"""
+from collections.abc import Iterator, Sequence
 
-from collections.abc import Iterator, Mapping, Sequence
-from shlex import join
-
-from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.problem import Problem
-from standfast.cluster.replication.releases import CLEANUP_SINCE, MAINTENANCE_SINCE
-from standfast.command_line.remote_access import get_required_permission
+from standfast.cluster.replication.releases import MAINTENANCE_SINCE
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
+from standfast.console.pages.action import (
+    ANYWHERE,
+    NO_VALUES,
+    Action,
+    ActionField,
+    Values,
+    build_preview,
+    list_eligible_nodes,
+    supports_protocol,
+)
 from standfast.console.pages.badges import find_node_status
-from standfast.wire.bans import list_bans
-from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
-from standfast.wire.operations import PERMANENT_SINCE, Operation
-from standfast.wire.ricci import Daemon, Right
-
-ANYWHERE = ""  # a command that any member can run
-PLAN = ("--plan", "--json")  # clusvcadm's dry-run options
-DRY_RUN = ("-n", "--json")  # the same for standfast
-RUNNING = frozenset({"started", "starting"})
-PERMANENT_OPERATIONS = {
-    "start": Operation.ENABLE,
-    "stop": Operation.DISABLE,
-    "freeze": Operation.FREEZE,
-    "unfreeze": Operation.UNFREEZE,
-}
-PERMANENT_NOTE = "This decision is permanent: it survives a restart of the whole cluster."
-TEMPORARY_NOTE = "A node runs an earlier release, so this decision lasts only until the next cold start."
-_BAN_DURATIONS = {"": "Until cleared", "30m": "30 minutes", "2h": "2 hours", "24h": "24 hours"}
-
-
-Values = Mapping[str, str]
-"""What the user has entered in an action's fields, by field name."""
-NO_VALUES: Values = {}
-
-
-class ActionField(Struct, frozen=True, kw_only=True):
-    """An input of an action: free text, or a list of `choices` that maps values to labels."""
-
-    name: str
-    label: str
-    choices: Mapping[str, str] = {}
-    hint: str = ""
-    is_required: bool = False
-
-
-class Action(Struct, frozen=True, kw_only=True):
-    """An action that a user can start. `key` and `name` identify it in URLs, and `verb` is its button label.
-
-    `plan` is the dry-run command, or empty if `notes` describes all effects. Both commands run on `node`. `targets`
-    lists the selectable nodes and `target` is the selected one. `oath` is what the user must confirm having verified.
-    The commands of `followed_by` run afterwards, in the same task.
-    """
-
-    key: str
-    name: str
-    verb: str
-    title: str
-    arguments: tuple[str, ...]
-    replaces: tuple[str, ...] = ()  # the equivalent RHCS command, which problems name as their remedy
-    plan: tuple[str, ...] = ()
-    node: str = ANYWHERE
-    fields: tuple[ActionField, ...] = ()
-    followed_by: tuple["Action", ...] = ()
-    notes: tuple[str, ...] = ()
-    targets: tuple[str, ...] = ()
-    target: str = ""
-    oath: str = ""
-    is_grave: bool = False  # disruptive or irreversible
-
-    @property
-    def command(self) -> str:
-        """The command as a person types it."""
-        return join(self.arguments)
-
-    @property
-    def has_form(self) -> bool:
-        """Whether the fields are entered on a page of their own, before the confirmation."""
-        return any(field.is_required for field in self.fields)
-
-    def allowed(self, rights: frozenset[Right]) -> bool:
-        """Whether these permissions allow the action."""
-        return get_required_permission(self.arguments) in rights
-
-
-def supports_protocol(cluster: ClusterPicture, version: int) -> bool:
-    """Whether all members run a release with at least this protocol version."""
-    return cluster.status is not None and cluster.status.protocol >= version
-
-
-def list_service_actions(
-    cluster: ClusterPicture, service: ServiceStatus, values: Values = NO_VALUES
-) -> tuple[Action, ...]:
-    """Return what can be done with a service now, the most likely first."""
-    return (
-        *list_state_actions(cluster, service, values.get("target", "")),
-        *_iter_failure_and_ban_actions(cluster, service, values),
-    )
-
-
-def list_state_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> tuple[Action, ...]:
-    """Return the actions that start, stop, move or freeze a service."""
-    is_supported = supports_protocol(cluster, PERMANENT_SINCE)
-    return tuple(
-        _use_persistent_service_command(action, is_supported=is_supported)
-        for action in _iter_service_actions(cluster, service, target)
-    )
-
-
-def _use_persistent_service_command(action: Action, *, is_supported: bool) -> Action:
-    """Replace clusvcadm by `standfast service` if all nodes support it, and note how long the decision lasts."""
-    operation = PERMANENT_OPERATIONS.get(action.key)
-    if operation is None:
-        return action
-    if operation is not Operation.UNFREEZE:
-        action = replace(action, notes=(*action.notes, PERMANENT_NOTE if is_supported else TEMPORARY_NOTE))
-    if not is_supported:
-        return action
-    node = ("--node", action.target) if action.target else ()
-    return replace(
-        action,
-        arguments=("standfast", "service", operation.value, action.name, *node),
-        replaces=action.arguments,
-    )
+from standfast.console.pages.service_actions import list_service_actions
+from standfast.wire.control import NodeStatus, Status
+from standfast.wire.ricci import Daemon
 
 
 def list_node_actions(cluster: ClusterPicture, node: NodePicture) -> tuple[Action, ...]:
@@ -194,7 +88,6 @@ def _build_maintenance_exit_action(values: Values) -> Action:
         verb="Leave maintenance mode",
         title="Leave maintenance mode",
         arguments=(*command, "--yes"),
-        plan=(*command, "-n"),
         fields=(
             ActionField(name="force", label="If a node is absent or a service runs twice", choices=choices),
         ),
@@ -228,7 +121,6 @@ def _iter_cluster_test_action(cluster: ClusterPicture, skipped: str) -> Iterator
                 verb="Test cluster",
                 title=f"Test failover and fencing in {cluster.name}",
                 arguments=(*command, "--yes"),
-                plan=(*command, "-n"),
                 node=runner,
             )
         )
@@ -252,10 +144,10 @@ def list_fencing_actions(cluster: ClusterPicture) -> tuple[Action, ...]:
     status = cluster.status
     if status is None:
         return ()
-    idle = [node for node in cluster.nodes if not node.services and node.name in _list_eligible_nodes(status)]
+    idle = [node for node in cluster.nodes if not node.services and node.name in list_eligible_nodes(status)]
     return (
         *(action for action in list_cluster_actions(cluster) if action.key == "check"),
-        *(_build_fence_drill_action(node.name, _list_eligible_nodes(status)) for node in idle),
+        *(_build_fence_drill_action(node.name, list_eligible_nodes(status)) for node in idle),
     )
 
 
@@ -268,7 +160,6 @@ def build_rollback_action(version: int) -> Action:
         verb="Roll back",
         title=f"Roll back to version {version} of cluster.conf",
         arguments=(*words, "--yes", str(version)),
-        plan=(*words, *DRY_RUN, str(version)),
         notes=("The rollback creates a new version, so it can be undone.",),
         is_grave=True,
     )
@@ -305,180 +196,11 @@ def _is_equivalent_command(action: Sequence[str], remedy: Sequence[str]) -> bool
     return core(action) == core(remedy)
 
 
-def _list_service_targets(cluster: ClusterPicture, service: ServiceStatus) -> tuple[str, ...]:
-    """Return the nodes to offer: those without a copy for a copy, and those with a secondary for a primary."""
-    nodes, name = _list_eligible_nodes(cluster.status), service.service or service.name
-    clone = next((one for one in (cluster.status.clones if cluster.status else ()) if one.name == name), None)
-    if clone is None:
-        return nodes
-    if service.is_copy:
-        return tuple(node for node in nodes if node not in clone.copies)
-    has_role = service.service or clone.owner
-    return tuple(node for node in nodes if has_role and node in clone.copies and node not in clone.primaries)
-
-
-def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> Iterator[Action]:
-    name = service.name
-    label = name.removeprefix("service:")
-    members = _list_service_targets(cluster, service)
-    is_clone = isinstance(service, CloneStatus)
-    if service.frozen:
-        yield Action(
-            key="unfreeze",
-            name=name,
-            verb="Unfreeze",
-            title=f"Unfreeze {service.unfreeze_name.removeprefix('service:')}",
-            arguments=("clusvcadm", "-U", service.unfreeze_name),
-            notes=("Health checks and failover resume.",),
-        )
-    if service.partial:
-        yield Action(
-            key="convalesce",
-            name=name,
-            verb="Start failed resources",
-            title=f"Start the failed resources of {label}",
-            arguments=("clusvcadm", "-c", name),
-            plan=("clusvcadm", "-c", name, *PLAN),
-        )
-    if service.state == "failed":
-        where = f" on {service.last_owner}" if service.last_owner else ""
-        yield Action(
-            key="clear",
-            name=name,
-            verb="Clear failure",
-            title=f"Clear the failure of {label}",
-            arguments=("clusvcadm", "-d", name),
-            notes=(
-                f"The service failed to stop, so resources may still be running{where}. Check this first.",
-                "The cluster will then treat the service as stopped, and you can start it.",
-            ),
-            oath=f"I have verified that no resource of {label} is running{where}",
-            is_grave=True,
-        )
-        return
-    if service.state not in RUNNING if is_clone else service.owner is None and not service.idle:
-        start = ("clusvcadm", "-e", name, *(("-m", target) if target else ("-F",)))
-        yield Action(
-            key="start",
-            name=name,
-            verb="Start",
-            title=f"Start {label}",
-            arguments=start,
-            plan=(*start, *PLAN),
-            targets=() if is_clone or service.is_copy else members,
-            target=target,
-        )
-    if service.state in RUNNING:
-        elsewhere = tuple(node for node in members if node != service.owner)
-        if elsewhere:
-            to = (target,) if target else ()
-            is_primary = is_clone or (service.role == "primary" and not service.is_copy)
-            yield Action(
-                key="move",
-                name=name,
-                verb="Switch over" if is_primary else "Move",
-                title=f"Move {'the primary of ' if is_clone else ''}{label} to another node",
-                arguments=("standfast", "move", name, *to),
-                plan=("standfast", "move", name, *to, *DRY_RUN),
-                targets=elsewhere,
-                target=target,
-                is_grave=not name.startswith("vm:"),
-            )
-        yield Action(
-            key="restart",
-            name=name,
-            verb="Restart",
-            title=f"Restart the copies of {label} one at a time"
-            if is_clone
-            else f"Restart {label} on its current node",
-            arguments=("clusvcadm", "-R", name),
-            plan=("clusvcadm", "-R", name, *PLAN),
-            is_grave=True,
-        )
-    if service.state != "disabled":
-        yield Action(
-            key="stop",
-            name=name,
-            verb="Stop",
-            title=f"Stop and disable {label}",
-            arguments=("clusvcadm", "-d", name),
-            plan=("clusvcadm", "-d", name, *PLAN),
-            notes=("It stays stopped when nodes fail or join.",),
-            is_grave=True,
-        )
-    if not service.frozen and service.state in RUNNING:
-        yield Action(
-            key="freeze",
-            name=name,
-            verb="Freeze",
-            title=f"Freeze {label}",
-            arguments=("clusvcadm", "-Z", name),
-            notes=(
-                "The service keeps running unmonitored, so you can restart its resources manually.",
-                "It is not recovered after a failure until you unfreeze it.",
-            ),
-            is_grave=True,
-        )
-
-
-def _iter_failure_and_ban_actions(
-    cluster: ClusterPicture, service: ServiceStatus, values: Values
-) -> Iterator[Action]:
-    if cluster.status is None or not supports_protocol(cluster, CLEANUP_SINCE):
-        return
-    name, label = service.name, service.name.removeprefix("service:")
-    if service.fail_count or service.restarts or service.waits_for == "retry" or service.state == "failed":
-        command = ("standfast", "service", "cleanup", name)
-        yield Action(
-            key="cleanup",
-            name=name,
-            verb="Clean up",
-            title=f"Reset the failures of {label}",
-            arguments=command,
-            plan=(*command, *DRY_RUN),
-            notes=("The failure and restart counts are reset. A failed start or stop is retried now.",),
-        )
-    if service.service:  # bans apply to the whole clone
-        return
-    bans = list_bans(cluster.status.attributes)
-    banned = {ban.node for ban in bans if ban.service in (name, f"primary:{label}")}
-    allowed = sorted(
-        (node.name for node in cluster.nodes if node.name not in banned), key=lambda one: one != service.owner
-    )
-    if allowed:
-        duration = (f"--for={values['for']}",) if values.get("for") else ()
-        ban = ("standfast", "service", "ban", name, values.get("node") or allowed[0], *duration)
-        yield Action(
-            key="ban",
-            name=name,
-            verb="Ban from a node",
-            title=f"Keep {label} off a node",
-            arguments=(*ban, "--yes"),
-            plan=(*ban, *DRY_RUN),
-            fields=(
-                ActionField(name="node", label="Node", choices={one: one for one in allowed}),
-                ActionField(name="for", label="Duration", choices=_BAN_DURATIONS),
-            ),
-            notes=("The service does not start there, even if no other node is available.",),
-            is_grave=True,
-        )
-    if banned:
-        clear = ("standfast", "service", "clear", name)
-        yield Action(
-            key="unban",
-            name=name,
-            verb="Clear bans",
-            title=f"Allow {label} on {', '.join(sorted(banned))} again",
-            arguments=(*clear, "--yes"),
-            plan=(*clear, *DRY_RUN),
-        )
-
-
 def _iter_node_actions(
     cluster: ClusterPicture, node: NodePicture, says: NodeStatus | None
 ) -> Iterator[Action]:
     name = node.name
-    others = tuple(other for other in _list_eligible_nodes(cluster.status) if other != name)
+    others = tuple(other for other in list_eligible_nodes(cluster.status) if other != name)
     forecast = ("standfast", "forecast", name, "--json")
     if says is not None and says.victim:
         yield Action(
@@ -495,7 +217,7 @@ def _iter_node_actions(
             is_grave=True,
         )
     in_maintenance = cluster.status is not None and cluster.status.maintenance is not None
-    drain_plan = () if in_maintenance else ("standfast", "drain", name, *DRY_RUN)
+    drain_plan = () if in_maintenance else build_preview(("standfast", "drain", name))
     if says is not None and says.manager and says.online:
         if says.drained:
             yield Action(
@@ -504,7 +226,6 @@ def _iter_node_actions(
                 verb="Undrain",
                 title=f"Undrain {name}",
                 arguments=("standfast", "undrain", name),
-                plan=("standfast", "undrain", name, *DRY_RUN),
             )
         else:
             yield Action(
@@ -513,7 +234,6 @@ def _iter_node_actions(
                 verb="Drain",
                 title=f"Drain {name} for maintenance",
                 arguments=("standfast", "drain", name),
-                plan=("standfast", "drain", name, *DRY_RUN),
                 notes=(f"{name} remains a voting member, but runs no services until you undrain it.",),
                 is_grave=True,
             )
@@ -523,7 +243,7 @@ def _iter_node_actions(
             verb="Leave cluster",
             title=f"Stop the cluster on {name}",
             arguments=("standfast", "down"),
-            plan=drain_plan,
+            forecast=drain_plan,
             node=name,
             notes=("In maintenance mode, the node's services keep running.",)
             if in_maintenance
@@ -536,7 +256,7 @@ def _iter_node_actions(
             verb="Reboot",
             title=f"Reboot {name}",
             arguments=("standfast", "reboot"),
-            plan=drain_plan,
+            forecast=drain_plan,
             node=name,
             notes=("In maintenance mode, the node's services stop, and do not start after the boot.",)
             if in_maintenance
@@ -573,7 +293,7 @@ def _iter_node_actions(
             verb="Fence",
             title=f"Fence {name}",
             arguments=("fence_node", "-v", name),
-            plan=forecast,
+            forecast=forecast,
             node=others[0],
             notes=(f"{name} loses power immediately. Data not yet written to disk is lost.",),
             is_grave=True,
@@ -587,7 +307,7 @@ def _build_fence_drill_action(name: str, members: Sequence[str]) -> Action:
         verb=f"Fence drill on {name}",
         title=f"Run a fence drill on {name}",
         arguments=("standfast", "fence", "drill", name, "--yes"),
-        plan=("standfast", "forecast", name, "--json"),
+        forecast=("standfast", "forecast", name, "--json"),
         node=next((member for member in members if member != name), ANYWHERE),
         notes=(f"No service runs on {name}. It will be power-cycled and should rejoin automatically.",),
         is_grave=True,
@@ -612,13 +332,3 @@ def describe_quorum_impact(status: Status | None, *nodes: NodeStatus) -> tuple[s
             f"One more node failure would then lose quorum (votes left: {left}, required: {vote.quorum}).",
         )
     return ()
-
-
-def _list_eligible_nodes(status: Status | None) -> tuple[str, ...]:
-    """Return the nodes that can take services."""
-    nodes = status.nodes if status else ()
-    return tuple(
-        node.name
-        for node in nodes
-        if node.online and node.manager and not node.drained and not node.manager_stopped
-    )

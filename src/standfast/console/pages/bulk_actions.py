@@ -10,12 +10,19 @@ from msgspec.structs import replace
 
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages import actions
+from standfast.console.pages.action import Action, build_preview, supports_protocol
 from standfast.console.pages.badges import find_node_status, shorten_service_name
 from standfast.console.pages.consequences import PredictedEffects
-from standfast.console.work.batches import BatchCommand, format_names
+from standfast.console.pages.service_actions import PERMANENT_NOTE, TEMPORARY_NOTE, list_state_actions
+from standfast.console.work.batches import BatchCommand
+from standfast.console.work.service_batches import ServiceBatch
+from standfast.console.work.tasks import format_names
+from standfast.wire.bulk import BULK_SINCE
+from standfast.wire.control import CloneStatus, ServiceStatus
 
 JOINT_DRAIN_SINCE = 3  # the protocol version of the first release whose `standfast drain` takes several nodes
-PREVIEWS_MAX = 12  # each service needs its own dry run
+PREVIEWS_MAX = 12  # with an earlier release, each service needs its own dry run
+_PREVIEWED_SEPARATELY = ("move", "stop", "restart")
 
 
 class BulkActionKind(Struct, frozen=True, kw_only=True):
@@ -111,15 +118,26 @@ ALL_SERVICES_KEYS = ("freeze", "unfreeze")  # without a selection, these apply t
 
 
 class BulkAction(Struct, frozen=True, kw_only=True):
-    """A planned bulk action. `notes` describes its effects, and `plan` is its dry run, if it has one."""
+    """A planned bulk action. `notes` describes its effects.
+
+    It is one `batch` for all services, or else `commands`: for nodes, and for services if a node runs an earlier release.
+    """
 
     way: BulkActionKind
     title: str
-    commands: tuple[BatchCommand, ...]
     notes: tuple[str, ...]
-    plan: tuple[str, ...] = ()
-    service_plans: tuple[tuple[str, ...], ...] = ()  # instead of `plan`: a dry run for each command
+    batch: ServiceBatch | None = None
+    commands: tuple[BatchCommand, ...] = ()
     targets: tuple[str, ...] = ()  # the nodes to which services can be moved
+
+    @property
+    def subjects(self) -> tuple[str, ...]:
+        """The full names of the nodes or services."""
+        return (
+            self.batch.services
+            if self.batch
+            else tuple(name for one in self.commands for name in one.subjects)
+        )
 
 
 def plan_bulk_node_action(cluster: ClusterPicture, key: str, names: Collection[str]) -> BulkAction | None:
@@ -133,13 +151,11 @@ def plan_bulk_node_action(cluster: ClusterPicture, key: str, names: Collection[s
         return None
     meant = tuple(action.name for action in eligible)
     commands = tuple(_build_command(action, way) for action in eligible)
-    plan: tuple[str, ...] = ()
     impact = _describe_impact(cluster, key, meant)
     if key in {"drain", "undrain"}:
-        if len(meant) == 1 or actions.supports_protocol(cluster, JOINT_DRAIN_SINCE):
+        if len(meant) == 1 or supports_protocol(cluster, JOINT_DRAIN_SINCE):
             words = ("standfast", key, *meant)
             commands = (BatchCommand(arguments=words, about=", ".join(meant), what=key, subjects=meant),)
-            plan = (*words, *actions.DRY_RUN)
         else:
             impact += ("A node runs an earlier release, so a service may move more than once.",)
     return BulkAction(
@@ -147,57 +163,121 @@ def plan_bulk_node_action(cluster: ClusterPicture, key: str, names: Collection[s
         title=f"{way.title} {format_names(meant)}",
         commands=commands,
         notes=(*impact, way.note, *_describe_skipped([node.name for node in chosen], meant)),
-        plan=plan,
     )
 
 
 def plan_bulk_service_action(
-    cluster: ClusterPicture, key: str, names: Collection[str] | None = None, target: str = ""
+    cluster: ClusterPicture,
+    key: str,
+    names: Collection[str] | None = None,
+    target: str = "",
+    *,
+    node: str = "",
 ) -> BulkAction | None:
-    """Plan a bulk action on the named services, or on all. Return None if none of them is currently eligible."""
+    """Plan a bulk action on the named services, or on all. Return None if none of them is currently eligible.
+
+    With the `node` of a filter, a clone stands only for its instances on that node.
+    """
     way = BULK_SERVICE_ACTIONS.get(key)
     if way is None or (names is None and key not in ALL_SERVICES_KEYS):
         return None
-    chosen = [  # a selected clone stands for its instances
-        row
-        for row in cluster.rows
-        if (not row.service if names is None else row.name in names and row.service not in names)
-    ]
+    chosen = _select_rows(cluster, key, names, node)
     offered = [
-        action
-        for service in chosen
-        for action in actions.list_state_actions(cluster, service, target)
-        if action.key == key
+        action for row in chosen for action in list_state_actions(cluster, row, target) if action.key == key
     ]
     eligible = [action for action in offered if not target or target in action.targets]
     if not eligible:
         return None
-    commands = tuple(replace(_build_command(action, way), is_independent=True) for action in eligible)
-    meant = [command.about for command in commands]
-    lifetime = (
-        note for note in eligible[0].notes if note in {actions.PERMANENT_NOTE, actions.TEMPORARY_NOTE}
+    meant = [shorten_service_name(action.name) for action in eligible]
+    notes = [way.note, *(note for note in eligible[0].notes if note in {PERMANENT_NOTE, TEMPORARY_NOTE})]
+    included = {action.name for action in eligible}
+    notes += (
+        f"{shorten_service_name(row.name)} is a clone: this affects its copies on {', '.join(row.copies)}."
+        for row in chosen
+        if isinstance(row, CloneStatus) and row.name in included and row.copies and key != "move"
     )
-    skipped = (
-        () if names is None else _describe_skipped([shorten_service_name(one.name) for one in chosen], meant)
-    )
-    targets = {node for action in offered for node in action.targets} if key == "move" else set()
-    plans = tuple(action.plan for action in eligible) if key in {"move", "stop", "restart"} else ()
-    if len(plans) > PREVIEWS_MAX:
-        plans, skipped = (), (f"The effects are predicted only for up to {PREVIEWS_MAX} services.", *skipped)
+    batch = None
+    commands: tuple[BatchCommand, ...] = ()
+    if supports_protocol(cluster, BULK_SINCE):
+        batch = ServiceBatch(
+            arguments=(*eligible[0].arguments[:3], "-", *(("-m", target) if target else ()), "--json"),
+            services=tuple(dict.fromkeys(action.arguments[3] for action in eligible)),
+            what=way.what,
+        )
+    else:
+        commands = tuple(replace(_build_command(action, way), is_independent=True) for action in eligible)
+        if key in _PREVIEWED_SEPARATELY and len(commands) > PREVIEWS_MAX:
+            notes.append(
+                f"A node runs an earlier release, so the effects are predicted only for up to {PREVIEWS_MAX} services. "
+                "Services on any node that depend on the selected ones are interrupted too."
+            )
+    if names is not None:
+        notes += _describe_skipped([shorten_service_name(row.name) for row in chosen], meant)
+    targets = {one for action in offered for one in action.targets} - {node} if key == "move" else set()
     return BulkAction(
         way=way,
-        title=_format_title(way, commands, target),
+        title=_format_title(way, meant, target),
+        notes=tuple(notes),
+        batch=batch,
         commands=commands,
-        notes=(way.note, *lifetime, *skipped),
-        service_plans=plans,
-        targets=tuple(node.name for node in cluster.nodes if node.name in targets),
+        targets=tuple(one.name for one in cluster.nodes if one.name in targets),
     )
+
+
+def _select_rows(
+    cluster: ClusterPicture, key: str, names: Collection[str] | None, node: str
+) -> list[ServiceStatus]:
+    """Return the selected rows. A selected clone stands for its instances, or is replaced by those on `node`."""
+    if names is None:
+        return [row for row in cluster.rows if not row.service]
+    if not node:
+        return [row for row in cluster.rows if row.name in names and row.service not in names]
+
+    def is_selected(row: ServiceStatus) -> bool:
+        if row.service not in names:
+            return row.name in names and not isinstance(row, CloneStatus)
+        # A primary leaves a node by a switchover of its role. Everything else is done to its copy.
+        return row.owner == node and row.is_copy != (key == "move" and row.role == "primary")
+
+    return [row for row in cluster.rows if is_selected(row)]
+
+
+def list_separate_previews(action: BulkAction, key: str) -> list[tuple[str, ...]]:
+    """Return a dry run for each command of an action on services, if that is how it is previewed."""
+    is_previewed = key in _PREVIEWED_SEPARATELY and len(action.commands) <= PREVIEWS_MAX
+    return [build_preview(command.arguments) for command in action.commands] if is_previewed else []
+
+
+def apply_batch_prediction(
+    action: BulkAction, batch: ServiceBatch, found: PredictedEffects, target: str
+) -> tuple[BulkAction, PredictedEffects]:
+    """Drop the services that the dry run of the batch skips, and say why."""
+    skipped = {
+        one.service: f"{shorten_service_name(one.service)} is skipped: {one.text}" for one in found.skipped
+    }
+    kept = tuple(name for name in batch.services if name not in skipped)
+    if not kept:
+        return action, PredictedEffects(refusal="; ".join(skipped.values()))
+    title = _format_title(action.way, [shorten_service_name(name) for name in kept], target)
+    found = replace(found, notes=(*found.notes, *skipped.values()))
+    return replace(action, title=title, batch=replace(batch, services=kept)), found
+
+
+def describe_other_nodes(found: PredictedEffects, node: str) -> PredictedEffects:
+    """Add a note that names every service that is interrupted on a node other than the filter's `node`."""
+    others = [
+        f"{one.service} on {one.interrupted_on}"
+        for one in found.effects
+        if one.interrupted_on not in ("", node)
+    ]
+    note = f"Also interrupted, on other nodes: {', '.join(others)}."
+    return replace(found, notes=(note, *found.notes)) if node and others else found
 
 
 def apply_predictions(
     action: BulkAction, predictions: Sequence[PredictedEffects], target: str
 ) -> tuple[BulkAction, PredictedEffects]:
-    """Combine the results of `service_plans`, and drop the commands that would be refused or miss their target."""
+    """Combine separate previews, and drop the commands that would be refused or miss their target."""
     kept, obstacles = [], {}
     for command, found in zip(action.commands, predictions, strict=True):
         if reason := found.refusal or (_find_move_obstacle(command, found, target) if action.targets else ""):
@@ -219,7 +299,9 @@ def apply_predictions(
         notes=tuple(skipped),
         unknown=next((found.unknown for _, found in kept if found.unknown), ""),
     )
-    return replace(action, title=_format_title(action.way, commands, target), commands=commands), combined
+    return replace(
+        action, title=_format_title(action.way, [one.about for one in commands], target), commands=commands
+    ), combined
 
 
 def _find_move_obstacle(command: BatchCommand, found: PredictedEffects, target: str) -> str:
@@ -233,12 +315,11 @@ def _find_move_obstacle(command: BatchCommand, found: PredictedEffects, target: 
     return ""
 
 
-def _format_title(way: BulkActionKind, commands: Iterable[BatchCommand], target: str) -> str:
-    names = format_names([command.about for command in commands])
-    return f"{way.title} {names}{f' to {target}' if target else ''}"
+def _format_title(way: BulkActionKind, names: Sequence[str], target: str) -> str:
+    return f"{way.title} {format_names(names)}{f' to {target}' if target else ''}"
 
 
-def _build_command(action: actions.Action, way: BulkActionKind) -> BatchCommand:
+def _build_command(action: Action, way: BulkActionKind) -> BatchCommand:
     return BatchCommand(
         arguments=action.arguments,
         about=shorten_service_name(action.name),

@@ -7,10 +7,11 @@ from collections.abc import Iterator
 
 from standfast.cluster.replication.releases import CLONES_SINCE
 from standfast.console.cluster_picture import ClusterPicture
-from standfast.console.pages.actions import DRY_RUN, NO_VALUES, Action, ActionField, Values, supports_protocol
+from standfast.console.pages.action import NO_VALUES, Action, ActionField, Values, supports_protocol
 from standfast.wire.control import CloneStatus, ServiceStatus
 from standfast.wire.replicas import ReplicaStatus
 
+_DRY_RUN_SINCE = 4  # the protocol version of the first release whose promote and reseed have a dry run
 _PRIMARIES = {"": "None: all copies are equal", "1": "1", "2": "2"}
 
 
@@ -22,7 +23,7 @@ def list_clone_actions(
         return ()
     name, label = service.name, service.name.removeprefix("service:")
     if replica := next((one for one in cluster.status.replicas if one.service == name), None):
-        return tuple(_iter_replica_actions(replica, values.get("node", "")))
+        return tuple(_iter_replica_actions(cluster, replica, values.get("node", "")))
     if isinstance(service, CloneStatus):
         unclone = ("standfast", "service", "unclone", label)
         action = Action(
@@ -31,7 +32,6 @@ def list_clone_actions(
             verb="Unclone",
             title=f"Run {label} on only one node",
             arguments=(*unclone, "--yes", "--wait"),
-            plan=(*unclone, *DRY_RUN),
             notes=("This activates a new version of cluster.conf.",),
             is_grave=True,
         )
@@ -47,7 +47,6 @@ def list_clone_actions(
         verb="Clone",
         title=f"Run {label} on several nodes",
         arguments=(*clone, "--yes", "--wait"),
-        plan=(*clone, *DRY_RUN),
         fields=(
             ActionField(name="copies", label="Copies", choices=counts),
             ActionField(name="primaries", label="Primaries", choices=_PRIMARIES),
@@ -58,13 +57,14 @@ def list_clone_actions(
     return (action,)
 
 
-def _iter_replica_actions(replica: ReplicaStatus, node: str) -> Iterator[Action]:
+def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node: str) -> Iterator[Action]:
     """Yield a reseed if the clone has a primary, and otherwise a forced promotion."""
     name, label = replica.service, replica.service.removeprefix("service:")
     standbys = {copy.node: copy.node for copy in replica.copies if copy.node != replica.primary}
     if not standbys:
         return
     fields = (ActionField(name="node", label="Node", choices=standbys, is_required=True),)
+    has_dry_run = supports_protocol(cluster, _DRY_RUN_SINCE)
     if replica.primary:
         yield Action(
             key="reseed",
@@ -72,6 +72,7 @@ def _iter_replica_actions(replica: ReplicaStatus, node: str) -> Iterator[Action]
             verb="Reseed a standby",
             title=f"Reseed a standby of {label}",
             arguments=("standfast", "replica", "reseed", name, node, "--yes"),
+            forecast=None if has_dry_run else (),
             fields=fields,
             notes=(f"The standby's data is replaced with a copy of the primary's on {replica.primary}.",),
             oath=f"I understand that the data of {label} on {node} will be deleted",
@@ -84,7 +85,7 @@ def _iter_replica_actions(replica: ReplicaStatus, node: str) -> Iterator[Action]
             verb="Force promotion",
             title=f"Force the promotion of a copy of {label}",
             arguments=("standfast", "replica", "promote", name, node, "--force", "--yes"),
-            plan=("standfast", "replica", "status", name),
+            forecast=None if has_dry_run else ("standfast", "replica", "status", name),
             fields=fields,
             notes=(
                 "Use this only if the data that the cluster is waiting for will not return.",

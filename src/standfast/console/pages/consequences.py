@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from standfast.console.pages.badges import Badge, shorten_service_name
 from standfast.decoding import UnreadableError, from_json
+from standfast.wire.bulk import StepOutcome, StepState
 from standfast.wire.config_plan import Plan, ServicePlan
 from standfast.wire.control import Move, Moves
 from standfast.wire.forecast import FailureForecast, Forecasts, ServiceForecast
@@ -26,6 +27,7 @@ class ServiceEffect(Struct, frozen=True):
     place: str = ""
     because: str = ""
     moves_to: str = ""  # the new node, if a dry run of an operation moves the service
+    interrupted_on: str = ""  # the node on which a dry run of an operation stops or restarts it
 
 
 class PredictedEffects(Struct, frozen=True, kw_only=True):
@@ -36,6 +38,7 @@ class PredictedEffects(Struct, frozen=True, kw_only=True):
     refusal: str = ""
     unknown: str = ""
     text: str = ""  # the plan as the command prints it, if it has no JSON form
+    skipped: tuple[StepOutcome, ...] = ()  # the services of a bulk action that the cluster would refuse
 
     @property
     def summary(self) -> str:
@@ -51,13 +54,14 @@ class PredictedEffects(Struct, frozen=True, kw_only=True):
 
 
 class _ChangeOutput(Struct, frozen=True):
-    """The JSON output of the commands that change bans or edit cluster.conf."""
+    """The JSON output of the commands that change bans or several services, or edit cluster.conf."""
 
     changed: bool
     moves: tuple[Move, ...] = ()
     plan: Plan | None = None
     warnings: tuple[str, ...] = ()
     error: str = ""
+    services: tuple[StepOutcome, ...] = ()
 
 
 def parse_dry_run_output(output: str, errors: str) -> PredictedEffects:
@@ -74,7 +78,12 @@ def parse_dry_run_output(output: str, errors: str) -> PredictedEffects:
             unknown=errors.strip() or "cannot parse the response; the node may run a different release"
         )
     effects = build_plan_effects(change.plan or Moves(change.moves))
-    return replace(effects, notes=(*change.warnings, *effects.notes), refusal=change.error or effects.refusal)
+    return replace(
+        effects,
+        notes=(*change.warnings, *effects.notes),
+        refusal=change.error or effects.refusal,
+        skipped=tuple(one for one in change.services if one.state is StepState.SKIPPED),
+    )
 
 
 def build_plan_effects(answer: Moves | Forecasts | Plan) -> PredictedEffects:
@@ -82,7 +91,14 @@ def build_plan_effects(answer: Moves | Forecasts | Plan) -> PredictedEffects:
     match answer:
         case Moves(moves=moves, refusal=refusal, objections=objections):
             notes = tuple(objection.describe("this node") for objection in objections)
-            return PredictedEffects(effects=tuple(map(_describe_move, moves)), notes=notes, refusal=refusal)
+            return PredictedEffects(
+                effects=tuple(
+                    replace(_describe_move(one), interrupted_on="" if one.keeps_running else one.source)
+                    for one in moves
+                ),
+                notes=notes,
+                refusal=refusal,
+            )
         case Forecasts(failures=failures, unrest=unrest):
             return PredictedEffects(
                 effects=tuple(_describe_failover(fate) for failure in failures for fate in failure.fates),

@@ -63,10 +63,10 @@ async def run_json_query(
 
 
 async def predict_consequences(
-    visit: RequestContext, dry_run: Sequence[str], within_s: float = ANSWER_S
+    visit: RequestContext, dry_run: Sequence[str], within_s: float = ANSWER_S, stdin: str = ""
 ) -> PredictedEffects:
     """Run a dry-run command and return the effects that it predicts."""
-    result = await run_read_only_command(visit, dry_run, within_s=within_s)
+    result = await run_read_only_command(visit, dry_run, within_s=within_s, stdin=stdin)
     if result.error:
         return PredictedEffects(unknown=result.error)
     return parse_dry_run_output(result.output, result.errors)

@@ -143,6 +143,7 @@ _PEOPLE = (
     Endpoint("GET", "/help", AccessRequirement.ACCOUNT, cluster_pages.show_help),
     Endpoint("GET", "/tasks", AccessRequirement.ACCOUNT, action_pages.show_tasks),
     Endpoint("GET", "/tasks/{task}", AccessRequirement.ACCOUNT, action_pages.show_task),
+    Endpoint("POST", "/tasks/{task}/cancel", AccessRequirement.ACCOUNT, action_pages.cancel_task),
     Endpoint("GET", "/account", AccessRequirement.CREDENTIALS, account_pages.show_account),
     Endpoint("POST", "/account/password", AccessRequirement.CREDENTIALS, account_pages.set_password),
     Endpoint("POST", "/account/tokens", AccessRequirement.CREDENTIALS, account_pages.add_token),

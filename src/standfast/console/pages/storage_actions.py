@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from standfast.cluster.replication.releases import STORAGE_SINCE
 from standfast.console.cluster_picture import ClusterPicture
-from standfast.console.pages.actions import (
+from standfast.console.pages.action import (
     ANYWHERE,
     NO_VALUES,
     Action,
@@ -141,7 +141,6 @@ def _build_action(
         verb=verb,
         title=title,
         arguments=("standfast", *words, "--yes"),
-        plan=("standfast", *words, "-n"),
         node=node,
         fields=fields,
         notes=notes,

@@ -17,6 +17,7 @@ from standfast.cli.fencing.fence_text import HOW
 from standfast.cli.times import LOCAL_TIME
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import actions, badges
+from standfast.console.pages.action import Action
 from standfast.console.pages.bulk_actions import (
     BULK_NODE_ACTIONS,
     BULK_SERVICE_ACTIONS,
@@ -27,6 +28,7 @@ from standfast.console.pages.diagram import format_bytes, truncate_text
 from standfast.console.pages.fence_table import fence_rows, list_recent_fencings, summarize_fencing
 from standfast.console.pages.paging import build_query_url
 from standfast.console.pages.problem_groups import group_problems
+from standfast.console.pages.service_actions import list_service_actions
 from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.wire.control import CloneStatus, ServiceStatus
 from standfast.wire.remedy_names import PRIMARY_NAMES_SINCE, rename_commands
@@ -75,7 +77,7 @@ def get_link_label(place: Place) -> str:
     return f"View {place.page}"
 
 
-def action_url(cluster: str, action: actions.Action) -> str:
+def action_url(cluster: str, action: Action) -> str:
     """Return the URL of an action's confirmation dialog."""
     wanted = {"name": action.name, "target": action.target}
     query = urlencode({key: value for key, value in wanted.items() if value})
@@ -132,9 +134,7 @@ def list_service_badges(cluster: ClusterPicture) -> tuple[badges.Badge, ...]:
     return tuple(badges.get_service_badge(service, lost) for service in cluster.configured_services)
 
 
-def filter_allowed_actions(
-    offered: Iterable[actions.Action], rights: frozenset[Right]
-) -> list[actions.Action]:
+def filter_allowed_actions(offered: Iterable[Action], rights: frozenset[Right]) -> list[Action]:
     """Return the actions that these permissions allow."""
     return [action for action in offered if action.allowed(rights)]
 
@@ -252,7 +252,7 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "list_service_warnings": list_service_warnings,
     "build_rollback_action": actions.build_rollback_action,
     "find_node_status": badges.find_node_status,
-    "list_service_actions": actions.list_service_actions,
+    "list_service_actions": list_service_actions,
     "get_service_badge": badges.get_service_badge,
     "list_service_badges": list_service_badges,
     "service_url": service_url,

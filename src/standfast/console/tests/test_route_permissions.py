@@ -54,6 +54,8 @@ VIEWER_POSTS = {  # POST routes that a read-only token reaches, and why that is 
     "/logout": "ends only the client's own session",
     "/clusters/{cluster}/do/{action}": "the command determines the permission",
     "/clusters/{cluster}/several": "the commands determine the permission",
+    "/tasks/{task}/cancel": "the task's commands determine the permission",
+    "/api/tasks/{task}/cancel": "the task's commands determine the permission",
     "/api/clusters/{cluster}/run": "the command determines the permission",
 }
 

@@ -14,7 +14,14 @@ from standfast.console.http_errors import NodeError
 from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.work.commands import CommandRunner, Requester, build_command_call
 from standfast.console.work.task import Step, Task, TaskState
-from standfast.console.work.tasks import DONE, RESTARTED, RunningTask, TaskManager, TaskOutcome
+from standfast.console.work.tasks import (
+    DONE,
+    RESTARTED,
+    RunningTask,
+    TaskManager,
+    TaskOutcome,
+    summarize_steps,
+)
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
 from standfast.wire import rolling_reboot
@@ -28,7 +35,6 @@ STEP_S_MAX = 3600  # a resync, or the boot of a large machine, takes long
 COMMAND_S_MAX = 120.0
 POLL_S = 2.0
 SETTLE_S_MAX = 10.0  # after a restart of the console: for the nodes to report, and for a command to finish
-NAMES_SHOWN = 6
 
 
 class RollingReboot(Struct, eq=False):
@@ -160,6 +166,7 @@ class BatchRunner(Struct, eq=False):
             steps=tuple(Step(node=turn.about, what=turn.what, subjects=turn.subjects) for turn in turns),
             action=action,
             target=target,
+            is_cancellable=not is_at_once and not any(turn.returns for turn in turns),
         )
 
     def settle_interrupted_batches(self) -> None:
@@ -246,16 +253,13 @@ class _RunningBatch:
                     tasks.create_task(self._run_step(number))
         else:
             for number, turn in enumerate(self._turns):
+                if self._progress.cancelled.is_set():
+                    break
                 if self._steps[number].state is not None or await self._run_step(number):
                     continue
                 if not turn.is_independent or self._steps[number].state is TaskState.LOST:
                     break
-        failed = [step.node for step in self._steps if step.state is not TaskState.DONE and step.state]
-        left = [step.node for step in self._steps if step.state is None]
-        if not failed:
-            return DONE
-        rest = f"; skipped: {format_names(left)}" if left else ""
-        return TaskOutcome(TaskState.FAILED, f"not completed: {format_names(failed)}{rest}")
+        return summarize_steps(self._steps)
 
     async def follow_rollout(self, reboot: RollingReboot) -> str:
         """Show a rollout's progress in the task. Return why it did not complete, or ""."""
@@ -288,12 +292,6 @@ class _RunningBatch:
     async def _update_step_state(self, number: int, state: TaskState, text: str = "") -> None:
         self._steps[number] = replace(self._steps[number], state=state, text=text)
         await self._progress.update(replace(self._progress.task, steps=tuple(self._steps)))
-
-
-def format_names(names: Sequence[str]) -> str:
-    """Return the first few names, and the number of the others."""
-    shown = ", ".join(names[:NAMES_SHOWN])
-    return f"{shown} and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else shown
 
 
 def _is_action_complete(cluster: ClusterPicture, action: str, name: str) -> bool:

@@ -2,6 +2,7 @@
 
 import shlex
 from collections.abc import Sequence
+from contextlib import suppress
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -17,7 +18,8 @@ from standfast.console.nodes.connection import NodeConnection
 from standfast.console.work.task import Task, TaskState
 from standfast.console.work.task_access import format_masked_command
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
-from standfast.wire.ricci import CommandExited, Output, Right, RunCommand
+from standfast.wire.bulk import BULK_SINCE, is_bulk_capable
+from standfast.wire.ricci import CommandExited, InterruptCommand, Output, Right, RunCommand
 
 SILENCE_S_MAX = 3600.0  # some commands wait long, such as for a machine that boots
 COMMAND_CHARS_MAX = 64 * 1024  # all arguments together
@@ -55,9 +57,13 @@ class CommandRunner:
         """Begin a command as a task, whose `title` defaults to the command; raises RequestError."""
         call = build_command_call(arguments, asker, stdin)
         self._clusters.get(cluster)
+        status = self._clusters.get_status(cluster).status
+        is_cancellable = status is not None and status.protocol >= BULK_SINCE and is_bulk_capable(arguments)
 
         async def work(progress: RunningTask) -> TaskOutcome:
-            return await self.run_streaming(cluster, call, progress, node=node)
+            return await self.run_streaming(
+                cluster, call, progress, node=node, is_interruptible=is_cancellable
+            )
 
         return self._tasks.start(
             work,
@@ -68,29 +74,52 @@ class CommandRunner:
             host=asker.host,
             token_id=asker.token_id,
             node=node,
+            is_cancellable=is_cancellable,
         )
 
     async def run_streaming(
-        self, cluster: str, call: RunCommand, progress: RunningTask, *, node: str = "", before: str = ""
+        self,
+        cluster: str,
+        call: RunCommand,
+        progress: RunningTask,
+        *,
+        node: str = "",
+        before: str = "",
+        results: list[str] | None = None,
+        is_interruptible: bool = False,
     ) -> TaskOutcome:
-        """Run a command as a task, or as a part of one; `before` comes before what it prints. Raises NodeError."""
+        """Run a command as a task, or as a part of one; `before` comes before what it prints. Raises NodeError.
+
+        With `results`, standard output goes there, and standard error is the task's ordinary output. An interruptible
+        command is interrupted when the task is cancelled.
+        """
         connection = await self._clusters.connect_to_node(cluster, node)
-        said = PrefixedOutput(progress, before)
+        said, interrupter = PrefixedOutput(progress, before), None
         try:
             if not before:
                 await progress.update(replace(progress.task, node=connection.greeting.nodename))
+            if is_interruptible:
+                if progress.cancelled.is_set():
+                    return TaskOutcome(TaskState.FAILED)
+                interrupter = self._tasks.run_in_background(_interrupt_when_cancelled(connection, progress))
             async for answer in connection.stream_responses(call, SILENCE_S_MAX):
-                if isinstance(answer, Output):
-                    await said.print(answer.text, is_error=answer.is_error)
-                elif isinstance(answer, CommandExited):
+                if isinstance(answer, CommandExited):
                     return TaskOutcome(
                         TaskState.FAILED if answer.status else TaskState.DONE, "", answer.status
                     )
+                if not isinstance(answer, Output):
+                    continue
+                if results is None or answer.is_error:
+                    await said.print(answer.text, is_error=answer.is_error and results is None)
+                elif sum(map(len, results)) <= OUTPUT_CHARS_MAX:
+                    results.append(answer.text)
         except NodeError as failure:
             if failure.code in {"node-silent", "node-unreachable"}:
                 return TaskOutcome(TaskState.LOST, f"{failure}; the command may still be running")
             raise
         finally:
+            if interrupter is not None:
+                interrupter.cancel()
             await said.flush()
             await connection.close()
         return TaskOutcome(TaskState.FAILED, f"{connection.greeting.nodename}: no exit status received")
@@ -110,6 +139,12 @@ class CommandRunner:
         return await collect_command_output(
             await self._clusters.connect_to_node(cluster, node), call, within_s
         )
+
+
+async def _interrupt_when_cancelled(connection: NodeConnection, progress: RunningTask) -> None:
+    await progress.cancelled.wait()
+    with suppress(NodeError):  # the reader of the connection reports it
+        await connection.send(InterruptCommand())
 
 
 class PrefixedOutput:

@@ -46,6 +46,8 @@ class Task(Struct, frozen=True, kw_only=True):
     action: str = ""  # the key of a bulk action that can be resumed, such as "drain"
     target: str = ""  # the node that this action starts services on
     permissions: tuple[Right, ...] = ()  # required to read the output; (): stored by an earlier release
+    is_cancellable: bool = False  # while it runs, it can be stopped before its remaining steps
+    cancelled_by: str = ""  # the account that has cancelled it
 
 
 @pin_released_name("Printed")

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Sequence
 from contextlib import suppress
 
 from msgspec import Struct, json
@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from standfast.conf.redact import redact_value
 from standfast.console.changes import ChangeNotifier
-from standfast.console.http_errors import NotFoundError, RequestError, TooManyRequestsError
+from standfast.console.http_errors import ConflictError, NotFoundError, RequestError, TooManyRequestsError
 from standfast.console.store.audit import AuditLine, AuditLog
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
@@ -23,6 +23,7 @@ RUNNING_MAX = 64
 TITLE_CHARS_MAX = 300
 KEPT_MAX = 1000  # tasks that are over; then the oldest go
 PRINTED_CHARS_MAX = 1024 * 1024  # of one task; the rest is left out
+NAMES_SHOWN = 6
 RESTARTED = "the console was restarted"
 _FLUSH_S = 1.0  # how long a piece may be in memory only
 
@@ -57,6 +58,7 @@ class RunningTask:
         self.task = task
         self.pieces = list(printed)
         self.changed = asyncio.Condition()
+        self.cancelled = asyncio.Event()
         self._keep = keep
         self._write = write
         self._written = len(printed)
@@ -111,6 +113,11 @@ class TaskManager:
         """Set the task group in which tasks run."""
         self._group = tasks
 
+    def run_in_background(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        """Run a helper of a task, which must cancel it."""
+        assert self._group is not None, "the task group is not set"
+        return self._group.create_task(work)
+
     def resume(self, key: str, work: Work) -> None:
         """Resume a task that was interrupted when the console last stopped."""
         task = self._records.get(key)
@@ -146,6 +153,7 @@ class TaskManager:
         steps: tuple[Step, ...] = (),
         action: str = "",
         target: str = "",
+        is_cancellable: bool = False,
     ) -> Task:
         """Start `work` as a new task, whose output requires `permissions`; raises TooManyRequestsError."""
         if len(self._running) >= RUNNING_MAX:
@@ -164,12 +172,25 @@ class TaskManager:
             steps=steps,
             action=action,
             target=target,
+            is_cancellable=is_cancellable,
             permissions=tuple(sorted(set(permissions))),
         )
         self._save_task(task)
         self._delete_old_tasks()
         self._spawn_task(RunningTask(task, self._save_task, self._save_output), work)
         return task
+
+    async def cancel(self, key: str, account: str) -> Task:
+        """Let a task stop before its remaining steps. What it has done stays. Raises NotFoundError, ConflictError."""
+        task, progress = self.get(key), self._running.get(key)
+        if progress is None or task.state is not TaskState.RUNNING:
+            raise ConflictError("the task has already ended, so it cannot be cancelled", code="deed-over")
+        if not task.is_cancellable:
+            raise ConflictError("this kind of task cannot be cancelled; wait for it to end", code="deed-over")
+        if not progress.cancelled.is_set():
+            progress.cancelled.set()
+            await progress.update(replace(task, cancelled_by=account))
+        return progress.task
 
     def get(self, key: str) -> Task:
         """Return a task; raises NotFoundError."""
@@ -243,6 +264,10 @@ class TaskManager:
                     logger.exception("task.crashed", extra={"task": progress.task.id})
                     outcome = TaskOutcome(TaskState.FAILED, "internal error; see the console's log")
                 flushing.cancel()
+            if (account := progress.task.cancelled_by) and outcome.state is not TaskState.DONE:
+                outcome = replace(
+                    outcome, text="; ".join(filter(None, (f"cancelled by {account}", outcome.text)))
+                )
             ended = replace(
                 progress.task,
                 state=outcome.state,
@@ -286,6 +311,22 @@ class TaskManager:
         for task in over[KEPT_MAX:]:
             self._records.remove(task.id)
             self._database.execute("DELETE FROM output WHERE task=?", (task.id,))
+
+
+def summarize_steps(steps: Sequence[Step]) -> TaskOutcome:
+    """Return the outcome of a task whose steps have ended, naming those that are not done."""
+    groups = {
+        "not completed": [step.node for step in steps if step.state not in (TaskState.DONE, None)],
+        "skipped": [step.node for step in steps if step.state is None],
+    }
+    text = "; ".join(f"{label}: {format_names(names)}" for label, names in groups.items() if names)
+    return TaskOutcome(TaskState.FAILED, text) if text else DONE
+
+
+def format_names(names: Sequence[str]) -> str:
+    """Return the first few names, and the number of the others."""
+    shown = ", ".join(names[:NAMES_SHOWN])
+    return f"{shown} and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else shown
 
 
 async def _flush_periodically(progress: RunningTask) -> None:

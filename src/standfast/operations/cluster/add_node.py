@@ -19,11 +19,10 @@ from standfast.operations.cluster.context import (
 from standfast.operations.cluster.node_list import NodeListChange, Restart, RunningCluster
 from standfast.operations.configuration.change import Edit
 from standfast.operations.configuration.documents import CONF_NAME
-from standfast.operations.daemon_client import ANSWER_S_MAX, describe_unexpected_response
+from standfast.operations.services.attributes import write_attribute
 from standfast.resources.data_attributes import is_data_attribute
-from standfast.wire.attributes import AttributeKind, NodeAttribute, SetAttribute
+from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.bans import BAN_PREFIX
-from standfast.wire.control import Acknowledged
 from standfast.wire.node_steps import NodeFacts, NodeFiles, compute_key_digest
 
 
@@ -185,9 +184,7 @@ def _list_stale_attributes(
 
 def _delete_attributes(context: ClusterContext, attributes: tuple[NodeAttribute, ...]) -> None:
     for attribute in attributes:
-        answer = context.ask(SetAttribute(replace(attribute, value=None)), timeout_s=ANSWER_S_MAX)
-        if not isinstance(answer, Acknowledged):
-            raise StandfastError(describe_unexpected_response(answer), code="request-failed")
+        write_attribute(context.ask, replace(attribute, value=None))
 
 
 def _install_and_start(context: ClusterContext, plan: JoinPlan, files: NodeFiles) -> None:

@@ -28,6 +28,7 @@ export function followTask(task) {
     verdict.querySelector("use").setAttribute("href", `#s-${tone}`);
     verdict.querySelector("span").textContent = word + why;
     task.querySelector("[data-resume]")?.toggleAttribute("hidden", ["running", "done"].includes(now.state));
+    if (now.state !== "running" || now.cancelled_by) task.querySelector("[data-cancel]")?.remove();
     if (now.state !== "running") source.close();
   });
 }

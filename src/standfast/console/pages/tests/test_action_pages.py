@@ -13,8 +13,10 @@ from standfast.command_line.dispatch import _CommandLineParser
 from standfast.command_line.remote_access import get_required_permission
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages import actions
+from standfast.console.pages.action import Action
 from standfast.console.pages.clone_actions import list_clone_actions
 from standfast.console.pages.consequences import parse_dry_run_output
+from standfast.console.pages.service_actions import list_service_actions
 from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.console.pages.tests.example_clusters import NOW_MS, WELL, cluster, node, service
 from standfast.console.pages.tests.visitor import Visitor
@@ -63,11 +65,11 @@ def make_cluster(**status: object) -> ClusterPicture:
     return replace(found, status=replace(found.status, **{"protocol": 3, "replicas": (REPLICA,), **status}))
 
 
-def list_all_actions(shop: ClusterPicture) -> list[actions.Action]:
+def list_all_actions(shop: ClusterPicture) -> list[Action]:
     return [
         *actions.list_cluster_actions(shop, VALUES),
         *list_storage_actions(shop, VALUES),
-        *actions.list_service_actions(shop, WEB, VALUES),
+        *list_service_actions(shop, WEB, VALUES),
         *actions.list_node_actions(shop, shop.nodes[0]),
         *list_clone_actions(shop, WEB, VALUES),
         *list_clone_actions(shop, DB, VALUES),
@@ -83,7 +85,7 @@ def list_all_actions(shop: ClusterPicture) -> list[actions.Action]:
 )
 def test_nodes_accept_every_command(status: dict[str, object]) -> None:
     for action in list_all_actions(make_cluster(**status)):
-        for words in (action.arguments, action.plan):
+        for words in (action.arguments, action.preview):
             assert not words or get_required_permission(words), words
             if words[:1] == ("standfast",):
                 invocation = Invocation(load_command("standfast"), None, None, None, {})
@@ -133,7 +135,7 @@ def test_maintenance_problem_offers_to_leave_the_mode() -> None:
 def test_node_can_leave_during_maintenance_although_a_drain_is_refused() -> None:
     shop = make_cluster(maintenance=Maintenance())
     (leave,) = (one for one in actions.list_node_actions(shop, shop.nodes[0]) if one.key == "shutdown")
-    assert (leave.plan, leave.notes) == ((), ("In maintenance mode, the node's services keep running.",))
+    assert (leave.preview, leave.notes) == ((), ("In maintenance mode, the node's services keep running.",))
 
 
 def test_reseed_asks_for_the_node_and_then_for_a_confirmation(tmp_path: Path) -> None:

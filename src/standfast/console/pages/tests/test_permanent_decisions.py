@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from standfast.console.pages.actions import PERMANENT_NOTE, TEMPORARY_NOTE, list_remedy_actions
+from standfast.console.pages.actions import list_remedy_actions
+from standfast.console.pages.service_actions import PERMANENT_NOTE, TEMPORARY_NOTE
 from standfast.console.pages.tests.example_clusters import IN_TROUBLE, NOW_MS
 from standfast.console.pages.tests.visitor import Visitor
 

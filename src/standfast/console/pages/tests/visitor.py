@@ -57,6 +57,7 @@ RECORDED = {
     "standfast config show": "config-show-3.txt",
     "standfast config show 2026": "config-show-3.txt",
     "standfast config rollback": "rollback.json",
+    "standfast service": "restart.json",
     "clusvcadm": "restart.json",
 }
 LAB_FACTS = MachineFacts(addresses={f"vapp{number}": (f"10.1.4.20{number}",) for number in (1, 2, 3)})

@@ -23,9 +23,15 @@ ORDER = rollout.RolloutOrder(id="r", nodes=("a", "b"), command=("secret",), limi
 CHANGES = [
     (control.OperateService(operation=Operation.RESTART, service="service:web"), "restart service:web"),
     (control.OperatePermanently(operation=Operation.DISABLE, service="service:web"), "disable service:web"),
-    (SetAttribute(NodeAttribute("b", "site", "x", AttributeKind.DURABLE)), "set the durable attribute site of b to 'x'"),
+    (
+        SetAttribute(NodeAttribute("b", "site", "x", AttributeKind.DURABLE)),
+        "set the durable attribute site of b to 'x'",
+    ),
     (SetAttribute(build_ban_write(Ban("service:web", "b"))), "ban service:web from b"),
-    (SetAttribute(build_ban_write(Ban("service:web", "b"), is_cleared=True)), "clear the ban of service:web from b"),
+    (
+        SetAttribute(build_ban_write(Ban("service:web", "b"), is_cleared=True)),
+        "clear the ban of service:web from b",
+    ),
     (config.UpdateConfig(CONF), "change cluster.conf"),
     (config.Reconfigure(CONF), "change cluster.conf with a stop of the cluster"),
     (config.ReconfigureInMaintenance(CONF), "change cluster.conf with a stop of the cluster"),
@@ -43,9 +49,15 @@ CHANGES = [
     (daemon.SetDebug(1), "enable debug logging on a"),
     (fencing.FenceNode(nodename=None, unfence=True), "unfence a"),
     (rollout.BeginRollout(ORDER), "start a rollout on a, b"),
-    (rollout.ChangeRollout(rollout.RolloutChange(id="r", step=1, verb=rollout.RolloutVerb.CANCEL)), "cancel the rollout"),
+    (
+        rollout.ChangeRollout(rollout.RolloutChange(id="r", step=1, verb=rollout.RolloutVerb.CANCEL)),
+        "cancel the rollout",
+    ),
     (ChangeMaintenance(action=MaintenanceAction.ON), "turn maintenance mode on"),
-    (ChangeReplica(action=ReplicaAction.RESEED, service="service:db", node="b", data_id=""), "reseed service:db on b"),
+    (
+        ChangeReplica(action=ReplicaAction.RESEED, service="service:db", node="b", data_id=""),
+        "reseed service:db on b",
+    ),
 ]
 QUERY_PREFIXES = ("Get", "Plan", "Await", "Check", "Inspect", "Gather", "Subscribe", "ConfirmFenced")
 NOT_ADMINISTRATION = {*(one.__name__ for one in get_args(locks.LockCall)), "RunPacemakerCommand"}
@@ -72,7 +84,9 @@ def test_every_call_is_declared_and_is_a_query_or_a_tested_change():
     calls = set(get_args(control.Call))
     changing = {one for one in calls if not one.__name__.startswith(QUERY_PREFIXES)}
     assert set(CALL_POLICIES) == calls
-    assert {one.__name__ for one in changing} - NOT_ADMINISTRATION == {type(call).__name__ for call, _ in CHANGES}
+    assert {one.__name__ for one in changing} - NOT_ADMINISTRATION == {
+        type(call).__name__ for call, _ in CHANGES
+    }
 
 
 @pytest.mark.parametrize(("call", "text"), CHANGES)
@@ -110,7 +124,9 @@ def test_dry_run_is_not_recorded(call):
 def test_replicated_request_and_its_call_are_one_event_with_the_old_value():
     gate, ids = Gate(), []
     gate.call(config.UpdateConfig(CONF), handle=lambda _: ids.append(gate.requests.allocate_id()))
-    replicated = LedgerLine(id="1", at_ms=0, event="operator.asked", subject="c", text="use version 2", request=ids[0])
+    replicated = LedgerLine(
+        id="1", at_ms=0, event="operator.asked", subject="c", text="use version 2", request=ids[0]
+    )
     (line,) = merge_operator_calls([*gate.lines, replicated])
     assert (line.text, line.previous, line.operator) == ("use version 2", "version 1", OPERATOR)
     assert gate.requests.allocate_id() not in ids
@@ -118,7 +134,9 @@ def test_replicated_request_and_its_call_are_one_event_with_the_old_value():
 
 def test_change_that_fails_before_it_reaches_the_cluster_is_shown_as_refused():
     gate = Gate()
-    gate.call(control.KillNode("x"), handle=lambda reply: reply(control.Failure(code="node-unknown", text="no x")))
+    gate.call(
+        control.KillNode("x"), handle=lambda reply: reply(control.Failure(code="node-unknown", text="no x"))
+    )
     asked, refused = merge_operator_calls(gate.lines)
     assert (asked.event, refused.event, refused.text) == ("operator.asked", "operator.refused", "no x")
     assert asked.request == refused.request

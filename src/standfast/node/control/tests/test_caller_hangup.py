@@ -2,11 +2,11 @@
 
 import asyncio
 
-from standfast.node.control.tests.test_call_gate import Gate
 from standfast.cluster.participant_events import RequestAbandoned
 from standfast.cluster.state import MaintenanceRequest
 from standfast.node.control.control_socket import ControlServer, open_control_socket
 from standfast.node.control.operator_requests import PendingRequests
+from standfast.node.control.tests.test_call_gate import Gate
 from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.wire import control
 from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
@@ -26,7 +26,14 @@ def test_only_a_closed_connection_abandons_its_request(tmp_path):
             writer.write(control.encode_call(ChangeMaintenance(action=MaintenanceAction.OFF)))
             return writer, (await events.get()).request.id
 
-        server = ControlServer(path, open_control_socket(path), Gate().gate, handle_call=handle, reserve=DescriptorReserve(), handle_application_call=print)
+        server = ControlServer(
+            path,
+            open_control_socket(path),
+            Gate().gate,
+            handle_call=handle,
+            reserve=DescriptorReserve(),
+            handle_application_call=print,
+        )
         await server.start()
         half_closed, first = await submit()
         half_closed.write_eof()

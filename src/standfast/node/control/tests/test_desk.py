@@ -26,21 +26,17 @@ from standfast.node.control.rollout_handler import RolloutHandler
 from standfast.node.control.support_handler import SupportHandler
 from standfast.node.files.event_history import NodeHistory
 from standfast.services.work import Phase, ServiceWork
-from standfast.wire.config import UpdateConfig
 from standfast.wire.control import (
     Answer,
     Call,
     Failure,
     GetStatus,
-    KillNode,
     LeaveCluster,
     LockServices,
-    OperateService,
     Progress,
     Status,
 )
-from standfast.wire.daemon import RestartDaemon, SetDebug
-from standfast.wire.operations import Operation
+from standfast.wire.daemon import RestartDaemon
 
 CONF = """<cluster name="c" config_version="1"><clusternodes>
 <clusternode name="a" nodeid="1"/><clusternode name="b" nodeid="2"/><clusternode name="d" nodeid="3"/>

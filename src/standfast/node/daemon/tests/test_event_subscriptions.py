@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from standfast.node.control.tests.test_call_gate import Gate
 from standfast.client import Client, DaemonUnavailableError
 from standfast.node.control.control_socket import ControlServer, open_control_socket
+from standfast.node.control.tests.test_call_gate import Gate
 from standfast.node.daemon.application_api import ApplicationApi
 from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.node.files.event_history import NodeHistory
@@ -20,7 +20,14 @@ def test_subscriber_that_never_reads_is_disconnected_without_affecting_another()
     async def run(directory: Path) -> None:
         history, path = NodeHistory(directory / "history"), directory / "socket"
         api = ApplicationApi(None, None, history)  # no other call is made
-        server = ControlServer(path, open_control_socket(path), Gate().gate, handle_call=None, reserve=DescriptorReserve(), handle_application_call=api.handle_call)
+        server = ControlServer(
+            path,
+            open_control_socket(path),
+            Gate().gate,
+            handle_call=None,
+            reserve=DescriptorReserve(),
+            handle_application_call=api.handle_call,
+        )
         await server.start()
         with (
             await asyncio.to_thread(Client(path).events) as idle,
