@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.console.pages.bulk_actions import (
     apply_predictions,
@@ -10,9 +11,17 @@ from standfast.console.pages.bulk_actions import (
     plan_bulk_service_action,
 )
 from standfast.console.pages.consequences import build_plan_effects
-from standfast.console.pages.tests.example_clusters import ALL, IN_TROUBLE, NOW_MS, WELL
+from standfast.console.pages.tests.example_clusters import (
+    ALL,
+    IN_TROUBLE,
+    NOW_MS,
+    WELL,
+    cluster,
+    node,
+    service,
+)
 from standfast.console.pages.tests.visitor import Visitor
-from standfast.wire.control import Move, Moves
+from standfast.wire.control import CloneStatus, Move, Moves
 
 ONE = f"/clusters/{IN_TROUBLE.id}"
 
@@ -81,6 +90,38 @@ def test_move_that_would_miss_its_target_is_skipped(target: str, outcome: Moves,
     assert (
         reason in apply_predictions(planned, [build_plan_effects(Moves((), reason))] * 2, target)[1].refusal
     )
+
+
+def make_clone_cluster(protocol: int):
+    """Return a cluster of a, b and c, in which db has its primary on a and a standby on b."""
+    rows = (
+        service("copy:db@a", "started", "a", service="service:db", role="primary"),
+        service("copy:db@b", "started", "b", service="service:db", role="secondary"),
+        service("primary:db", "started", "a", service="service:db", role="primary"),
+    )
+    clone = CloneStatus(
+        name="service:db", state="started", owner="a", last_owner=None, restarts=0, transition_s=0,
+        copies=("a", "b"), copies_wanted=2, primaries=("a",), primaries_wanted=1,
+    )  # fmt: skip
+    found = cluster("shop", (node("a", 1), node("b", 2), node("c", 3)), rows)
+    return replace(found, status=replace(found.status, protocol=protocol, clones=(clone,)))
+
+
+@pytest.mark.parametrize("protocol", [3, 4])
+@pytest.mark.parametrize(
+    ("key", "on", "subject"),
+    [
+        ("stop", "b", "copy:db@b"),
+        ("stop", "a", "copy:db@a"),
+        ("move", "b", "copy:db@b"),
+        ("move", "a", "primary:db"),
+        ("stop", "", "service:db"),
+    ],
+)
+def test_node_filter_selects_that_nodes_instances(protocol: int, key: str, on: str, subject: str) -> None:
+    found = plan_bulk_service_action(make_clone_cluster(protocol), key, {"service:db"}, node=on)
+    assert (found.subjects, found.batch is not None) == ((subject,), protocol == 4)
+    assert ("db is a clone: this affects its copies on a, b." in found.notes) == (not on)
 
 
 def test_bulk_restart_shows_its_effects(visitor: Visitor) -> None:
