@@ -65,13 +65,15 @@ def test_missing_settings_are_named(tmp_path: Path) -> None:
     assert f"{tmp_path}/etc/cluster/alerts.toml: cannot load the alert settings: No such file" in err
 
 
-def test_test_that_does_not_arrive_says_why_and_fails(tmp_path: Path) -> None:
+@pytest.mark.parametrize("command", ["alert test", "alerts --test"])
+def test_test_that_does_not_arrive_says_why_and_fails(tmp_path: Path, command: str) -> None:
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))
         port, file = deaf.getsockname()[1], tmp_path / "alerts.toml"
         file.write_text(f'{MAIL}port = {port}\n[[hook]]\nurl = "http://127.0.0.1:{port}/secret"\n')
-        status, out, _ = run(alerts_program, tmp_path, "--test", "--settings", str(file))
-    mail, hook = out.splitlines()
+        out, words = io.StringIO(), [*command.split(), "--settings", str(file)]
+        status = dispatch_command("standfast", words, out, out, {"STANDFAST_PREFIX": str(tmp_path)})
+    mail, hook = out.getvalue().splitlines()
     assert status == 1
     assert mail.startswith(f"mail: failed: 127.0.0.1:{port}: SMTP connection failed")
     assert hook == "hook 1: failed: [Errno 111] Connection refused"

@@ -340,3 +340,23 @@ def test_service_that_is_older_than_the_ledger_is_told_from_the_history(tmp_path
         5,
     )
     assert "the daemon creates the event log" in err
+
+
+def test_service_and_node_ask_why_it_is_not_there(here: QueryContext) -> None:
+    words = ("VirtualHTTP", "vapp3", "--at", "02:30")
+    assert asked(here, *words) == asked(here, *words, word="why-not")
+    assert "not on vapp3" in asked(here, *words)[1]
+
+
+def test_node_asks_why_it_was_fenced(here: QueryContext) -> None:
+    answer = asked(here, "vapp1", "--at", "04:00")
+    assert answer == asked(here, "vapp1", "--at", "04:00", word="why-fenced")
+    assert "vapp1 was lost at 1970-01-01 03:12:04" in answer[1]
+
+
+def test_service_wins_over_a_node_of_the_same_name(here: QueryContext) -> None:
+    started = happened("03:30:00", "service.started", "service:vapp1", "on vapp2", node="vapp2")
+    with Path(here.prefix, "var/lib/standfast/ledger", make_log_file_name(0, 1)).open("ab") as file:
+        file.write(encode_line(replace(started, id="1.999")))
+    assert "service:vapp1" in asked(here, "vapp1", "--at", "04:00")[1]
+    assert "vapp1 was lost at 1970-01-01 03:12:04" in asked(here, "--node", "vapp1", "--at", "04:00")[1]
