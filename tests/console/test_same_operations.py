@@ -43,6 +43,10 @@ STEPS = (
     "standfast service cleanup web",
     "standfast drain vapp2",
     "standfast undrain vapp2",
+    "standfast node standby vapp2 --yes",
+    "standfast node unstandby vapp2 --yes",
+    "standfast node maintenance on vapp1",
+    "standfast node maintenance off vapp1",
     "standfast attribute set site a",
     "standfast attribute delete site",
     "standfast maintenance on --yes",
@@ -51,6 +55,27 @@ STEPS = (
     "standfast config set fence_daemon.post_fail_delay=1 --yes",
     "standfast config rollback 1 --yes",
     "standfast apply - --auto-version --yes",
+    "standfast service create old autostart=0 --resource process name=a 'command=/bin/sleep 61'",
+    "standfast service set old max_restarts=2",
+    "standfast service rename old new",
+    "standfast resource add new process name=b 'command=/bin/sleep 62'",
+    "standfast resource set new b 'command=/bin/sleep 63'",
+    "standfast resource move new b --before a",
+    "standfast resource remove new a",
+    "standfast constraint add new colocate db",
+    "standfast constraint set new colocate db required=0",
+    "standfast constraint remove new colocate db",
+    "standfast service delete new --yes",
+    "standfast constraint domain add e vapp1",
+    "standfast constraint domain set e vapp2",
+    "standfast constraint domain remove e",
+    "standfast fence device add spare fence_manual --node vapp1",
+    "standfast fence device set spare --node vapp2",
+    "standfast fence device remove spare",
+    "standfast node set vapp1 capacity.cpu=2",
+    "standfast node healthcheck add up script=/bin/true",
+    "standfast node healthcheck set up interval=30",
+    "standfast node healthcheck remove up",
     "standfast service clone web --yes",
     "standfast service unclone web --yes",
     FAILING_STOP,
@@ -65,7 +90,7 @@ EXCUSED = {
         ("up", "down", "leave", "reboot", "daemon restart", "reconfigure", "rollout"), _LIFE_CYCLE
     ),
     **dict.fromkeys(("fence node", "fence drill", "fence confirm", "cluster test"), _POWER),
-    **dict.fromkeys(("history", "fence why", "fence test", "config get", "storage check"), _QUERY),
+    **dict.fromkeys(("history", "plan", "fence why", "fence test", "config get", "storage check"), _QUERY),
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _STORAGE),
     **dict.fromkeys(("storage create", "storage enable", "storage disable"), _STORAGE),
     "config declare": "its input is Ansible's, and tests/corosync/test_ansible.py covers it",
@@ -76,7 +101,7 @@ EXCUSED_PROGRAMS = {"fence_node": _POWER, "fence_ack_manual": _POWER}
 def test_every_remote_change_is_a_step_or_is_excused():
     changing = {get_canonical_name(name) for name, form in REMOTE_FORMS if form.right is not Right.VIEW}
     excused = {get_canonical_name(f"standfast {name}") for name in EXCUSED} | set(EXCUSED_PROGRAMS)
-    covered = {get_canonical_name(" ".join(step.split()[:count])) for step in STEPS for count in (1, 2, 3)}
+    covered = {get_canonical_name(" ".join(step.split()[:count])) for step in STEPS for count in range(1, 5)}
     assert changing - covered == excused
 
 

@@ -11,6 +11,7 @@ from typing import NamedTuple, TextIO
 
 from standfast.command_line.declaration import (
     HELP,
+    Argument,
     Command,
     Invocation,
     Option,
@@ -147,9 +148,11 @@ class _CommandLineParser:
             self._words, self._positional = self._positional[::-1], []
             self._is_getopt_forced = True
             errors += self._read_words(honours_raw_after=False)
-        if errors or self._settings:
-            raise errors[0] if errors else UsageError("settings cannot follow an option here")
+        if errors:
+            raise errors[0]
+        settings = (word for groups in self._settings.values() for words in groups for word in words)
         return [
+            *(GivenParameter(Argument("<setting>"), word) for word in settings),
             *(GivenParameter(option, text or "") for option, _, text in self._options),
             *(
                 GivenParameter(argument, word)

@@ -27,6 +27,14 @@ _ANY_CONFIG = "-n --json --yes"  # every subcommand of `standfast config` accept
 _ANY_FENCE = "--json --last --yes"
 _SERVICE_OPERATION = RemoteForm(_SERVICE, f"<service> {_CHANGE}", dry_run="-n")
 _DRAIN = RemoteForm(_NODE, "<node> --yes --json --wait", dry_run="-n")
+_NODE_MAINTENANCE = RemoteForm(_NODE, "<node> --yes --json", dry_run="-n")
+
+
+def _edit(allows: str) -> RemoteForm:
+    return RemoteForm(_CONFIG, f"{allows} --force {_CHANGE}", dry_run="-n")
+
+
+_CONSTRAINT = _edit("<service> <prefer|require|colocate|separate|after> <target>")
 
 # fmt: off
 REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
@@ -83,6 +91,10 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast reboot", RemoteForm(_NODE)),
     ("standfast drain", _DRAIN),
     ("standfast undrain", _DRAIN),
+    ("standfast node standby", _DRAIN),
+    ("standfast node unstandby", _DRAIN),
+    ("standfast node maintenance on", _NODE_MAINTENANCE),
+    ("standfast node maintenance off", _NODE_MAINTENANCE),
     ("standfast daemon restart", RemoteForm(_NODE)),
     ("standfast maintenance on", RemoteForm(_NODE, "--yes --json", dry_run="-n")),
     ("standfast maintenance off", RemoteForm(_NODE, f"--force {_CHANGE}", dry_run="-n")),
@@ -100,11 +112,33 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast apply", RemoteForm(_CONFIG, f"<file> --plan --auto-version {_CHANGE}", dry_run="-n")),
     ("standfast reconfigure", RemoteForm(_CONFIG, "<file> --yes")),
     ("standfast config get", RemoteForm(_CONFIG, f"<key> {_ANY_CONFIG}")),
-    ("standfast config set", RemoteForm(_CONFIG, f"<setting> --force {_CHANGE}", dry_run="-n")),
-    ("standfast config declare", RemoteForm(_CONFIG, f"<definition> --force {_CHANGE}", dry_run="-n")),
+    ("standfast config set", _edit("<setting>")),
+    ("standfast config declare", _edit("<definition>")),
     ("standfast config rollback", RemoteForm(_CONFIG, "<version> --yes --json", dry_run="-n")),
     # It runs the agents and password scripts that the file names.
     ("standfast fence test", RemoteForm(_CONFIG, f"<file> --node --device --may-be-off {_ANY_FENCE}")),
+    ("standfast service create", _edit("<service> <setting> --resource")),
+    # With --all, <service> is a setting, which could name a file.
+    ("standfast service set", _edit("<service> <setting>")),
+    ("standfast service rename", _edit("<service> <name>")),
+    ("standfast service delete", _edit("<service> --cascade")),
+    ("standfast resource add", _edit("<service> <agent> <setting> --before --after --parent --shared")),
+    ("standfast resource set", _edit("<service> <resource> <setting>")),
+    ("standfast resource move", _edit("<service> <resource> --to --before --after --parent --keep-nested")),
+    ("standfast resource remove", _edit("<service> <resource> --cascade --keep-nested --shared")),
+    ("standfast constraint add", _CONSTRAINT),
+    ("standfast constraint set", _CONSTRAINT),
+    ("standfast constraint remove", _CONSTRAINT),
+    ("standfast domain add", _edit("<domain> <node>")),
+    ("standfast domain set", _edit("<domain> <node>")),
+    ("standfast domain remove", _edit("<domain>")),
+    ("standfast fence device add", _edit("<device> <agent> <setting> --node --method --level --unfence")),
+    ("standfast fence device set", _edit("<device> <setting> --node --method --level --unfence")),
+    ("standfast fence device remove", _edit("<device> --node")),
+    ("standfast node set", _edit("<node> <setting>")),
+    ("standfast node healthcheck add", _edit("<attribute> <setting>")),
+    ("standfast node healthcheck set", _edit("<attribute> <setting>")),
+    ("standfast node healthcheck remove", _edit("<attribute>")),
     ("standfast service clone", RemoteForm(_CONFIG, f"<service> <setting> {_CHANGE}", dry_run="-n")),
     ("standfast service unclone", RemoteForm(_CONFIG, f"<service> {_CHANGE}", dry_run="-n")),
     ("standfast attribute set", RemoteForm(_CONFIG, "<name> <value> --node --cluster --transient", dry_run="-n")),
