@@ -14,6 +14,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from standfast.conf.load import load_cluster
 from standfast.console.certificate import make_certificate
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.control import (
@@ -145,6 +146,9 @@ class StandIn:
         self.commands: list[RunCommand] = []
         self.outputs: dict[str, tuple[str, int]] = {}  # by the command's first words; others print themselves
         self.files = ClusterFiles(cluster_conf="", key="")
+        self.is_founded = (
+            False  # by FoundCluster; it then starts, stops and applies files like a node of release 2
+        )
         self.is_off = False
         self.rushes = False  # sends one report after the other
         self.refuses_files = False
@@ -180,10 +184,10 @@ class StandIn:
             case SubscribeToReports():
                 await self._follow(say)
             case RunCommand():
-                if "--last" not in call.arguments:  # which the console asks by itself, whenever it likes
+                if not {"--last", "step"} & {*call.arguments}:  # the console sends these whenever it likes
                     self.commands.append(call)
                 words = " ".join(call.arguments)
-                if self.refuses and words.startswith(self.refuses):
+                if words == "standfast node step" or (self.refuses and words.startswith(self.refuses)):
                     await say(Failure(code="ricci-command", text="it is not run for consoles"))
                     return
                 if self.holds and words.startswith(self.holds):
@@ -194,6 +198,8 @@ class StandIn:
                 )
                 for line in text.splitlines(keepends=True):
                     await say(Output(line))
+                if self.is_founded and not status:
+                    self._take_effect(call)
                 await say(CommandExited(status))
             case InterruptCommand():
                 pass  # as an earlier release does
@@ -205,10 +211,28 @@ class StandIn:
                 await say(Failure(code="ricci-files", text="the disk is full; nothing was changed"))
             case FoundCluster():
                 self.files = ClusterFiles(cluster_conf=call.cluster_conf, key=call.key)
+                self.is_founded = True
+                self._report_cluster(is_running=False)
                 await say(Acknowledged())
             case DropCluster():
                 self.files = ClusterFiles(cluster_conf="", key="")
+                self.change(report_of(self.name, None))
                 await say(Acknowledged())
+
+    def _take_effect(self, call: RunCommand) -> None:
+        word = call.arguments[1]
+        if word in {"apply", "reconfigure"}:
+            self.files = replace(self.files, cluster_conf=call.stdin)
+        if word in {"up", "down", "apply", "reconfigure"} and self.files.cluster_conf:
+            self._report_cluster(is_running=word in {"up", "apply"})
+
+    def _report_cluster(self, *, is_running: bool) -> None:
+        cluster = load_cluster("cluster.conf", self.files.cluster_conf.encode())
+        status = None
+        if is_running:
+            status = status_of(cluster.name, tuple(node.name for node in cluster.nodes), self.name)
+            status = replace(status, config_version=cluster.config_version)
+        self.change(report_of(self.name, status, cluster.name))
 
     async def _follow(self, say: Say) -> None:
         changed = asyncio.Event()
@@ -323,7 +347,13 @@ class StandIns:
             )
             await writer.drain()
 
-        await say(Greeting(nodename=node.name, paired=node.is_paired))
+        await say(
+            Greeting(
+                nodename=node.name,
+                paired=node.is_paired,
+                cluster=node.report.cluster if node.is_paired else "",
+            )
+        )
         while line := await reader.readline():
             await node.answer(decode_call(line), console, say)
 

@@ -1,10 +1,14 @@
-"""Clusters are made of nodes, and grow and shrink; what cannot be done everywhere is done nowhere."""
+"""The console creates, grows and shrinks clusters of nodes that have no steps, like those of release 2.
+
+tests/corosync/test_console_makes_a_cluster.py does so with real nodes.
+"""
 
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from tests.console.browser import Browser, running_console, signed_in
 from tests.console.stand_ins import StandIn, StandIns, report_of, stand_ins, status_of
 from tests.corosync.waiting import eventually
@@ -58,15 +62,15 @@ def test_cluster_is_made_of_free_nodes(admin: Browser, nodes: StandIns) -> None:
     assert [(step["what"], step["state"]) for step in task["steps"] if step["node"] == "a2"] == [
         ("check", "done"),
         ("write cluster.conf and key", "done"),
-        ("add to the console", "done"),
         ("start", "done"),
+        ("add to the console", "done"),
     ]
     conf = found[0].files.cluster_conf
     assert ('<cluster name="alpha" config_version="1">' in conf, "two_node" in conf) == (True, False)
     assert len({node.files for node in found}) == 1
     assert [command.arguments for command in found[2].commands] == [
         ("standfast", "check", "-"),
-        ("standfast", "up"),
+        ("standfast", "up", "--no-wait"),
     ]
     assert admin.get("/api/newcomers").json == []
     admin.call("/api/clusters/alpha/forget")
@@ -95,23 +99,43 @@ def test_node_that_cannot_write_leaves_nothing_on_the_others(admin: Browser, nod
     admin.call("/api/clusters/gamma/forget")
 
 
+def test_failed_start_is_rolled_back(admin: Browser, nodes: StandIns) -> None:
+    good, bad = nodes.add("f1", None), nodes.add("f2", None)
+    bad.outputs["standfast up"] = ("corosync did not start\n", 1)
+    task = ended(admin, admin.call("/api/create", name="phi", nodes=[typed(good), typed(bad)]).json["id"])
+    assert (task["state"], task["cluster"]) == ("failed", "")
+    assert task["text"] == 'f2: "standfast up" failed: corosync did not start'
+    assert (good.files.cluster_conf, bad.files.cluster_conf, good.report.status) == ("", "", None)
+
+
 def test_node_joins_and_leaves(admin: Browser, nodes: StandIns) -> None:
-    first, second = nodes.add("d1", None), nodes.add("d2", None)
-    ended(admin, admin.call("/api/create", name="delta", nodes=[typed(first)]).json["id"])
-    nodes.tell(first, report_of("d1", status_of("delta", ("d1",), "d1")))
+    """The cluster of an earlier release is stopped to switch two-node mode, and only with permission."""
+    first, second, third = (nodes.add(name, None) for name in ("d1", "d2", "d3"))
+    ended(admin, admin.call("/api/create", name="delta", nodes=[typed(first), typed(second)]).json["id"])
     wait_for(admin, "delta", "d1")
-    task = ended(admin, admin.call("/api/clusters/delta/nodes", **typed(second)).json["id"])
+    task = ended(admin, admin.call("/api/clusters/delta/nodes", **typed(third)).json["id"])
+    assert (task["state"], '"stops"' in task["text"], third.files.cluster_conf) == ("failed", True, "")
+    task = ended(admin, admin.call("/api/clusters/delta/nodes", **typed(third), stops=True).json["id"])
     assert task["state"] == "done", task
-    assert first.commands[-1].arguments == ("standfast", "apply", "--yes", "-")
-    assert second.files.cluster_conf == first.commands[-1].stdin
-    assert second.files.key == first.files.key != ""
-    first.files = second.files  # as a real node has it after "apply"
-    nodes.tell(second, report_of("d2", status_of("delta", ("d1", "d2"), "d2")))
-    wait_for(admin, "delta", "d2")
-    task = ended(admin, admin.call("/api/clusters/delta/nodes/d2/remove").json["id"])
+    (stop,) = (one for node in (first, second) for one in node.commands if one.arguments[1] == "reconfigure")
+    assert (third.files.cluster_conf, "two_node" in stop.stdin) == (stop.stdin, False)
+    assert third.files.key == first.files.key != ""
+
+    for node in (first, second):  # as real members have it
+        node.files = third.files
+        nodes.tell(
+            node,
+            report_of(
+                node.name, replace(status_of("delta", ("d1", "d2", "d3"), node.name), config_version=2)
+            ),
+        )
+    wait_for(admin, "delta", "d3")
+    assert admin.call("/api/clusters/delta/nodes/d4/remove").status == 409
+    task = ended(admin, admin.call("/api/clusters/delta/nodes/d3/remove").json["id"])
     assert task["state"] == "done", task
-    assert (second.files.cluster_conf, second.is_paired) == ("", False)
-    assert 'name="d2"' not in first.commands[-1].stdin
+    assert (third.files.cluster_conf, third.is_paired) == ("", False)
+    (update,) = (one for node in (first, second) for one in node.commands if one.arguments[1] == "apply")
+    assert ('name="d3"' in update.stdin, "two_node" in update.stdin) == (False, False)
 
 
 def test_work_goes_on_after_a_restart_of_the_console(tmp_path: Path) -> None:
@@ -130,7 +154,7 @@ def test_work_goes_on_after_a_restart_of_the_console(tmp_path: Path) -> None:
         node.holds = ""
         with running_console(data) as lines:
             assert ended(signed_in(data, lines), task)["state"] == "done"
-        assert [command.arguments[1] for command in node.commands] == ["check", "up", "up"]
+        assert [command.arguments[1] for command in node.commands] == ["check", "up", "check", "up"]
 
 
 def test_pages_say_where_the_whole_cluster_has_to_stop(admin: Browser, nodes: StandIns) -> None:
@@ -143,4 +167,4 @@ def test_pages_say_where_the_whole_cluster_has_to_stop(admin: Browser, nodes: St
         "three": False,
     }
     warned = admin.get("/clusters/two/nodes/two1/remove").text
-    assert "The whole cluster is stopped" in warned
+    assert "restart of the whole cluster" in warned

@@ -193,13 +193,14 @@ class NewCluster(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class JoiningNode(NodeToPair, frozen=True, kw_only=True):
-    """A node to add. `stops` restarts the whole cluster, as required to go from two nodes to three."""
+    """A node to add, with its address on each additional link. `stops` is as for removing a node."""
 
     stops: bool = False
+    links: tuple[str, ...] = ()
 
 
 class LeavingNode(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Options for removing a node. `stops` restarts the whole cluster."""
+    """Options for removing a node. `stops` allows a restart of the whole cluster if the services cannot keep running."""
 
     stops: bool = False
 
@@ -220,11 +221,11 @@ async def _create_cluster(visit: RequestContext, new: NewCluster) -> Task:
 
 @ENDPOINTS.route("POST", "/clusters/{cluster}/nodes", Right.MEMBERSHIP)
 async def _add_node(visit: RequestContext, node: JoiningNode) -> Task:
-    """Add a node to a cluster."""
+    """Add a node to a cluster, or a new machine in the place of a lost node with its name."""
     address = parse_address(node.address)
     visit.audit_action = f"add the node {address.shown}"
     return await visit.console.jobs.add_node(
-        visit.cluster, address, node.code, visit.requester, stops=node.stops
+        visit.cluster, address, node.code, visit.requester, stops=node.stops, links=node.links
     )
 
 

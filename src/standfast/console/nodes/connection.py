@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shlex
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -19,6 +20,7 @@ from standfast.wire.pairing import compute_fingerprint, format_fingerprint
 
 CONNECT_S = 5.0
 ANSWER_BYTES_MAX = 8 * 1024 * 1024  # a cluster.conf, with room for its escapes
+OUTPUT_CHARS_MAX = 4 * 1024 * 1024  # of a command whose output the console reads itself
 _GOODBYE_S = 2.0
 _TEXT_CHARS_MAX = 500  # limit for a node's error messages
 
@@ -144,6 +146,28 @@ async def connect(
         await _close(writer)
         raise
     return NodeConnection(address, (reader, writer), found, greeting)
+
+
+async def collect_command_output(
+    connection: NodeConnection, call: ricci.RunCommand, within_s: float, chars_max: int = OUTPUT_CHARS_MAX
+) -> tuple[str, str, int]:
+    """Run a command, close the connection and return stdout, stderr and the exit status. Raises NodeError."""
+    texts = {False: "", True: ""}
+    try:
+        async for answer in connection.stream_responses(call, within_s):
+            if isinstance(answer, ricci.Output):
+                texts[answer.is_error] += answer.text
+                if len(texts[answer.is_error]) > chars_max:
+                    break
+            elif isinstance(answer, ricci.CommandExited):
+                return texts[False], texts[True], answer.status
+    finally:
+        await connection.close()
+    raise NodeError(
+        f"{connection.greeting.nodename}: too much output from {shlex.join(call.arguments)}; run it on the "
+        "node",
+        code="node-unreadable",
+    )
 
 
 async def _read_response(

@@ -16,6 +16,10 @@ from standfast.console.work.batches import BatchCommand
 from standfast.wire.ricci import Daemon, Right
 
 NODES_MAX = 16  # in the form
+_LEAVES_TWO_NODE_MODE = (
+    "The remaining node leaves two-node mode. Its services keep running, unless shared storage, application locks or an "
+    "earlier release require a restart of the whole cluster."
+)
 
 
 def show_pairing_form(
@@ -134,7 +138,7 @@ async def start_or_stop_cluster(visit: RequestContext) -> Response:
 
 
 def _is_two_node(cluster: ClusterPicture) -> bool:
-    """Whether the cluster is in two-node mode, which cannot be changed while it runs."""
+    """Whether the cluster is in two-node mode, which only a restart of corosync changes."""
     votes = cluster.status.election if cluster.status else None
     return votes is not None and votes.two_node
 
@@ -173,11 +177,7 @@ async def confirm_remove_node(visit: RequestContext) -> Response:
             *(describe_quorum_impact(cluster.status, status) if status and not is_offered else ()),
             "The node's daemon is stopped, and its cluster.conf and cluster key are deleted.",
             "The node is removed from cluster.conf on the other nodes.",
-            *(
-                ("The whole cluster is stopped, and the remaining node is started again.",)
-                if _is_two_node(cluster)
-                else ()
-            ),
+            *((_LEAVES_TWO_NODE_MODE,) if _is_two_node(cluster) else ()),
         ),
         offers_two_node_mode=is_offered,
         oath=f"Permanently remove {node.name} from {cluster.name}",

@@ -39,7 +39,7 @@ class Database:
 
     def __init__(self, path: Path) -> None:
         """Open the file, or make it; raises StandfastError where it is damaged, or of a later release."""
-        self._path = path
+        self.path = path
         try:
             self._connection = sqlite3.connect(path, timeout=BUSY_S, isolation_level=None)
             self._connection.execute("PRAGMA journal_mode=WAL")
@@ -86,7 +86,7 @@ class Database:
             (version,) = self._connection.execute("PRAGMA user_version").fetchone()
             if version > SCHEMA_VERSION:
                 raise StandfastError(
-                    f"{self._path}: written by a later release (schema version {version}); reinstall that "
+                    f"{self.path}: written by a later release (schema version {version}); reinstall that "
                     "release",
                     code="console-database-later",
                 )

@@ -17,14 +17,14 @@ from standfast.console.data_directory import DataDirectory
 from standfast.console.store.audit import AuditLog
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records
-from standfast.console.work.job import Job
+from standfast.console.work.job import LegacyJob, MembershipJob
 from standfast.errors import StandfastError
 
 DATABASE_BYTES_MAX = 8 * 1024**3
 FILE_BYTES_MAX = 1024**2  # of every other member
 
 # Restoring these would revive ended sessions, or resume the removal of a node long afterwards.
-_NOT_RESTORED = (Session, OneTimeLogin, PendingLogin, Job)
+_NOT_RESTORED = (Session, OneTimeLogin, PendingLogin, LegacyJob, MembershipJob)
 
 
 def create_backup(directory: DataDirectory, target: Path, now_ms: int) -> None:

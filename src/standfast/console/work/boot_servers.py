@@ -10,11 +10,11 @@ from standfast.boot.server.boot_overview import BootStatus
 from standfast.console.changes import ChangeNotifier
 from standfast.console.http_errors import ConflictError, NodeError, NotFoundError, RequestError
 from standfast.console.nodes.clusters import ClusterRegistry
-from standfast.console.nodes.connection import AgentAddress, connect
+from standfast.console.nodes.connection import AgentAddress, collect_command_output, connect
 from standfast.console.nodes.pairing import PairedNode
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records
-from standfast.console.work.commands import Requester, build_command_call, collect_command_output
+from standfast.console.work.commands import Requester, build_command_call
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
 from standfast.wire.ricci import Right
 

@@ -1,6 +1,5 @@
 """Runs Standfast commands on nodes with a user's permissions and streams their output."""
 
-import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -14,7 +13,7 @@ from standfast.command_line.remote_access import (
 )
 from standfast.console.http_errors import ForbiddenError, NodeError, RequestError, TooLargeError
 from standfast.console.nodes.clusters import ClusterRegistry
-from standfast.console.nodes.connection import NodeConnection
+from standfast.console.nodes.connection import collect_command_output
 from standfast.console.work.task import Task, TaskState
 from standfast.console.work.task_access import format_masked_command
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
@@ -24,7 +23,6 @@ from standfast.wire.ricci import CommandExited, InterruptCommand, Output, Right,
 SILENCE_S_MAX = 3600.0  # some commands wait long, such as for a machine that boots
 COMMAND_CHARS_MAX = 64 * 1024  # all arguments together
 LINE_CHARS_MAX = 64 * 1024  # that is held back until it is whole
-OUTPUT_CHARS_MAX = 4 * 1024 * 1024  # of a command whose output is read here
 
 
 class Requester(Struct, frozen=True, kw_only=True):
@@ -172,28 +170,6 @@ class PrefixedOutput:
         for is_error, rest in self._rests.items():
             if rest:
                 await self.print("\n", is_error=is_error)
-
-
-async def collect_command_output(
-    connection: NodeConnection, call: RunCommand, within_s: float
-) -> tuple[str, str, int]:
-    """Run a command, close the connection and return stdout, stderr and the exit status. Raises NodeError."""
-    texts = {False: "", True: ""}
-    try:
-        async for answer in connection.stream_responses(call, within_s):
-            if isinstance(answer, Output):
-                texts[answer.is_error] += answer.text
-                if len(texts[answer.is_error]) > OUTPUT_CHARS_MAX:
-                    break
-            elif isinstance(answer, CommandExited):
-                return texts[False], texts[True], answer.status
-    finally:
-        await connection.close()
-    raise NodeError(
-        f"{connection.greeting.nodename}: too much output from {shlex.join(call.arguments)}; run it on the "
-        "node",
-        code="node-unreadable",
-    )
 
 
 def build_dry_run(arguments: Sequence[str], asker: Requester) -> tuple[str, ...]:

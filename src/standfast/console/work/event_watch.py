@@ -10,9 +10,10 @@ from standfast.alerting.alerts import Alert, News
 from standfast.alerting.problem import Severity
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import RequestError
+from standfast.console.nodes.connection import OUTPUT_CHARS_MAX
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
-from standfast.console.work.commands import OUTPUT_CHARS_MAX, CommandRunner, Requester
+from standfast.console.work.commands import CommandRunner, Requester
 from standfast.decoding import UnreadableError, from_json
 from standfast.ledger.report import Fencing, Outage
 from standfast.wire.ricci import Right

@@ -1,145 +1,31 @@
-"""Runs jobs, executing the steps of each stage in parallel. Progress survives a console restart."""
+"""Starts the tasks that change a cluster's nodes, repeats them after a restart, and registers their results."""
 
 import asyncio
-import secrets
-from base64 import b64encode
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
+from pathlib import Path
 
 from msgspec.structs import replace
 
+from standfast.conf.edit.node_edits import delete_node, find_node, render_initial_conf
+from standfast.conf.parse import parse
 from standfast.console.accounts.users import Users
-from standfast.console.http_errors import ConflictError, NodeError, RequestError
+from standfast.console.http_errors import ConflictError, NodeError, NotFoundError, RequestError
+from standfast.console.nodes.agent_client import AgentClient
 from standfast.console.nodes.clusters import ClusterRegistry
-from standfast.console.nodes.connection import AgentAddress, ClientIdentity, connect
+from standfast.console.nodes.connection import AgentAddress
 from standfast.console.nodes.pairing import PairedNode
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records
-from standfast.console.work.commands import PrefixedOutput, Requester
-from standfast.console.work.job import (
-    Job,
-    JobStep,
-    StepAction,
-    add_node_to_conf,
-    build_initial_conf,
-    plan_cluster_creation,
-    plan_cluster_removal,
-    plan_node_addition,
-    plan_node_removal,
-    remove_node_from_conf,
-)
+from standfast.console.work.commands import Requester
+from standfast.console.work.job import REMOVAL_TITLE, JobAction, LegacyJob, MembershipJob, convert_legacy_job
+from standfast.console.work.job_operation import publish_step, run_job_operation
 from standfast.console.work.task import Step, Task, TaskState
 from standfast.console.work.tasks import DONE, RunningTask, TaskManager, TaskOutcome
+from standfast.errors import ConfError, StandfastError
 from standfast.wire import ricci
-from standfast.wire.control import Acknowledged
-from standfast.wire.node_steps import KEY_BYTES, NODES_MAX
-
-FILES_S = 60.0
-COMMAND_S = 900.0  # a node that waits for quorum, or for services that stop
-CONSOLE = "the console"  # the user name for the console's own requests
-ALL = frozenset(ricci.Right)  # a job's steps need more permissions than starting the job does
-_SAID_CHARS_MAX = 2000  # of a command that fails, for people
-
-_COMMANDS = {
-    StepAction.CHECK: ("standfast", "check", "-"),
-    StepAction.ACTIVATE: ("standfast", "apply", "--yes", "-"),
-    StepAction.REPLACE: ("standfast", "reconfigure", "--yes", "-"),
-    StepAction.START: ("standfast", "up"),
-    StepAction.STOP: ("standfast", "down"),
-}
-_STATUS_MAX = {StepAction.CHECK: 1}  # exit status with which a step has succeeded; 1: there are warnings
-
-A = TypeVar("A")
-
-_STEP_LABELS: dict[str, str] = {
-    StepAction.REGISTER: "add to the console",
-    StepAction.UNREGISTER: "remove from the console",
-}
-
-
-class JobStepRunner:
-    """Runs each job step on its node."""
-
-    def __init__(self, identity: ClientIdentity) -> None:
-        """Authenticate to nodes with `identity`."""
-        self._identity = identity
-
-    async def run_step(self, job: Job, step: JobStep, progress: RunningTask) -> None:
-        """Do one step; raises NodeError."""
-        match step.deed:
-            case StepAction.WRITE:
-                found = ricci.FoundCluster(
-                    cluster_conf=job.conf, key=job.key, user=job.account, host=job.host, rights=ALL
-                )
-                try:
-                    await self.send_file_request(step.node, found, Acknowledged)
-                except NodeError as failure:
-                    if failure.code != "ricci-has-cluster" or not await self._are_conf_and_key_installed(
-                        job, step.node
-                    ):
-                        raise
-            case StepAction.CLEAR:
-                await self.send_file_request(
-                    step.node, ricci.DropCluster(user=job.account, host=job.host, rights=ALL), Acknowledged
-                )
-            case action:
-                reads = action in {StepAction.CHECK, StepAction.ACTIVATE, StepAction.REPLACE}
-                call = ricci.RunCommand(
-                    arguments=_COMMANDS[action],
-                    stdin=job.conf if reads else "",
-                    user=job.account,
-                    host=job.host,
-                    rights=ALL,
-                )
-                try:
-                    await self._run_command(step, call, progress)
-                except NodeError:
-                    if action not in {
-                        StepAction.ACTIVATE,
-                        StepAction.REPLACE,
-                    } or not await self._is_conf_installed(job, step.node):
-                        raise
-
-    async def _is_conf_installed(self, job: Job, node: PairedNode) -> bool:
-        """Whether a node has this cluster.conf by now: the step was done before the console was restarted."""
-        files = await self.send_file_request(
-            node, ricci.ReadFiles(user=CONSOLE, rights=ALL), ricci.ClusterFiles
-        )
-        return files.cluster_conf == job.conf
-
-    async def _are_conf_and_key_installed(self, job: Job, node: PairedNode) -> bool:
-        """Whether a node has exactly these files: this step was done before the console was restarted."""
-        files = await self.send_file_request(
-            node, ricci.ReadFiles(user=CONSOLE, rights=ALL), ricci.ClusterFiles
-        )
-        return (files.cluster_conf, files.key) == (job.conf, job.key)
-
-    async def _run_command(self, step: JobStep, call: ricci.RunCommand, progress: RunningTask) -> None:
-        connection = await connect(self._identity, step.node.address, step.node.fingerprint)
-        said, output = "", PrefixedOutput(progress, f"{step.node.name}: ")
-        try:
-            async for answer in connection.stream_responses(call, COMMAND_S):
-                if isinstance(answer, ricci.Output):
-                    said = (said + answer.text)[-_SAID_CHARS_MAX:]
-                    await output.print(answer.text, is_error=answer.is_error)
-                elif isinstance(answer, ricci.CommandExited) and answer.status > _STATUS_MAX.get(
-                    step.deed, 0
-                ):
-                    because = said.strip() or f"exit status {answer.status}"
-                    raise NodeError(f"{step.node.name} could not {step.deed}: {because}", code="step-failed")
-        finally:
-            await output.flush()
-            await connection.close()
-
-    async def send_file_request(self, node: PairedNode, call: ricci.Call, kind: type[A]) -> A:
-        """Return a node's one answer to a call about its files; raises NodeError."""
-        connection = await connect(self._identity, node.address, node.fingerprint)
-        try:
-            return await connection.request(call, kind, FILES_S)
-        finally:
-            await connection.close()
+from standfast.wire.node_steps import LIVE_CHANGE_MARKER, NODES_MAX
 
 
 class JobRunner:
@@ -149,24 +35,27 @@ class JobRunner:
         self, database: Database, clusters: ClusterRegistry, tasks: TaskManager, users: Users
     ) -> None:
         """Store jobs in `database` and report their progress through `tasks`."""
-        self._jobs = Records(database, Job)
+        self._jobs = Records(database, MembershipJob)
+        self._legacy_jobs = Records(database, LegacyJob)
+        self._directory = database.path.parent
         self._clusters = clusters
         self._tasks = tasks
         self._users = users
-        self._steps = JobStepRunner(clusters.identity)
 
     def resume_jobs(self) -> None:
-        """Resume the jobs that were unfinished when the console last stopped."""
-        for job in self._jobs.all().values():
-            self._tasks.resume(job.task, partial(self._run_job, job))
+        """Resume the jobs that were unfinished when this or an earlier release last stopped."""
+        for task, old in self._legacy_jobs.all().items():
+            with suppress(NotFoundError):  # its task or cluster is gone
+                registered = self._clusters.get(old.cluster).nodes if old.cluster else ()
+                self._jobs.put(task, convert_legacy_job(old, self._tasks.get(task).title, registered))
+            self._legacy_jobs.remove(task)
+        for task, job in self._jobs.all().items():
+            self._tasks.resume(task, partial(self._run_job, job))
 
     async def create_cluster(
         self, name: str, nodes: Sequence[tuple[AgentAddress, str]], asker: Requester
     ) -> Task:
-        """Make a cluster of nodes, each with its address and its code; nothing is written before all are checked.
-
-        Raises RequestError, NodeError, ConflictError.
-        """
+        """Make a cluster of nodes, each with its address and its code. Raises RequestError, NodeError, ConflictError."""
         if not 0 < len(nodes) <= NODES_MAX:
             raise RequestError(
                 f"a cluster needs 1 to {NODES_MAX} nodes, not {len(nodes)}", code="cluster-new"
@@ -175,81 +64,95 @@ class JobRunner:
         names = [node.name for node in found]
         if len(set(names)) < len(names):
             raise ConflictError(f"duplicate node names: {', '.join(sorted(names))}", code="cluster-new")
-        job = Job(
+        try:
+            render_initial_conf(name, names)
+        except ConfError as error:
+            raise RequestError(str(error), code=error.code) from error
+        job = MembershipJob(
+            action=JobAction.CREATE,
             account=asker.account,
             host=asker.host,
             name=name,
-            conf=build_initial_conf(name, names),
-            key=b64encode(secrets.token_bytes(KEY_BYTES)).decode(),
-            stages=plan_cluster_creation(found),
+            nodes=tuple(found),
+            coordinator=names[0],
         )
         return self._start(f"Create the cluster {name} with {', '.join(names)}", asker, job)
 
     async def add_node(
-        self, cluster: str, address: AgentAddress, code: str, asker: Requester, *, stops: bool = False
+        self,
+        cluster: str,
+        address: AgentAddress,
+        code: str,
+        asker: Requester,
+        *,
+        stops: bool = False,
+        links: Sequence[str] = (),
     ) -> Task:
-        """Add a node to a cluster; `stops`: the whole cluster is stopped for it, and started again.
+        """Add a node, replace a lost one of its name, or complete its addition. Raises RequestError.
 
-        Raises RequestError, NodeError, ConflictError.
+        `stops` allows a stop of the whole cluster if there is no other way.
         """
-        stopped = self._require_all_nodes_paired(cluster) if stops else ()
-        (node,) = await self._pair_unassigned_nodes([(address, code)])
-        member, files = await self._fetch_cluster_files(cluster)
-        job = Job(
-            account=asker.account,
-            host=asker.host,
-            name=self._clusters.get(cluster).name,
-            cluster=cluster,
-            conf=add_node_to_conf(files.cluster_conf, node.name),
-            key=files.key,
-            stages=plan_node_addition(member, node, stopped),
+        registered = self._clusters.get(cluster).nodes
+        known = [one for one in registered if one.address == address]
+        if None in (await self._fetch_cluster_names(known, asker.account, asker.host)).values():
+            known = []  # a new machine has taken the address
+        (node,) = known or await self._pair_unassigned_nodes([(address, code)])
+        job = replace(
+            self._make_job(JobAction.ADD, cluster, self._choose_member(cluster, but=node.name), asker),
+            nodes=(*(one for one in registered if one.name != node.name), node),
+            node=node.name,
+            links=tuple(links),
+            stops=stops,
         )
         return self._start(f"Add the node {node.name}", asker, job)
 
     async def remove_node(self, cluster: str, name: str, asker: Requester, *, stops: bool = False) -> Task:
-        """Remove a node from a cluster for good; `stops` as for `add_node`. Raises NodeError, ConflictError."""
-        stopped = (
-            [one for one in self._require_all_nodes_paired(cluster) if one.name != name] if stops else []
-        )
-        kept, picture = self._clusters.get(cluster), self._clusters.get_status(cluster)
-        node = next((one for one in kept.nodes if one.name == name), None)
-        is_heard = any(one.name == name and one.daemon is not None for one in picture.nodes)
-        member, files = await self._fetch_cluster_files(cluster, but=name)
-        job = Job(
-            account=asker.account,
-            host=asker.host,
-            name=kept.name,
-            cluster=cluster,
-            conf=remove_node_from_conf(files.cluster_conf, name, stops=stops),
-            stages=plan_node_removal(member, node, stopped, is_heard=is_heard),
-        )
-        return self._start(f"Remove the node {name}", asker, job)
+        """Remove a node, or complete its removal; `stops` as for `add_node`. Raises NodeError, ConflictError."""
+        member = self._choose_member(cluster, but=name)
+        job = replace(self._make_job(JobAction.REMOVE, cluster, member, asker), node=name, stops=stops)
+        files = await AgentClient(self._clusters.identity, member, asker.account, asker.host).read_files()
+        try:
+            document = parse("cluster.conf", files.cluster_conf.encode())
+            if find_node(document, name) is not None or all(one.name != name for one in job.nodes):
+                delete_node(document, name)
+        except ConfError as error:
+            raise ConflictError(str(error), code=error.code) from error
+        return self._start(f"{REMOVAL_TITLE}{name}", asker, job)
 
     async def delete_cluster(self, cluster: str, asker: Requester) -> Task:
-        """Stop all nodes of a cluster, and take its files from them; raises ConflictError where one is not paired."""
-        kept, nodes = self._clusters.get(cluster), self._require_all_nodes_paired(cluster)
-        job = Job(
-            account=asker.account,
-            host=asker.host,
-            name=kept.name,
-            cluster=cluster,
-            stages=plan_cluster_removal(nodes),
-        )
-        return self._start(f"Delete the cluster {kept.name}", asker, job)
-
-    def _require_all_nodes_paired(self, cluster: str) -> tuple[PairedNode, ...]:
-        """Return all nodes of a cluster; raises ConflictError where the console is not paired with one."""
+        """Destroy a cluster. Raises ConflictError if one of its nodes is not paired."""
         kept, picture = self._clusters.get(cluster), self._clusters.get_status(cluster)
-        unpaired = sorted({node.name for node in picture.nodes} - {node.name for node in kept.nodes})
-        if unpaired:
+        if unpaired := sorted({node.name for node in picture.nodes} - {node.name for node in kept.nodes}):
             raise ConflictError(
                 f"not paired with this console: {', '.join(unpaired)}; pair or remove these nodes first",
                 code="cluster-end",
             )
-        return kept.nodes
+        job = self._make_job(JobAction.DESTROY, cluster, kept.nodes[0], asker)
+        return self._start(f"Delete the cluster {kept.name}", asker, job)
 
-    def _start(self, title: str, asker: Requester, job: Job) -> Task:
-        return self._tasks.start(
+    def _make_job(
+        self, action: JobAction, cluster: str, coordinator: PairedNode, asker: Requester
+    ) -> MembershipJob:
+        return MembershipJob(
+            action=action,
+            account=asker.account,
+            host=asker.host,
+            name=self._clusters.get_status(cluster).name,
+            cluster=cluster,
+            nodes=self._clusters.get(cluster).nodes,
+            coordinator=coordinator.name,
+        )
+
+    def _start(self, title: str, asker: Requester, job: MembershipJob) -> Task:
+        """Start a job's task. Raises ConflictError if another job is working on one of its nodes."""
+        fingerprints = {node.fingerprint for node in job.nodes}
+        running = {task.id: task for task in self._tasks.all() if task.state is TaskState.RUNNING}
+        for key, other in self._jobs.all().items():
+            if key in running and any(node.fingerprint in fingerprints for node in other.nodes):
+                raise ConflictError(
+                    f'the task "{running[key].title}" is still running; wait for it', code="nodes-unfit"
+                )
+        task = self._tasks.start(
             partial(self._run_job, job),
             cluster=job.cluster,
             title=title,
@@ -258,6 +161,8 @@ class JobRunner:
             token_id=asker.token_id,
             permissions=[ricci.Right.MEMBERSHIP],
         )
+        self._jobs.put(task.id, job)
+        return task
 
     async def _pair_unassigned_nodes(self, nodes: Sequence[tuple[AgentAddress, str]]) -> list[PairedNode]:
         """Pair nodes that belong to no cluster, all at once; raises ConflictError with what is wrong with each."""
@@ -286,118 +191,92 @@ class JobRunner:
             )
         return [found[place] for place in sorted(found)]
 
-    async def _fetch_cluster_files(
-        self, cluster: str, but: str = ""
-    ) -> tuple[PairedNode, ricci.ClusterFiles]:
-        """Return a member other than `but`, and the files that it has; raises NodeError, ConflictError."""
+    def _choose_member(self, cluster: str, *, but: str) -> PairedNode:
+        """Return a paired node with a running daemon, other than `but`. Raises ConflictError."""
         kept, picture = self._clusters.get(cluster), self._clusters.get_status(cluster)
-        heard = {node.name for node in picture.nodes if node.daemon is ricci.Daemon.RUNNING} - {but}
-        members = sorted(
-            (node for node in kept.nodes if node.name in heard),
-            key=lambda node: (node.name != picture.spokesman, node.name),
-        )
-        if not members:
+        running = {node.name for node in picture.nodes if node.daemon is ricci.Daemon.RUNNING} - {but}
+        if not (members := [node for node in kept.nodes if node.name in running]):
             raise ConflictError(
-                f"no other running node of {kept.name} is reachable; start or pair one",
-                code="cluster-silent",
+                f"no other running node of {kept.name} is reachable; start or pair one", code="cluster-silent"
             )
-        call = ricci.ReadFiles(user=CONSOLE, rights=ALL)
-        return members[0], await self._steps.send_file_request(members[0], call, ricci.ClusterFiles)
+        return min(members, key=lambda node: (node.name != picture.spokesman, node.name))
 
-    async def _run_job(self, job: Job, progress: RunningTask) -> TaskOutcome:
-        job = replace(job, task=progress.task.id)
-        while job.stage < len(job.stages):
-            self._jobs.put(job.task, job)
-            steps = job.stages[job.stage]
-            match steps[0].deed:
-                case StepAction.REGISTER:
-                    job = replace(job, cluster=self._register_nodes(job))
-                    await progress.update(replace(progress.task, cluster=job.cluster))
-                    await _publish_step_states(progress, job, TaskState.DONE)
-                case StepAction.UNREGISTER:
-                    await self._unregister_nodes(job)
-                    await _publish_step_states(progress, job, TaskState.DONE)
-                case _:
-                    if faults := await self._run_stage(job, progress):
-                        self._jobs.remove(job.task)
-                        return TaskOutcome(TaskState.FAILED, "; ".join(faults))
-            job = replace(job, stage=job.stage + 1)
-        self._jobs.remove(job.task)
-        return DONE
+    async def _fetch_cluster_names(
+        self, nodes: Sequence[PairedNode], user: str, host: str
+    ) -> dict[str, str | None]:
+        """Return the cluster of each node: "" if it has none, and None if it cannot be asked."""
+        names: dict[str, str | None] = dict.fromkeys(node.name for node in nodes)
 
-    async def _run_stage(self, job: Job, progress: RunningTask) -> list[str]:
-        """Run all steps of a stage and return the errors. Cluster creation is rolled back unless it succeeds everywhere."""
-        steps, faults = job.stages[job.stage], dict[str, str]()
-        await _publish_step_states(progress, job, TaskState.RUNNING)
-
-        async def do(step: JobStep) -> None:
-            try:
-                await self._steps.run_step(job, step, progress)
-            except NodeError as failure:
-                faults[step.node.name] = str(failure)
-            state = TaskState.FAILED if step.node.name in faults else TaskState.DONE
-            await _publish_step_states(progress, job, state, step, faults.get(step.node.name, ""))
+        async def fetch(node: PairedNode) -> None:
+            with suppress(NodeError):
+                names[node.name] = (
+                    await AgentClient(self._clusters.identity, node, user, host).fetch_greeting()
+                ).cluster
 
         async with asyncio.TaskGroup() as tasks:
-            for step in steps:
-                tasks.create_task(do(step))
-        if faults:
-            await self._roll_back(
-                job, [step.node for step in steps if step.node.name not in faults], progress
+            for node in nodes:
+                tasks.create_task(fetch(node))
+        return names
+
+    async def _run_job(self, job: MembershipJob, progress: RunningTask) -> TaskOutcome:
+        if job.action is JobAction.DESTROY:  # an earlier attempt may have cleared some nodes
+            names = await self._fetch_cluster_names(job.nodes, job.account, job.host)
+            job = replace(
+                job,
+                coordinator=min(names, key=lambda node: (names[node] != job.name, names[node] is not None)),
             )
-        return [faults[name] for name in sorted(faults)]
-
-    async def _roll_back(self, job: Job, done: Sequence[PairedNode], progress: RunningTask) -> None:
-        """Roll back a failed job: delete a partly created cluster, or restart a node that could not be removed."""
-        action = job.stages[job.stage][0].deed
-        if action is StepAction.WRITE and not job.cluster:
-            back = [JobStep(StepAction.CLEAR, node) for node in done]
-        elif action is StepAction.ACTIVATE:
-            before = job.stages[job.stage - 1] if job.stage else ()
-            back = [JobStep(StepAction.START, step.node) for step in before if step.deed is StepAction.STOP]
+        agents = [AgentClient(self._clusters.identity, node, job.account, job.host) for node in job.nodes]
+        try:
+            await run_job_operation(job, agents, self._get_marker_path(job), progress)
+        except StandfastError as error:
+            # Nodes that were not rolled back must be visible, so that the operator can repeat or undo the change.
+            names = await self._fetch_cluster_names(_list_new_nodes(job), job.account, job.host)
+            self._jobs.remove(progress.task.id)
+            if job.name in names.values():
+                await self._register_nodes(job, progress)
+            return TaskOutcome(TaskState.FAILED, "\n".join((str(error), *getattr(error, "__notes__", ()))))
+        self._jobs.remove(progress.task.id)
+        if job.action in {JobAction.CREATE, JobAction.ADD}:
+            await self._register_nodes(job, progress)
         else:
-            return
-        for step in back:
-            with suppress(NodeError):
-                await self._steps.run_step(job, step, progress)
+            await self._unregister_nodes(job, progress)
+        return DONE
 
-    def _register_nodes(self, job: Job) -> str:
-        """Register this stage's nodes with their cluster and return the cluster's id."""
-        nodes = [step.node for step in job.stages[job.stage]]
+    def _get_marker_path(self, job: MembershipJob) -> Path:
+        return self._directory / f"{LIVE_CHANGE_MARKER}-{job.cluster}"
+
+    async def _register_nodes(self, job: MembershipJob, progress: RunningTask) -> None:
+        nodes = _list_new_nodes(job)
         if job.cluster:
             for node in nodes:
                 self._clusters.register_node(job.cluster, node)
-            return job.cluster
-        known = self._clusters.find_by_node_fingerprint(
-            nodes[0].fingerprint
-        )  # before the console was restarted
-        cluster = known or self._clusters.register_cluster(job.name, nodes)
-        self._users.grant_cluster(job.account, cluster.id)
-        return cluster.id
-
-    async def _unregister_nodes(self, job: Job) -> None:
-        """Unregister this stage's nodes, and the cluster together with its last node."""
-        nodes = [step.node for step in job.stages[job.stage]]
-        left = {node.name for node in self._clusters.get(job.cluster).nodes} - {node.name for node in nodes}
-        if left:
-            for node in nodes:
-                self._clusters.unregister_node(job.cluster, node.name)
-            await self._clusters.newcomers.unpair_nodes(nodes)
         else:
+            known = self._clusters.find_by_node_fingerprint(nodes[0].fingerprint)
+            cluster = known or self._clusters.register_cluster(job.name, nodes)
+            self._users.grant_cluster(job.account, cluster.id)
+            await progress.update(replace(progress.task, cluster=cluster.id))
+        for node in nodes:
+            await publish_step(
+                progress, Step(node=node.name, what="add to the console", state=TaskState.DONE)
+            )
+
+    async def _unregister_nodes(self, job: MembershipJob, progress: RunningTask) -> None:
+        nodes = [node for node in job.nodes if job.action is JobAction.DESTROY or node.name == job.node]
+        if job.action is JobAction.DESTROY:
+            self._get_marker_path(job).unlink(missing_ok=True)
             await self._clusters.unregister_cluster(job.cluster)
             self._users.forget_cluster(job.cluster)
+        else:
+            self._clusters.unregister_node(job.cluster, job.node)
+            await self._clusters.newcomers.unpair_nodes(nodes)
+        for node in nodes:
+            await publish_step(
+                progress, Step(node=node.name, what="remove from the console", state=TaskState.DONE)
+            )
 
 
-async def _publish_step_states(
-    progress: RunningTask, job: Job, state: TaskState, only: JobStep | None = None, text: str = ""
-) -> None:
-    """Publish the state of the current stage's steps, or of the step `only`."""
-    before = {(_STEP_LABELS.get(step.what, step.what), step.node): step for step in progress.task.steps}
-    steps: list[Step] = []
-    for number, stage in enumerate(job.stages):
-        for step in stage:
-            key = (_STEP_LABELS.get(step.deed, step.deed.value), step.node.name)
-            known = before.get(key, Step(what=key[0], node=key[1]))
-            is_meant = number == job.stage and only in (None, step)
-            steps.append(replace(known, state=state, text=text) if is_meant else known)
-    await progress.update(replace(progress.task, steps=tuple(steps)))
+def _list_new_nodes(job: MembershipJob) -> list[PairedNode]:
+    """Return the nodes that the job brings into its cluster."""
+    if job.action is JobAction.ADD:
+        return [node for node in job.nodes if node.name == job.node]
+    return list(job.nodes) if job.action is JobAction.CREATE else []

@@ -26,6 +26,11 @@ class NodeCommand(Struct, frozen=True):
     stdin: str = ""
     timeout_s: float | None = STEP_S_MAX
 
+    @property
+    def is_step(self) -> bool:
+        """Whether `stdin` is a node step."""
+        return tuple(self.arguments) == node_steps.STEP_COMMAND[1:]
+
 
 class CommandOutput(Struct, frozen=True):
     """The exit status and output of a command. The status is CONNECTION_FAILED if the node could not be reached."""
