@@ -121,6 +121,20 @@ def change_variable(control: BootedMachine, *nodes: BootedMachine) -> None:
     assert fetch_page(control, "10.77.0.151") == "vapp2"
 
 
+def change_nodes(control: BootedMachine, *nodes: BootedMachine) -> None:
+    """The control node joins through its agent and leaves again, while the service keeps running."""
+    pid, inventory = nodes[1].unit("nginx", "MainPID"), INVENTORY.replace("vapp1\n", "vapp1\nvapp3\n")
+    control.write("/root/inventory", inventory)
+    assert '"msg": "add vapp3"' in play(control, CHANGED_PLAYBOOK, "-e standfast_pair_nodes=true --check")
+    play(control, CHANGED_PLAYBOOK, "-e standfast_pair_nodes=true")
+    assert control.must("clustat").count("Online") == 3
+    control.write("/root/inventory", INVENTORY)
+    assert "standfast_removed_nodes" in play(control, CHANGED_PLAYBOOK, fails=True)
+    play(control, CHANGED_PLAYBOOK, """-e '{"standfast_removed_nodes": ["vapp3"]}'""")
+    assert not control.seen("/etc/cluster/cluster.conf").exists()
+    assert (nodes[0].must("clustat").count("Online"), nodes[1].unit("nginx", "MainPID")) == (2, pid)
+
+
 def use_modules(control: BootedMachine, *nodes: BootedMachine) -> None:
     tasks = []
     for module, arguments in (
@@ -141,4 +155,4 @@ def use_modules(control: BootedMachine, *nodes: BootedMachine) -> None:
     assert {node.unit("nginx", "MainPID") for node in nodes} == {"0"}
 
 
-STAGES = (install_collection, check_fresh_machines, build_cluster, change_variable, use_modules)
+STAGES = (install_collection, check_fresh_machines, build_cluster, change_variable, change_nodes, use_modules)

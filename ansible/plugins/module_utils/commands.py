@@ -19,6 +19,7 @@ def run_standfast(module, *words, data=None):
     if status:
         message = errors.strip() or result.get("error") or f"standfast exited with status {status}"
         message = message.replace("add --yes", "set allow_interruption").replace("add --force", "set force")
+        message = message.replace("confirm with --yes", "set allow_interruption")
         module.fail_json(msg=message, rc=status, changed=result.get("changed", False))
     return result
 

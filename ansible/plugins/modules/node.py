@@ -1,6 +1,8 @@
 #!/usr/bin/python
 """The Ansible module standfast.ha.node."""
 
+from base64 import b64decode
+
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.standfast.ha.plugins.module_utils import commands
 
@@ -42,6 +44,10 @@ def main():
         changes.append("start the node")
         if not module.check_mode:
             commands.run_standfast(module, "up", "--no-wait", "--engine", "corosync")
+    if not facts["has_conf"] and not module.check_mode:
+        for file in files.get("site_files", ()):
+            if file["path"] == "etc/cluster/alerts.toml":
+                commands.run_step(module, "install-alerts", text=b64decode(file["data"]).decode())
     commands.exit_with_change(module, bool(changes), "\n".join(changes))
 
 

@@ -1,3 +1,5 @@
+standfast_removed_nodes: []
+standfast_pair_nodes: false
 standfast_allow_interruption: false
 standfast_force: false
 standfast_wait: true

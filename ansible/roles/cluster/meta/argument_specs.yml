@@ -7,6 +7,8 @@ argument_specs:
     options:
       standfast_cluster_name: {type: str, required: true, description: The name of the cluster.}
       standfast_node_name: {type: str, description: The node name of a host. The default is its inventory name.}
+      standfast_removed_nodes: {type: list, elements: str, default: [], description: Nodes to remove. They must not be in the play.}
+      standfast_pair_nodes: {type: bool, default: false, description: Add and remove nodes through management agents instead of ssh.}
       standfast_settings: {type: dict, description: Cluster-wide settings.}
       standfast_links: {type: list, description: All additional links.}
       standfast_domains: {type: list, description: All failover domains.}

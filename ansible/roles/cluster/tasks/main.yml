@@ -9,15 +9,7 @@
       run_once: true
 
     - name: Inspect the hosts
-      standfast.ha.node_info:
-      register: _standfast_info
-
-    - name: Share the results
-      ansible.builtin.set_fact:
-        _standfast_host:
-          host: "{{ inventory_hostname }}"
-          name: "{{ standfast_node_name | default(inventory_hostname) }}"
-          facts: "{{ _standfast_info.facts }}"
+      ansible.builtin.import_tasks: inspect.yml
 
     - name: Refuse nodes of other clusters
       ansible.builtin.assert:
@@ -32,14 +24,22 @@
 
     - name: Compare the hosts with the cluster's nodes
       ansible.builtin.assert:
-        that: _standfast_source.facts.nodes | sort == _standfast_nodes | sort
+        that: _standfast_leaving | sort == _standfast_source.facts.nodes | difference(_standfast_nodes) | sort
         fail_msg: >-
           The cluster has the nodes {{ _standfast_source.facts.nodes | join(', ') }}, but the play has
-          {{ _standfast_nodes | join(', ') }}; check --limit, or first run "standfast node add" or "standfast node remove".
+          {{ _standfast_nodes | join(', ') }}; check --limit. Each node must be either in the play or in standfast_removed_nodes.
         quiet: true
-      when: _standfast_source.facts.has_conf
       run_once: true
 
+    - name: Add and remove nodes
+      ansible.builtin.include_tasks: members.yml
+      when: _standfast_changes_nodes
+
+- name: Start and configure the cluster
+  any_errors_fatal: true
+  # In check mode, the rest cannot be predicted for nodes that the cluster does not have yet.
+  when: not (ansible_check_mode and _standfast_changes_nodes)
+  block:
     - name: Prepare new nodes
       ansible.builtin.import_tasks: preflight.yml
       when: _standfast_new | length > 0
