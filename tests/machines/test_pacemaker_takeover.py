@@ -266,8 +266,10 @@ def test_dlm_and_sbd_get_a_procedure_that_works(tmp_path: Path) -> None:
             assert command in procedure
             return command
 
-        first.run("sh", "-c", quote("standfast import pacemaker -o /root/cluster.conf"), timeout_s=LIMIT_S)
-        run_script(first, quote("standfast check /root/cluster.conf"))
+        first.run(
+            "sh", "-c", quote("standfast cluster import pacemaker -o /root/cluster.conf"), timeout_s=LIMIT_S
+        )
+        run_script(first, quote("standfast config check /root/cluster.conf"))
         run_script(first, quote("standfast keygen"))
         for path in ("/etc/cluster/authkey", "/root/cluster.conf"):
             site.machines[1].write(quote(path), first.seen(path).read_bytes(), 0o600)
@@ -275,7 +277,7 @@ def test_dlm_and_sbd_get_a_procedure_that_works(tmp_path: Path) -> None:
         everywhere("systemctl stop corosync")
         site.machines[1].must("sh", "-c", quote("systemctl disable sbd"))
         everywhere(re.search("On every node: (.*)", procedure)[1])
-        run_script(first, quote("standfast maintenance off --yes --wait"))
+        run_script(first, quote("standfast cluster maintenance off --yes --wait"))
         site.verify_standfast()
         assert site.can_write()
 

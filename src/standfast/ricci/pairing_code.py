@@ -1,4 +1,4 @@
-"""The one-time pairing code, which `standfast pair` creates and the agent verifies with a rate limit.
+"""The one-time pairing code, which `standfast node pair` creates and the agent verifies with a rate limit.
 
 Only the key derived from the code is stored, under /run and readable only by root.
 """

@@ -1,4 +1,4 @@
-"""standfast maintenance on|off: suspends and resumes the management of all services."""
+"""standfast cluster maintenance on|off: suspends and resumes the management of all services."""
 
 from msgspec import Struct, json
 

@@ -1,4 +1,4 @@
-"""standfast quorum device add|remove: changes the quorum server while the services keep running."""
+"""standfast cluster quorum device add|remove: changes the quorum server while the services keep running."""
 
 from standfast.cli.admin.change import (
     CHANGE_OPTIONS,

@@ -1,4 +1,4 @@
-"""standfast import pacemaker: translates a Pacemaker cluster into a cluster.conf and reports the differences."""
+"""standfast cluster import pacemaker: translates a Pacemaker cluster into a cluster.conf and reports the differences."""
 
 from msgspec import Struct, json
 

@@ -1,4 +1,4 @@
-"""standfast import pacemaker --compare: runs crm_simulate on copies of the CIB and prints the comparison."""
+"""standfast cluster import pacemaker --compare: runs crm_simulate on copies of the CIB and prints the comparison."""
 
 import shutil
 import subprocess

@@ -1,4 +1,4 @@
-"""standfast import pacemaker --takeover: replaces a running Pacemaker while its resources keep running."""
+"""standfast cluster import pacemaker --takeover: replaces a running Pacemaker while its resources keep running."""
 
 from msgspec.structs import replace
 

@@ -1,4 +1,4 @@
-"""standfast import pacemaker --revert: hands the cluster back to Pacemaker while its resources keep running."""
+"""standfast cluster import pacemaker --revert: hands the cluster back to Pacemaker while its resources keep running."""
 
 import time
 from collections.abc import Collection

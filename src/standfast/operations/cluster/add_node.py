@@ -34,6 +34,7 @@ class JoinPlan(ClusterPlan, frozen=True, kw_only=True):
     files: NodeFiles
     change: NodeListChange | None
     stale: tuple[NodeAttribute, ...]  # they describe the data of an earlier machine
+    lacks_alerts: bool  # the node is running, but an interrupted addition has not started its alerts
 
 
 class AddNode(Struct, frozen=True, kw_only=True):
@@ -137,6 +138,7 @@ def _plan_join(
         preflight.refuse_problems([f'{name}: its daemon is running; run "standfast node stop" there first'])
     is_empty = not (found.is_running or found.has_conf)
     stale = _list_stale_attributes(context, running, name) if is_empty and not keeps_attributes else ()
+    lacks_alerts = found.is_running and provisioning.lacks_alerts(context, name, files)
     known = preflight.find_node_status(status, name)
     advice = f"; end its standby with: standfast node unstandby {name}" if known and known.drained else ""
     return JoinPlan(
@@ -150,6 +152,7 @@ def _plan_join(
             *(change.describe_restart() if change else []),
             *([f"enable the cluster at boot on {name}"] if found.is_enabled is False else []),
             *describe_action("start", provisioning.list_stopped_nodes(facts)),
+            *([f"start sending alerts on {name}"] if lacks_alerts else []),
         ),
         consequence="stops all services" if change and change.restart is Restart.CLUSTER else "",
         diff=change.diff if change else "",
@@ -159,6 +162,7 @@ def _plan_join(
         files=files,
         change=change,
         stale=stale,
+        lacks_alerts=lacks_alerts,
     )
 
 
@@ -193,6 +197,8 @@ def _install_and_start(context: ClusterContext, plan: JoinPlan, files: NodeFiles
         if plan.changes:
             provisioning.enable_nodes(context, facts)
             provisioning.start_nodes(context, facts)
+        if plan.lacks_alerts:
+            provisioning.start_alerts(context, facts, files)
         return
     with (
         provisioning.install_files(context, facts, files, overwrite=plan.facts.has_conf),

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from standfast.errors import StandfastError
 from standfast.operations.cluster.context import ClusterContext, undo_on_failure
@@ -53,13 +53,24 @@ def install_files(
         context.reporter.report(f"Installing the configuration and key on {', '.join(nodes)}")
         access.map(nodes, lambda node: access.run_step(node, InstallFiles(files, overwrite)))
         yield
-    if alerts := next((file.data for file in files.site_files if file.path == ALERTS_FILE), b""):
+    start_alerts(context, nodes, files)
+
+
+def start_alerts(context: ClusterContext, nodes: Collection[str], files: NodeFiles) -> None:
+    """Make the nodes send the alerts that these files configure, if any. A failure is only a warning."""
+    if text := _find_alert_settings(files):
         try:
-            access.map(
-                nodes, lambda node: access.run_step(node, InstallAlerts(alerts.decode(errors="replace")))
-            )
+            context.access.map(nodes, lambda node: context.access.run_step(node, InstallAlerts(text)))
         except StandfastError as error:
             context.reporter.warn(f"a new node sends no alerts ({error}); run: standfast alert sync")
+
+
+def lacks_alerts(context: ClusterContext, node: str, files: NodeFiles) -> bool:
+    """Return True if a node could send the alerts of these files, has no other settings, and does not send them."""
+    text = _find_alert_settings(files)
+    with suppress(StandfastError):
+        return bool(text) and context.access.run_step(node, InstallAlerts(text, text, dry_run=True)).changed
+    return False
 
 
 def enable_nodes(context: ClusterContext, nodes: Collection[str]) -> None:
@@ -69,7 +80,7 @@ def enable_nodes(context: ClusterContext, nodes: Collection[str]) -> None:
 
 
 def list_stopped_nodes(facts: Facts) -> list[str]:
-    """Return the nodes on which `standfast up` has something to start."""
+    """Return the nodes on which `standfast node start` has something to start."""
     return [
         node
         for node, found in facts.items()
@@ -93,7 +104,7 @@ def start_nodes(context: ClusterContext, facts: Facts) -> None:
 
 
 def stop_nodes(context: ClusterContext, nodes: Collection[str]) -> None:
-    """Run `standfast down` on the nodes. Raises StandfastError."""
+    """Run `standfast node stop` on the nodes. Raises StandfastError."""
     context.access.map(nodes, lambda node: context.access.run(node, "down", timeout_s=None))
 
 
@@ -127,6 +138,12 @@ def wait_for_members(
             context.reporter.report(f"Waiting: {text}")
         shown = text
         time.sleep(POLL_S if text else SETTLE_S)
+
+
+def _find_alert_settings(files: NodeFiles) -> str:
+    return next(
+        (file.data.decode(errors="replace") for file in files.site_files if file.path == ALERTS_FILE), ""
+    )
 
 
 def _list_missing_members(status: Status, nodes: Collection[str]) -> list[str]:
