@@ -79,6 +79,7 @@ LONGEST = (
     "test_everyday_tasks",
     "test_up_and_down",
     "test_cluster_commands",
+    "test_console_makes_a_cluster",
     "test_ansible",
     "test_emulated_machines",
     "test_booted_nodes",
@@ -119,7 +120,6 @@ LONGEST = (
     "test_first_start",
     "test_nodes_without_disks",
     "test_console_journey",
-    "test_console_makes_a_cluster",
     "test_torture",
     "test_watched_cluster",
 )

@@ -270,7 +270,7 @@ def test_dlm_and_sbd_get_a_procedure_that_works(tmp_path: Path) -> None:
             "sh", "-c", quote("standfast cluster import pacemaker -o /root/cluster.conf"), timeout_s=LIMIT_S
         )
         run_script(first, quote("standfast config check /root/cluster.conf"))
-        run_script(first, quote("standfast keygen"))
+        run_script(first, quote("standfast cluster keygen"))
         for path in ("/etc/cluster/authkey", "/root/cluster.conf"):
             site.machines[1].write(quote(path), first.seen(path).read_bytes(), 0o600)
         everywhere("systemctl stop pacemaker")  # pcs cluster stop needs pcsd
