@@ -4,6 +4,8 @@ Such a text is part of the replicated state, where every release must compute th
 earlier release. Rename only what is displayed. Pure.
 """
 
+import re
+
 PRIMARY_NAMES_SINCE = 4  # the protocol version of the first release that knows the primary names
 
 _PRIMARY_PHRASES = {
@@ -19,11 +21,9 @@ _PRIMARY_PHRASES = {
     "standfast undrain ": "standfast node unstandby ",
     "standfast up": "standfast node start",
 }
+_RELEASED_PHRASE = re.compile("|".join(one if one.endswith(" ") else rf"{one}\b" for one in _PRIMARY_PHRASES))
 
 
 def rename_commands(text: str) -> str:
     """Return `text` with the primary command in place of each released one."""
-    for released, primary in _PRIMARY_PHRASES.items():
-        if released in text:
-            text = text.replace(released, primary)
-    return text
+    return _RELEASED_PHRASE.sub(lambda match: _PRIMARY_PHRASES[match[0]], text)

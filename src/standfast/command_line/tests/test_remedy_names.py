@@ -108,3 +108,8 @@ def test_replicated_command_is_displayed_by_its_primary_name() -> None:
     reason = ReasonCode.FAILED_STOP_DISABLED(command="clusvcadm -e web")
     assert str(reason).endswith("enable it with: standfast service enable web")
     assert reason.arguments == {"command": "clusvcadm -e web"}
+
+
+def test_only_whole_command_names_are_renamed() -> None:
+    text = "run standfast up; the standfast upgrade has failed"
+    assert rename_commands(text) == "run standfast node start; the standfast upgrade has failed"
