@@ -47,7 +47,7 @@ from standfast.ids import Incarnation
 from standfast.lab.client_protocol import MESSAGE_BYTES_MAX, Answer, Call, Report, Signal
 from standfast.lab.layout import LAYOUT_BYTES_MAX, LabLayout, read_layout
 from standfast.lab.machine_protocol import Boot, MachineMessage, SupervisorMessage
-from standfast.node.agents import installed_agents, metadata_query, output
+from standfast.node.agents import metadata_query, output
 from standfast.node.agents.output import OUTPUT_BYTES_MAX
 from standfast.node.corosync import node_list_server, node_list_sharing
 from standfast.node.fencing import race
@@ -59,6 +59,7 @@ from standfast.ricci.old import xml_reader as old_ricci
 from standfast.ricci.old.batch import Batch
 from standfast.ricci.old.client_connection import SILENCE_S
 from standfast.ricci.old.document import Tag, serialize_document
+from standfast.this_machine import agent_files
 from standfast.this_machine.parameter_rules import RULES, find_invalid_values
 from standfast.wire import agent_calls, client_reachability, control, support
 from standfast.wire.ledger import LedgerLine
@@ -259,7 +260,7 @@ READERS = (
     Reader(
         name="the text of an OCF agent",
         writer="its author",
-        bytes_max=installed_agents.TEXT_BYTES_MAX,
+        bytes_max=agent_files.AGENT_BYTES_MAX,
         depth="1",
         sound=st.just(OCF_AGENT),
         read=plain(lambda data: explain_pacemaker_dependency(data.decode(errors="replace"))),

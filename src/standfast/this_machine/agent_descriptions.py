@@ -1,7 +1,6 @@
-"""Reads the metadata of third-party fence agents and of the resource agents that cluster.conf uses."""
+"""Runs agents for their metadata, on behalf of the daemon and the commands."""
 
 import os
-import re
 import select
 import signal
 import subprocess
@@ -13,19 +12,23 @@ from pathlib import Path
 from typing import TypeVar
 
 from standfast.conf.document import Element
-from standfast.conf.fencing.fence_agent_quirks import PREFIX as FENCE_PREFIX
 from standfast.errors import AgentMetadataError
 from standfast.resources.agent import AgentMetadata
-from standfast.resources.agent_call import AGENT_PATH, BUILTIN_AGENT_PROGRAM
+from standfast.resources.agent_call import AGENT_PATH
 from standfast.resources.builtin import NON_OVERRIDABLE_AGENTS
 from standfast.resources.metadata import METADATA_BYTES_MAX, parse_metadata
 from standfast.resources.ocf_agents import PREFIX, adapt_ocf_metadata
+from standfast.resources.pacemaker_only import explain_pacemaker_dependency
+from standfast.this_machine.agent_files import (
+    get_ocf_agent_file,
+    index_agent_files,
+    may_be_resource_agent,
+    read_agent_source,
+)
 
 METADATA_S_MAX = 20.0  # longest run of an agent that describes itself
 ASKED_MAX = 32  # maximum number of agents of one kind to query
 AT_ONCE = 4
-AGENT_BYTES_MAX = 1024 * 1024  # how much of a resource agent is read; the longest known has 90 KB
-_TYPE = re.compile(r"""<resource-agent\b[^<>]*?\sname=\\?["']([\w.-]+)\\?["']""")
 _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
 
@@ -58,11 +61,13 @@ def capture_output(
     """
     deadline_s, text = time.monotonic() + limit_s, bytearray()
     with subprocess.Popen(
-        words,
+        (Path(words[0]).absolute(), *words[1:]),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
         env=environ,
+        cwd="/",
+        umask=0o022,
         start_new_session=True,
     ) as child:
         assert child.stdout is not None
@@ -82,6 +87,17 @@ def capture_output(
             with suppress(ProcessLookupError):
                 os.killpg(child.pid, signal.SIGKILL)
     return bytes(text)
+
+
+def build_metadata_call(file: Path, root: Path) -> tuple[tuple[str, ...], dict[str, str]]:
+    """Return the command and the environment with which a resource agent describes itself. `root` is its OCF_ROOT."""
+    return (str(file), "meta-data"), {"PATH": AGENT_PATH, "OCF_ROOT": str(root)}
+
+
+def adapt_installed_ocf_agent(agent: AgentMetadata, file: Path, provider: str, name: str) -> AgentMetadata:
+    """Return an OCF agent's metadata as that of a cluster.conf element, with the reason if it needs Pacemaker."""
+    refusal = explain_pacemaker_dependency(read_agent_source(file), f"{PREFIX}{provider}.{name}")
+    return adapt_ocf_metadata(agent, provider, name, refusal=refusal)
 
 
 def describe_external_agents(
@@ -107,61 +123,24 @@ def describe_external_agent(kind: str, directory: Path, ocf_root: Path) -> Agent
     return next((agent for agent in said if agent is not None), None)
 
 
-def index_agent_files(directory: Path) -> Mapping[str, Path]:
-    """Return the first agent of each lower-case type in an rgmanager agent directory, without running any.
-
-    As in the daemon, the type comes from the metadata in or next to the agent. The file name is the fallback.
-    """
-    try:
-        files = sorted(filter(_is_agent, directory.iterdir()), reverse=True)
-    except OSError:
-        return {}  # most machines have no such directory
-    return {_read_agent_type(file).lower(): file for file in files}
-
-
-def read_agent_source(file: Path) -> str:
-    """Return an agent's text; "" where it cannot be read."""
-    try:
-        with file.open("rb") as stream:
-            return stream.read(AGENT_BYTES_MAX).decode(errors="replace")
-    except OSError:
-        return ""
-
-
-def _is_agent(file: Path) -> bool:
-    """Whether the daemon would ask this file: not a backup, nor one of fence-agents, nor a link to ours."""
-    if (
-        file.name.startswith(FENCE_PREFIX)
-        or file.name.endswith("~")
-        or file.suffix.lower().startswith(".rpm")
-    ):
-        return False
-    is_ours = file.is_symlink() and file.readlink() == Path(BUILTIN_AGENT_PROGRAM)
-    return not is_ours and file.suffix != ".metadata" and file.is_file() and os.access(file, os.X_OK)
-
-
-def _read_agent_type(file: Path) -> str:
-    texts = (read_agent_source(one) for one in (file, file.with_suffix(".metadata")) if one.is_file())
-    return next((found[1] for found in map(_TYPE.search, texts) if found), file.stem)
-
-
 def _find_agent_files(kinds: set[str], directory: Path, ocf_root: Path) -> Iterator[tuple[str, Path]]:
     installed = index_agent_files(directory)
     for kind in kinds:
         if kind.startswith(PREFIX) and kind.count(".") >= 2:
             _, provider, name = kind.split(".", 2)
-            yield kind, ocf_root / "resource.d" / provider / name
+            yield kind, get_ocf_agent_file(ocf_root, provider, name)
         elif kind.lower() not in NON_OVERRIDABLE_AGENTS and kind.lower() in installed:
             yield kind, installed[kind.lower()]
 
 
 def _query_metadata(kind: str, file: Path, ocf_root: Path, asker: MetadataRunner) -> AgentMetadata | None:
-    if not file.is_file() or not os.access(file, os.X_OK):
+    if not may_be_resource_agent(file):
         return None
     is_ocf = kind.startswith(PREFIX)
-    environ = {"PATH": AGENT_PATH, "OCF_ROOT": str(ocf_root if is_ocf else file.parent)}
     try:
-        agent = parse_metadata(asker.read_output((str(file), "meta-data"), environ))
+        agent = parse_metadata(
+            asker.read_output(*build_metadata_call(file, ocf_root if is_ocf else file.parent))
+        )
     except (OSError, subprocess.TimeoutExpired, AgentMetadataError):
         return None
-    return adapt_ocf_metadata(agent, *kind.split(".", 2)[1:]) if is_ocf else agent
+    return adapt_installed_ocf_agent(agent, file, *kind.split(".", 2)[1:]) if is_ocf else agent

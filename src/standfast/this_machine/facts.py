@@ -39,7 +39,13 @@ from standfast.this_machine.agent_descriptions import (
     BLOCKING_RUNNER,
     MetadataRunner,
     describe_external_agents,
+)
+from standfast.this_machine.agent_files import (
+    get_ocf_agent_file,
     index_agent_files,
+    list_fence_programs,
+    list_ocf_agent_types,
+    may_query_fence_agent,
     read_agent_source,
 )
 from standfast.this_machine.host_lookup import resolve_with_timeout
@@ -92,19 +98,21 @@ def collect_machine_facts(
     named = () if root is None else _list_configured_fence_agents(root)
     described, endless = _query_fence_agents(named, environ, asker)
     installed = index_agent_files(Path(AGENT_DIRECTORY))
-    known_agents = describe_resource_agents(of_rm, text, asker)
+    known_agents = describe_resource_agents(of_rm, asker)
     interfaces = _list_interfaces(build_search_path(environ))
     return replace(
         derive_agent_facts(known_agents),
         hostname=find_node_name(environ),
-        agents=frozenset((*BUILTIN_AGENTS, *installed, *_list_ocf_agents(Path(OCF_ROOT)))),
+        agents=frozenset(
+            (*BUILTIN_AGENTS, *installed, *map(str.lower, list_ocf_agent_types(Path(OCF_ROOT))))
+        ),
         fence_agents=frozenset(
             (
                 # The others are offered in place of one that is missing; listing all programs takes longest of all.
                 *(
                     named
                     if 0 < len(described) == len(named) < ASKED_MAX
-                    else _list_installed_fence_agents(build_search_path(environ))
+                    else list_fence_programs(build_search_path(environ))
                 ),
                 *(name for name in named if "/" in name and shutil.which(name)),
             )
@@ -183,13 +191,11 @@ def derive_agent_facts(known_agents: Mapping[str, AgentMetadata]) -> MachineFact
 
 
 def describe_resource_agents(
-    of_rm: Sequence[Element], text: str, asker: MetadataRunner = BLOCKING_RUNNER
+    of_rm: Sequence[Element], asker: MetadataRunner = BLOCKING_RUNNER
 ) -> dict[str, AgentMetadata]:
     """Return the built-in agents and the installed ones that a file names, as a daemon on this machine would load them."""
     others = describe_external_agents(of_rm, Path(AGENT_DIRECTORY), Path(OCF_ROOT), asker) if of_rm else {}
-    refusals = _find_unsupported_agents(Path(OCF_ROOT), text) if others else {}
-    loaded = {kind: replace(agent, refusal=refusals.get(kind, "")) for kind, agent in others.items()}
-    return {**BUILTIN_AGENTS, **loaded, **NON_OVERRIDABLE_AGENTS}
+    return {**BUILTIN_AGENTS, **others, **NON_OVERRIDABLE_AGENTS}
 
 
 def describe_fence_agent(program: str, environ: Mapping[str, str]) -> AgentMetadata:
@@ -206,6 +212,8 @@ def _read_fence_metadata(program: str, environ: Mapping[str, str], asker: Metada
         raise AgentMetadataError(
             f"{program} is not a fence agent: its name does not begin with {PREFIX}", code="agent-metadata"
         )
+    if not may_query_fence_agent(program):
+        return b""
     environ = {"PATH": build_search_path(environ), "LC_ALL": "C.UTF-8", "HOME": environ.get("HOME", "/")}
     return asker.read_output((program, "-o", "metadata"), environ)
 
@@ -260,16 +268,10 @@ def _list_networks(interfaces: Sequence[_Interface] | None) -> tuple[str, ...] |
     )
 
 
-def _list_ocf_agents(root: Path) -> Iterator[str]:
-    """The types of the OCF agents, as cluster.conf has them."""
-    for provider in root.glob("resource.d/*"):
-        yield from (f"{OCF_PREFIX}{provider.name}.{name}".lower() for name in _list_executables(provider))
-
-
 def _find_unsupported_agents(root: Path, text: str) -> Mapping[str, str]:
     """Return why OCF agents that the file names cannot run outside a clone."""
     files = {
-        f"{OCF_PREFIX}{provider}.{name}".lower(): root / "resource.d" / provider / name
+        f"{OCF_PREFIX}{provider}.{name}".lower(): get_ocf_agent_file(root, provider, name)
         for provider, name in find_referenced_agents(text)
     }
     return {
@@ -299,23 +301,6 @@ def _find_shadowed_agents(installed: Mapping[str, Path]) -> Mapping[str, str]:
         for kind, file in installed.items()
         if kind in NON_OVERRIDABLE_AGENTS and file.name != "drbd.sh"  # of Debian's drbd-utils
     }
-
-
-def _list_executables(directory: Path) -> Sequence[str]:
-    try:
-        with os.scandir(directory) as entries:
-            return [entry.name for entry in entries if entry.is_file() and os.access(entry, os.X_OK)]
-    except OSError:
-        return ()  # most machines have no such directory
-
-
-def _list_installed_fence_agents(path: str) -> Iterator[str]:
-    for directory in dict.fromkeys(path.split(os.pathsep)):
-        try:
-            names = [entry.name for entry in os.scandir(directory) if is_fence_agent(entry.name)]
-        except OSError:
-            continue
-        yield from (name for name in names if os.access(Path(directory) / name, os.X_OK))
 
 
 def _resolve_node_addresses(root: Element, of_rm: Sequence[Element]) -> Mapping[str, tuple[str, ...]]:

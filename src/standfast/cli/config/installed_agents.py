@@ -1,6 +1,5 @@
 """Finds the resource and fence agents of this machine by the names that users type, and reads their metadata."""
 
-import os
 import subprocess
 from collections.abc import Collection, Mapping
 from difflib import get_close_matches
@@ -13,23 +12,15 @@ from standfast.errors import AgentMetadataError, ConfError
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.resources.ocf_agents import PREFIX as OCF_PREFIX
 from standfast.resources.ocf_agents import ROOT as OCF_ROOT
 from standfast.resources.ocf_agents import strip_provider
 from standfast.this_machine import facts
-from standfast.this_machine.agent_descriptions import describe_external_agent, index_agent_files
-
-# Commands, daemons and watchdog scripts whose names look like those of agents. They must not be run for metadata.
-_NOT_AGENTS = (
-    "ack_manual",
-    "node",
-    "tool",
-    "check",
-    "check_hardreboot",
-    "kdump_send",
-    "virtd",
-    "xvmd",
-    "sanlockd",
+from standfast.this_machine.agent_descriptions import describe_external_agent
+from standfast.this_machine.agent_files import (
+    index_agent_files,
+    list_fence_programs,
+    list_ocf_agent_types,
+    may_query_fence_agent,
 )
 
 
@@ -40,25 +31,18 @@ def list_installed_agents(environ: Mapping[str, str]) -> dict[str, str]:
 
 def list_resource_agent_kinds() -> dict[str, str]:
     """Return the kind of each resource agent by its element name in cluster.conf."""
-    ocf = (
-        f"{OCF_PREFIX}{file.parent.name}.{file.name}"
-        for file in Path(OCF_ROOT).glob("resource.d/*/*")
-        if file.is_file() and os.access(file, os.X_OK) and not file.name.startswith(".")
-    )
     return (
         dict.fromkeys(BUILTIN_AGENTS, "builtin")
         | dict.fromkeys(
             sorted(index_agent_files(Path(AGENT_DIRECTORY)).keys() - BUILTIN_AGENTS.keys()), "custom"
         )
-        | dict.fromkeys(sorted(ocf), "ocf")
+        | dict.fromkeys(sorted(list_ocf_agent_types(Path(OCF_ROOT))), "ocf")
     )
 
 
 def list_fence_agent_names(environ: Mapping[str, str]) -> list[str]:
     """Return the names of the installed fence agents."""
-    suffixes = tuple(f"_{name}" for name in _NOT_AGENTS)
-    installed = facts.collect_machine_facts(environ).fence_agents or ()
-    return sorted(name for name in installed if not name.partition(".")[0].endswith(suffixes))
+    return sorted(set(filter(may_query_fence_agent, list_fence_programs(facts.build_search_path(environ)))))
 
 
 def resolve_agent_name(typed: str, installed: Collection[str]) -> str:

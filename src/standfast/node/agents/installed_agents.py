@@ -1,24 +1,20 @@
 """Finds this node's resource agents: the built-in ones, and programs in the agent directories that provide metadata."""
 
 import logging
-import stat
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.conf.fencing.fence_agent_quirks import PREFIX as FENCE_PREFIX
 from standfast.node.agents.metadata_query import MetadataQuery
 from standfast.resources.agent import AgentMetadata, index_agents_by_type
-from standfast.resources.agent_call import AGENT_DIRECTORY, BUILTIN_AGENT_PROGRAM
+from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.resources.builtin import BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS
 from standfast.resources.ocf_agents import PREFIX as OCF_PREFIX
 from standfast.resources.ocf_agents import ROOT as OCF_ROOT
-from standfast.resources.ocf_agents import adapt_ocf_metadata, find_referenced_agents
-from standfast.resources.pacemaker_only import explain_pacemaker_dependency
-
-TEXT_BYTES_MAX = 1024 * 1024  # how much of an OCF agent is read; the longest known has 90 KB
-FILES_MAX = 1000  # most executables queried per directory
+from standfast.resources.ocf_agents import find_referenced_agents
+from standfast.this_machine.agent_descriptions import adapt_installed_ocf_agent
+from standfast.this_machine.agent_files import get_ocf_agent_file, list_agent_files, may_be_resource_agent
 
 logger = logging.getLogger(__name__)
 
@@ -82,10 +78,10 @@ def add_ocf_agents(
     """
     metadata, programs = dict(agents.metadata), dict(agents.programs)
     named = [
-        (provider, name, root / "resource.d" / provider / name)
+        (provider, name, get_ocf_agent_file(root, provider, name))
         for provider, name in list_unknown_ocf_agents(agents, document)
     ]
-    asked = [one for one in named if _may_be_resource_agent(one[2])]
+    asked = [one for one in named if may_be_resource_agent(one[2])]
     replies = (
         (query or MetadataQuery()).query_metadata([file for _, _, file in asked], root=root) if asked else []
     )
@@ -94,30 +90,17 @@ def add_ocf_agents(
         if file not in found:
             logger.warning("agent.missing", extra={"agent": f"ocf:{provider}:{name}", "file": str(file)})
             continue
-        agent = adapt_ocf_metadata(
-            found[file],
-            provider,
-            name,
-            refusal=explain_pacemaker_dependency(_read_text_or_empty(file), f"{OCF_PREFIX}{provider}.{name}"),
-        )
+        agent = adapt_installed_ocf_agent(found[file], file, provider, name)
         metadata[agent.type.lower()] = agent
         programs[agent.type.lower()] = AgentProgram(str(file), str(root))
     return InstalledAgents(metadata=metadata, programs=programs)
-
-
-def _read_text_or_empty(file: Path) -> str:
-    try:
-        with file.open("rb") as stream:
-            return stream.read(TEXT_BYTES_MAX).decode(errors="replace")
-    except OSError:
-        return ""
 
 
 def _query_agents_metadata(
     directories: Iterable[Path], query: MetadataQuery
 ) -> list[tuple[Path, AgentMetadata]]:
     """Query the metadata of every executable in the directories, and omit those that are not agents."""
-    files = [file for directory in directories for file in _list_executables(directory)]
+    files = [file for directory in directories for file in list_agent_files(directory)]
     return [
         (file, agent)
         for file, agent in zip(files, query.query_metadata(files), strict=True)
@@ -140,26 +123,3 @@ def _add_external_agents(
             programs[agent.type.lower()] = AgentProgram(str(file), str(file.parent))
             metadata[agent.type.lower()] = agent
     return InstalledAgents(metadata=index_agents_by_type(metadata.values()), programs=programs)
-
-
-def _list_executables(directory: Path) -> Sequence[Path]:
-    try:
-        files = sorted(directory.iterdir())
-    except OSError:
-        return ()  # most machines have no such directory
-    return [file for file in files if _may_be_resource_agent(file)][:FILES_MAX]
-
-
-def _may_be_resource_agent(file: Path) -> bool:
-    # fence-agents installs watchdog scripts here. One ignores its arguments and reboots a machine without disk access.
-    if file.name.startswith(FENCE_PREFIX):
-        return False
-    if file.name.endswith("~") or file.suffix.lower().startswith(".rpm"):
-        return False
-    try:
-        if file.is_symlink() and file.readlink() == Path(BUILTIN_AGENT_PROGRAM):
-            return False
-        mode = file.stat().st_mode
-    except OSError:
-        return False
-    return stat.S_ISREG(mode) and bool(mode & 0o111)

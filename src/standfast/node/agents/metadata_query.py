@@ -5,23 +5,20 @@ cached for the current boot, and the cache is used for agents that time out.
 """
 
 import logging
-import signal
 import subprocess
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from threading import Timer
 
 from msgspec import Struct, json
 
 from standfast.decoding import UnreadableError
 from standfast.errors import AgentMetadataError
-from standfast.node.agents.process import AGENT_UMASK, signal_group
 from standfast.node.files.files import read_typed_json, replace_file
 from standfast.resources.agent import AgentMetadata
-from standfast.resources.agent_call import AGENT_PATH
-from standfast.resources.metadata import METADATA_BYTES_MAX, parse_metadata
+from standfast.resources.metadata import parse_metadata
+from standfast.this_machine.agent_descriptions import build_metadata_call, capture_output
 
 METADATA_S_MAX = 10.0  # longest run of `FILE meta-data`
 # total timeout after a daemon restart, whose grace period is 10 s
@@ -126,30 +123,11 @@ def _read_mtime_and_size(file: Path) -> tuple[int, int]:
 def _run_metadata_action(file: Path, limit_s: float, root: Path) -> bytes | None:
     """Return the output of `FILE meta-data`, or None on timeout."""
     try:
-        child = subprocess.Popen(
-            (str(file), "meta-data"),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            env={"PATH": AGENT_PATH, "OCF_ROOT": str(root)},
-            cwd="/",
-            umask=AGENT_UMASK,
-            start_new_session=True,
-        )
+        return capture_output(*build_metadata_call(file, root), limit_s)
+    except subprocess.TimeoutExpired:
+        return None
     except OSError:
         return b""
-    assert child.stdout is not None
-    # Reading stops when the agent exits, times out or exceeds the size limit.
-    limit = Timer(limit_s, signal_group, (child.pid, signal.SIGKILL))
-    limit.start()
-    with child:
-        text = child.stdout.read(METADATA_BYTES_MAX + 1)
-        if len(text) > METADATA_BYTES_MAX:
-            signal_group(child.pid, signal.SIGKILL)
-    if not limit.is_alive():
-        return None
-    limit.cancel()
-    return text
 
 
 def _parse_agent_metadata(file: Path, text: bytes) -> AgentMetadata | None:

@@ -68,7 +68,7 @@ def main(args: Invocation) -> int:
     except _WrongOptionError as error:
         args.print_error(error)
         return WRONG_OPTION
-    agents = describe_resource_agents(exclude_actions(list_rm_elements(document.root)), document.text)
+    agents = describe_resource_agents(exclude_actions(list_rm_elements(document.root)))
     instances, found = list_instances(cluster), find_start_obstacles(cluster.rm, agents)
     obstacles = {
         one.name: found[name] for one in instances if (name := get_configured_name(one.name)) in found

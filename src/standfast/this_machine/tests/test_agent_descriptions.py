@@ -12,6 +12,7 @@ from standfast.conf.document import list_rm_elements
 from standfast.conf.parse import parse
 from standfast.resources.agent_call import AGENT_DIRECTORY
 from standfast.this_machine.agent_descriptions import describe_external_agents
+from standfast.this_machine.facts import collect_machine_facts
 
 METADATA = """<resource-agent name="{}"><version>1.0</version><parameters>
 <parameter name="{}" required="1"/><parameter name="size"/></parameters><actions/></resource-agent>"""
@@ -72,3 +73,14 @@ def test_check_knows_an_agent_by_its_metadata_whatever_its_file_is_called(tmp_pa
     ).stdout
     shadowed = re.findall(rf"(\w+): the built-in agent is used instead of {AGENT_DIRECTORY}/(\S+);", said)
     assert (shadowed, "myapache" in said) == ([("tomcat", "mytomcat.sh"), ("named", "dns.sh")], False)
+
+
+def test_watchdog_scripts_are_not_run_even_if_the_file_names_them(tmp_path: Path) -> None:
+    name = "fence_scsi_check_hardreboot"
+    for directory in ("bin", "cluster", "ocf/resource.d/our"):
+        put(tmp_path / directory / name, f"touch {tmp_path}/ran")
+    devices = f'<fencedevices><fencedevice name="d" agent="{name}"/></fencedevices>'
+    document = parse("f", f"<cluster>{devices}<rm><{name}/><ocf.our.{name}/></rm></cluster>".encode())
+    collect_machine_facts({"PATH": str(tmp_path / "bin")}, document)
+    found = describe_external_agents(list_rm_elements(document.root), tmp_path / "cluster", tmp_path / "ocf")
+    assert (found, (tmp_path / "ran").exists()) == ({}, False)
