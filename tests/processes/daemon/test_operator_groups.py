@@ -63,6 +63,7 @@ def run_as(cluster: Town, group: int, line: str, status: int = 0) -> str:
         ("config show", 'passwd="****"'),
         ("config history", " 1 "),
         ("config diff", ""),
+        ("names services", "web"),
     ],
 )
 def test_operator_sees_the_configuration_without_secrets(cluster: Town, line: str, expected: str) -> None:
@@ -77,6 +78,7 @@ def test_user_outside_the_groups_is_told_which_group_to_join(cluster: Town) -> N
 def test_operator_can_neither_edit_nor_test_a_guess(cluster: Town) -> None:
     assert "group standfast" in run_as(cluster, OPERATORS, "service set web max_restarts=3 -n", 1)
     assert "group standfast" in run_as(cluster, OPERATORS, "config rollback -n 1", 1)
+    assert "Permission denied" in run_as(cluster, OPERATORS, "config check", 2)
     file, outputs = cluster.folder / "guess.conf", []
     for guess in (SECRET, "wrong-password"):
         file.write_text(cluster.nodes[0].conf.read_text().replace(SECRET, guess))
@@ -88,6 +90,7 @@ def test_operator_can_neither_edit_nor_test_a_guess(cluster: Town) -> None:
 
 def test_administrator_changes_the_configuration_and_the_secrets_survive(cluster: Town) -> None:
     conf = cluster.nodes[0].conf
+    assert "Configuration validates" in run_as(cluster, ADMINS, "config check")
     assert "Version 2 is active" in run_as(
         cluster, ADMINS, "service set web max_restarts=3 restart_expire_time=60"
     )

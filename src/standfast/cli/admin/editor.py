@@ -21,8 +21,8 @@ from standfast.conf.parse import BYTES_MAX, parse
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.linux.file_replacement import replace_file
-from standfast.operations.configuration.active import get_node_paths, read_config
-from standfast.operations.configuration.archive import ConfigArchive
+from standfast.operations.configuration.active import read_config
+from standfast.operations.configuration.archive import open_archive
 from standfast.operations.configuration.change import ChangeConfig, ConfigChange
 from standfast.operations.configuration.documents import CONF_NAME, get_config_version
 from standfast.operations.configuration.text_edit import MergeConflictError, build_text_edit
@@ -149,9 +149,8 @@ def _read_resumed_base(context: Context, file: str, active: Document) -> Documen
         )
     if (version := int(found[1])) == get_config_version(active):
         return active
-    paths = get_node_paths(context)
     try:
-        stored = ConfigArchive(context.ask, Path(paths.cluster_conf), Path(paths.versions)).read(version)
+        stored = open_archive(context.environ).read(version)
     except FileNotFoundError:
         raise make_edit_error(
             f"{file} is an edit of version {version}, which this node does not store; repeat the edit with: {PROGRAM}"

@@ -8,9 +8,8 @@ from msgspec.structs import replace
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.findings import render_finding
 from standfast.conf.load import LoadedConfig
-from standfast.conf.parse import BYTES_MAX
 from standfast.conf.remedies import REMEDIES
-from standfast.this_machine.conf_file import read_file
+from standfast.operations.configuration.archive import read_file_or_local_conf
 from standfast.this_machine.facts import load_with_machine_facts
 from standfast.this_machine.node_settings import find_node_name
 from standfast.this_machine.required_programs import check_configured_programs
@@ -45,7 +44,7 @@ def main(args: Invocation) -> int:
     """Validate the file and print the findings."""
     name = paths_under(args.environ.get(PREFIX_VARIABLE, "")).cluster_conf if args.file is None else args.file
     try:
-        data = read_file(name, BYTES_MAX)
+        data = read_file_or_local_conf(args.file, args.environ)
     except OSError as error:
         args.err.write(
             f"{name}: {error.strerror or error}; specify a readable file\nUnable to get the configuration\n"

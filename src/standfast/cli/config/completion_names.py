@@ -11,6 +11,7 @@ from standfast.command_line.declaration import Argument, Command, Invocation
 
 CLUSTER_CONF = "{prefix}/etc/cluster/cluster.conf"  # as in wire/paths.py, which loads all of msgspec
 BYTES_MAX = 16 * 1024 * 1024
+ANSWER_S_MAX = 2.0  # the shell waits for the names
 _PLACES = {
     "nodes": {"cluster/clusternodes/clusternode": ""},
     "services": {"cluster/rm/service": "", "cluster/rm/clone/service": "", "cluster/rm/vm": "vm:"},
@@ -31,10 +32,25 @@ def main(args: Invocation) -> int:
         path = CLUSTER_CONF.format(prefix=args.environ.get("STANDFAST_PREFIX", "").rstrip("/"))
         with open(path, "rb") as file:  # noqa: PTH123 - pathlib takes long to load
             text = file.read(BYTES_MAX)
+    except PermissionError:
+        if (text := _fetch_from_daemon(args)) == b"":
+            return 1
     except OSError:
         return 1
     args.out.write("".join(f"{name}\n" for name in extract_names(text, args.kind)))
     return 0
+
+
+def _fetch_from_daemon(args: Invocation) -> bytes:
+    """Return the cluster.conf that the daemon serves to members of the operator groups; b"" for other users."""
+    from standfast.errors import StandfastError
+    from standfast.operations.configuration.archive import open_archive
+    from standfast.wire.config import LOCAL_FILE
+
+    try:
+        return open_archive(args.environ, timeout_s=ANSWER_S_MAX).read(LOCAL_FILE).data
+    except (OSError, StandfastError):
+        return b""
 
 
 def extract_names(text: bytes, kind: str) -> list[str]:

@@ -9,9 +9,8 @@ from standfast.command_line.declaration import JSON, Argument, Command, Invocati
 from standfast.conf.corosync.ports import Port, Protocol, list_required_ports
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
-from standfast.conf.parse import BYTES_MAX
+from standfast.operations.configuration.archive import read_file_or_local_conf
 from standfast.text import format_table
-from standfast.this_machine.conf_file import read_file
 from standfast.wire import monitoring
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.ricci import PORT, STATUS_PORT
@@ -51,7 +50,7 @@ def main(args: Invocation) -> int:
     """Print the ports in the requested format."""
     name = paths_under(args.environ.get(PREFIX_VARIABLE, "")).cluster_conf if args.file is None else args.file
     try:
-        data = read_file(name, BYTES_MAX)
+        data = read_file_or_local_conf(args.file, args.environ)
     except OSError as error:
         args.err.write(f"{name}: {error.strerror or error}; specify a readable file\n")
         return NO_FILE

@@ -2,17 +2,19 @@
 
 import errno
 import os
+from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 
 from msgspec import Struct
 
 from standfast.conf.parse import BYTES_MAX
 from standfast.errors import StandfastError, UnreachableError
-from standfast.operations.daemon_client import Ask
+from standfast.operations.daemon_client import ANSWER_S_MAX, Ask, make_daemon_client
 from standfast.this_machine.conf_file import list_archived_versions, read_file
 from standfast.wire.config import LOCAL_FILE, GetConfig, StoredConfig
 from standfast.wire.control import Failure
-from standfast.wire.paths import VERSION_SUFFIX
+from standfast.wire.paths import PREFIX_VARIABLE, VERSION_SUFFIX, paths_under
 
 
 class StoredVersion(Struct, frozen=True):
@@ -72,3 +74,20 @@ class ConfigArchive(Struct, frozen=True):
         if isinstance(answer, Failure) and answer.code != "call-unreadable":
             raise StandfastError(answer.text, code=answer.code)
         raise denied
+
+
+def open_archive(environ: Mapping[str, str], *, timeout_s: float = ANSWER_S_MAX) -> ConfigArchive:
+    """Return the archive of the node that the environment selects."""
+    paths = paths_under(environ.get(PREFIX_VARIABLE, ""))
+    ask = partial(make_daemon_client(environ), timeout_s=timeout_s)
+    return ConfigArchive(ask, Path(paths.cluster_conf), Path(paths.versions))
+
+
+def read_file_or_local_conf(file: str | None, environ: Mapping[str, str]) -> bytes:
+    """Return a file, by default this node's cluster.conf with its secrets. Raises OSError."""
+    if file is not None:
+        return read_file(file, BYTES_MAX)
+    try:
+        return open_archive(environ).read(LOCAL_FILE).require_secrets()
+    except StandfastError as error:
+        raise PermissionError(errno.EACCES, os.strerror(errno.EACCES)) from error
