@@ -34,6 +34,7 @@ NOT_LISTED = {
     "conf/parse.py": "against_schema, whose file was read already",
     "conf/redact_output.py": "what others in the list have read",
     "console/config/configurations.py": "a command's output, by from_json alone",
+    "console/config/node_checks.py": "a command's output, by from_json alone",
     "console/pages/editing.py": "agent metadata that the console has just encoded, by from_json alone",
     "console/pages/node_queries.py": "commands' outputs, by from_json alone",
     "console/pages/consequences.py": "commands' outputs, by from_json alone",
