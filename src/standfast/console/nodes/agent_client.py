@@ -31,7 +31,7 @@ class AgentClient(Struct, frozen=True):
         connection = await connect(self.identity, self.node.address, self.node.fingerprint)
         await connection.close()
         if not connection.greeting.paired:
-            text = 'it no longer trusts this console; pair it again with the code from "standfast pair"'
+            text = 'it no longer trusts this console; pair it again with the code from "standfast node pair"'
             raise NodeError(text, code="node-not-paired")
         return connection.greeting
 

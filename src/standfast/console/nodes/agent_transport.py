@@ -89,7 +89,7 @@ class AgentTransport:
 
     def _get_agent(self, node: str) -> AgentClient:
         if (agent := self._agents.get(node.lower())) is None:
-            text = 'it is not paired with this console; pair it with the code from "standfast pair"'
+            text = 'it is not paired with this console; pair it with the code from "standfast node pair"'
             raise NodeError(text, code="node-not-paired")
         return agent
 
