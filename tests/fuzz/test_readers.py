@@ -42,6 +42,7 @@ NOT_LISTED = {
     "console/work/boot_servers.py": "a command's output, by from_json alone",
     "console/work/event_watch.py": "a command's output, by from_json alone",
     "console/work/fence_device_watch.py": "a command's output, by from_json alone",
+    "console/work/service_batches.py": "a command's output, by from_json alone",
     "console/work/tasks.py": "the console's own database",
     "lab/console.py": "programs of ours",
     "lab/emulated/boot_site.py": "commands of ours",

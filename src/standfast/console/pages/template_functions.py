@@ -17,7 +17,7 @@ from standfast.cli.fencing.fence_text import HOW
 from standfast.cli.times import LOCAL_TIME
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import actions, badges
-from standfast.console.pages.action import Action
+from standfast.console.pages.action import Action, supports_protocol
 from standfast.console.pages.bulk_actions import (
     BULK_NODE_ACTIONS,
     BULK_SERVICE_ACTIONS,
@@ -192,7 +192,7 @@ def describe_daemon_state(node: NodePicture) -> str:
 def format_remedy(cluster: ClusterPicture, problem: Problem) -> str:
     """Return a problem's command as it is typed: by its primary name, unless a node may be too old to know that."""
     command = shlex.join(problem.cure)
-    return rename_commands(command) if actions.supports_protocol(cluster, PRIMARY_NAMES_SINCE) else command
+    return rename_commands(command) if supports_protocol(cluster, PRIMARY_NAMES_SINCE) else command
 
 
 def worst_tone(effects: Iterable[ServiceEffect]) -> str:

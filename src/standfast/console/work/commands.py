@@ -13,7 +13,7 @@ from standfast.command_line.remote_access import (
 )
 from standfast.console.http_errors import ForbiddenError, NodeError, RequestError, TooLargeError
 from standfast.console.nodes.clusters import ClusterRegistry
-from standfast.console.nodes.connection import collect_command_output
+from standfast.console.nodes.connection import OUTPUT_CHARS_MAX, NodeConnection, collect_command_output
 from standfast.console.work.task import Task, TaskState
 from standfast.console.work.task_access import format_masked_command
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome

@@ -7,7 +7,8 @@ from msgspec.structs import replace
 
 from standfast.command_line.remote_access import authorize_remote_command
 from standfast.console.http_errors import NodeError
-from standfast.console.work.commands import OUTPUT_CHARS_MAX, CommandRunner, Requester, build_command_call
+from standfast.console.nodes.connection import OUTPUT_CHARS_MAX
+from standfast.console.work.commands import CommandRunner, Requester, build_command_call
 from standfast.console.work.task import Step, Task, TaskState
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome, summarize_steps
 from standfast.decoding import UnreadableError, from_json
