@@ -18,7 +18,8 @@ meta-data)
     printf '<action name="%s"/>' start stop promote demote replicate
     echo '<action name="monitor" interval="10"/></actions></resource-agent>' ;;
 start|demote) echo 0 >/run/idle ;;
-promote) [[ $order == *'"is_primary":true'* ]] && echo 8 >/run/idle ;;
+promote) [ -e /run/busy ] && echo "ocf-exit-reason:the disk is busy" >&2 && exit 1
+    [[ $order == *'"is_primary":true'* ]] && echo 8 >/run/idle ;;
 stop) rm -f /run/idle ;;
 monitor) exit "$(cat /run/idle || echo 7)" ;;
 replicate)
@@ -60,6 +61,11 @@ def test_seed_switchover_reseed_and_forced_promotion() -> None:
         )
         assert "on another node" in run_refused(cluster, "node1", "replica reseed db node2 --yes")
         assert "choose one of node1, node2" in run_refused(cluster, "node1", "replica reseed db node9 --yes")
+        assert "will be REPLACED" in cluster.run("node1", "standfast replica reseed db node1 --dry-run")
+        cluster.run("node1", "touch /run/busy")
+        assert "the disk is busy" in run_refused(cluster, "node1", "service move db node1")
+        cluster.run("node1", "rm /run/busy", "standfast service cleanup db --wait")
+        wait_for_status(cluster, "node1", "Failover safe")
         cluster.run("node1", "standfast move db node1")
         assert cluster.find_primaries("db") == {"node1"}
         wait_for_status(cluster, "node1", "Failover safe")
@@ -72,7 +78,7 @@ def test_seed_switchover_reseed_and_forced_promotion() -> None:
         run_refused(cluster, "node1", "move db node2")
         run_refused(cluster, "node1", "move db")
         (status,) = json.loads(cluster.run("node1", "standfast replica status --json"))
-        assert (status["primary"], status["term"], status["failover"]) == ("node1", 2, "unavailable")
+        assert (status["primary"], status["term"], status["failover"]) == ("node1", 4, "unavailable")
 
         cluster.crash("node1")
         cluster.run("node2", "clusvcadm -e copy:db@node2")

@@ -7,10 +7,16 @@ from msgspec import json
 
 from standfast.cli.services.objections import render_warnings
 from standfast.cli.services.operation_plan import describe_move
-from standfast.cli.services.operation_runner import NEVER_ASKS, PLAN_ONLY, confirm_interruption, run_operation
+from standfast.cli.services.operation_runner import (
+    NEVER_ASKS,
+    PLAN_ONLY,
+    CommandReporter,
+    confirm_interruption,
+    run_operation,
+)
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
 from standfast.operations.daemon_client import DaemonRequestSender
-from standfast.operations.services.standby import SetStandby, StandbyPlan
+from standfast.operations.services.standby import SetStandby, StandbyPlan, StandbyResult
 from standfast.text import replace_unprintable
 from standfast.wire.control import Moves
 
@@ -33,8 +39,9 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
         args,
         SetStandby(nodes=tuple(args.node), standby=args.subcommand == "drain"),
         show_plan=_show_drain_plan,
-        show_result=lambda _args, _plan, is_complete: int(not is_complete),
+        show_result=lambda args, _plan, result: _show_error(args, result),
         ask=ask,
+        reporter=CommandReporter(args, names_command=False),
     )
 
 
@@ -64,6 +71,7 @@ def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int
         confirm=_confirm_moves,
         show_result=_show_standby_result,
         ask=ask,
+        reporter=CommandReporter(args, names_command=False),
     )
 
 
@@ -90,9 +98,15 @@ def _confirm_moves(args: Invocation, plan: StandbyPlan) -> None:
         confirm_interruption(args, "Move these services now?")
 
 
-def _show_standby_result(args: Invocation, plan: StandbyPlan, is_complete: bool) -> int:
+def _show_standby_result(args: Invocation, plan: StandbyPlan, result: StandbyResult) -> int:
     _print_json(args, plan)
-    return int(not is_complete)
+    return _show_error(args, result)
+
+
+def _show_error(args: Invocation, result: StandbyResult) -> int:
+    if result.error:
+        args.print_error(result.error)
+    return int(not result.is_complete)
 
 
 def _print_json(args: Invocation, plan: StandbyPlan) -> None:

@@ -25,8 +25,9 @@ NEVER_ASKS = Option("--yes", "Accepted for scripts; this command never asks for 
 class CommandReporter:
     """Prints progress on standard output, or with --json on standard error, and warnings on standard error."""
 
-    def __init__(self, args: Invocation) -> None:
+    def __init__(self, args: Invocation, *, names_command: bool = True) -> None:
         self._args = args
+        self._prefix = f"{args.command_name}: " if names_command else ""
 
     def report(self, text: str) -> None:
         """Print a line of progress."""
@@ -34,8 +35,8 @@ class CommandReporter:
         print(replace_unprintable(text), file=args.err if args.values.get("json") else args.out, flush=True)
 
     def warn(self, text: str) -> None:
-        """Print a warning, with the command's name."""
-        self._args.print_error(replace_unprintable(text))
+        """Print a warning."""
+        print(self._prefix + replace_unprintable(text), file=self._args.err, flush=True)
 
 
 def run_operation(

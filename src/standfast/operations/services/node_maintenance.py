@@ -157,7 +157,10 @@ def _control_service(context: Context, operation: Operation, name: ServiceName) 
 
 def _set_standby(context: Context, node: str, *, standby: bool) -> None:
     request = SetStandby(nodes=(node,), standby=standby)
-    if not request.execute(context, request.plan(context)):
+    result = request.execute(context, request.plan(context))
+    if result.error:
+        context.reporter.warn(result.error)
+    if not result.is_complete:
         raise StandfastError(
             f"the standby of {node} was not changed completely; see: standfast status", code="request-failed"
         )

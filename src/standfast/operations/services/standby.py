@@ -30,6 +30,13 @@ class StandbyPlan(Struct, frozen=True):
     changed: bool
 
 
+class StandbyResult(Struct, frozen=True):
+    """Whether the request and all its moves have succeeded. `error` is why the request has failed, or ""."""
+
+    is_complete: bool
+    error: str = ""
+
+
 class SetStandby(Struct, frozen=True, kw_only=True):
     """Put `nodes` in standby together, so that each service moves only once, or take them out of it.
 
@@ -51,14 +58,13 @@ class SetStandby(Struct, frozen=True, kw_only=True):
         names = (match_node_name(node, list(drained)) or "" for node in self.nodes)
         return StandbyPlan(forecast, any(drained.get(name) != self.standby for name in names))
 
-    def execute(self, context: Context, _plan: StandbyPlan) -> bool:
-        """Change the nodes and report each move. Return True if the request and all moves succeeded."""
+    def execute(self, context: Context, _plan: StandbyPlan) -> StandbyResult:
+        """Change the nodes and report each move. Raises UnreachableError while it waits."""
         try:
             started = self._send(context, is_plan=False)
         except StandfastError as error:
-            context.reporter.warn(str(error))
-            return False
-        return _wait_for_moves(started.moves, self.nodes, context, must_run=self.must_run)
+            return StandbyResult(is_complete=False, error=str(error))
+        return StandbyResult(_wait_for_moves(started.moves, self.nodes, context, must_run=self.must_run))
 
     def _send(self, context: Context, *, is_plan: bool) -> Moves:
         first, *others = self.nodes
