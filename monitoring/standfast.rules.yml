@@ -132,7 +132,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.service }} of cluster {{ $labels.cluster }} is only partially running"
-          description: "Find the failed resource: standfast why {{ $labels.service }}. Fix it, then run: clusvcadm -c {{ $labels.service }}."
+          description: "Find the failed resource: standfast why {{ $labels.service }}. Fix it, then run: standfast service repair {{ $labels.service }}."
 
       - alert: StandfastServiceFlaps
         expr: max by (cluster, service) (standfast_service_interruptions{window="1h"}) >= 3
@@ -163,7 +163,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The services of cluster {{ $labels.cluster }} have been locked for an hour"
-          description: "No service can start, even after a node failure. After maintenance, run: clusvcadm -u."
+          description: "No service can start, even after a node failure. After maintenance, run: standfast service unlock."
 
       - alert: StandfastLinkDown
         # Only while another link to the peer is up; other rules cover an unreachable node.

@@ -228,7 +228,7 @@ def test_operator_vouches_for_the_nodes_that_do_not_come_back(cman: str) -> None
     with two_machines() as (node, _):
         install(node, CONF.replace('<cman two_node="1" expected_votes="1"/>', cman))
         node.power_on()
-        advice = "To continue without nodes that are permanently off: cman_tool expected -e 1"
+        advice = "To continue without nodes that are permanently off: standfast cluster quorum expect 1"
         eventually("it says what to do", lambda: advice in node.run("standfast", "status").stdout)
         node.run("cman_tool", "expected", "-e", "2")  # the other one is expected still
         assert "Member Status: Inquorate" in node.run("clustat").stdout

@@ -148,6 +148,15 @@ def test_mkqdisk_changes_only_a_suitable_disk() -> None:
         assert other.must("head", "-c4", "/dev/shared2") == "data"
         assert one.run("qdiskd").returncode == 3
 
+        command = ("standfast", "storage", "quorum-disk")
+        relabel = (*command, "init", "/dev/shared1", "--label", "new")
+        assert "is not empty" in one.run(*command, "init", "/dev/shared2", "--label", "new", "--yes").stderr
+        assert "would become" in one.must(*relabel, "--dry-run")
+        assert "nothing was changed" in one.run(*relabel, "--json").stderr
+        assert 'label "qd"' in other.must(*command, "list")
+        one.must(*relabel, "--yes")
+        assert '"label":"new"' in other.must(*command, "list", "--json")
+
 
 def test_listing_commands_name_a_hung_disk_and_exit() -> None:
     with short_folder() as folder, machines(folder, 1, disks=1) as (one,):

@@ -90,7 +90,7 @@ def test_cluster_conf_that_is_not_valid(node: Machine) -> None:
 
 def test_node_without_an_id(node: Machine) -> None:
     node.edit(' nodeid="1"', "")
-    assert "ccs_tool addnodeids" in node.refuses(*UP)
+    assert "add a nodeid attribute" in node.refuses(*UP)
 
 
 def test_machine_that_is_not_in_the_file(node: Machine) -> None:

@@ -17,7 +17,8 @@ EXCUSES = {
     "it only reads, but needs more than the view permission, or cannot be run remotely": (
         "history, plan, replay, support, service list, service show, constraint list, domain list, agent *, adopt, "
         "fence device list, fence disk list, fence why, fence check, fence test, config get, link list, names, "
-        "import *, storage check, alert list, alert test, /ccs_config_*, /ccs_test, /ccs_tool help, /ccs_tool ls*, "
+        "import *, storage check, storage quorum-disk list, "
+        "alert list, alert test, /ccs_config_*, /ccs_test, /ccs_tool help, /ccs_tool ls*, "
         "/ccs_tool query, /ccs_tool upgrade, /clufindhostname, /cman_tool wait, /cman_tool status, "
         "/cman_tool nodes, /cman_tool services, node healthcheck list"
     ),
@@ -27,7 +28,7 @@ EXCUSES = {
         "/fence_watchdog"
     ),
     "it changes only local files or logging, and nothing on which the cluster decides": (
-        "keygen, pair, alert add, alert remove, alert sync, /clulog, /cman_tool debug, /ccs_tool create, "
+        "keygen, pair, alert add, alert remove, alert sync, node debug, /clulog, /cman_tool debug, /ccs_tool create, "
         "/ccs_tool add*, /ccs_tool del*"
     ),
     "it sends the same request as a command that is among the operations": (
@@ -37,14 +38,17 @@ EXCUSES = {
         "node healthcheck add, node healthcheck set, node healthcheck remove"
     ),
     "it overrides a safety rule, so that the guarantees do not apply": (
-        "service debug-*, fence confirm, /fence_tool, /rg_test, /cman_tool expected, /cman_tool votes"
+        "service debug-*, fence confirm, quorum expect, /fence_tool, /rg_test, /cman_tool expected, /cman_tool votes"
     ),
     "it creates or destroys the cluster, which the test does itself; tests/corosync and tests/machines run it": (
         "cluster setup, cluster destroy, replica adopt, replica mirror, lab *"
     ),
     "it needs machines that reboot themselves; tests/corosync runs it": "reboot, rollout",
     "it needs further links, a quorum server, cluster storage or a boot server, which the test lacks": (
-        "link *, reconfigure, quorum *, storage *, boot *"
+        "link *, reconfigure, quorum device *, storage *, boot *"
+    ),
+    "it needs locked services, a non-critical resource or a manual unfencing, which the test does not use": (
+        "service unlock, service repair, fence unfence"
     ),
     "it is a fixed sequence of moves and fencing, with its own verdict": "cluster test, fence drill",
 }

@@ -127,7 +127,7 @@ def _check_node(node: Element) -> Iterator[Finding]:
 def _check_nodeid(node: Element, name: str) -> Iterator[Finding]:
     text = node.get("nodeid")
     if text is None or not text.strip(BLANKS):
-        yield error(node.spot, "I17", f"no node id for {name}; run 'ccs_tool addnodeids -c FILE'")
+        yield error(node.spot, "I17", f"no node id for {name}; add a nodeid attribute")
         return
     nodeid = read_integer(text)
     if nodeid is None or nodeid < 1:

@@ -16,7 +16,7 @@ REMEDIES = {
     "I13": "Add `clusternodes`, with one `clusternode` for each node.",
     "I14": "Add the nodes: `standfast node add --file FILE`.",
     "I16": "Set `name` to the node's host name.",
-    "I17": "Add a unique `nodeid`, or run `ccs_tool addnodeids -c FILE`.",
+    "I17": "Add a unique `nodeid` to the `<clusternode>`.",
     "I18": "Use an integer of 1 or more.",
     "I19": "Use a smaller `nodeid`.",
     "I20": "Change the `nodeid` of one node before starting it.",

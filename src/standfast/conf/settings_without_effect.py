@@ -18,7 +18,7 @@ UNIMPLEMENTED = {
 PARTLY_IMPLEMENTED = {
     "cman/@quorum_dev_poll": 'it applies only to a quorum device with model="net"',
     "quorumd/heuristic": "the quorum server decides without heuristics",
-    "logging": "corosync uses it; standfastd logs at level info until you run: cman_tool debug",
+    "logging": "corosync uses it; standfastd logs at level info until you run: standfast node debug on",
     "logging/logging_daemon": "only corosync's log is configurable; clulog uses the entry named rgmanager",
     "rm/*": "only a virtual machine (vm) can run outside a service",
 }
@@ -55,7 +55,7 @@ OBSOLETE = {
     "cman/@upgrading": "nodes automatically use the protocol version of the oldest member",
     "cman/@max_queued": "queues have fixed limits",
     "cman/@disable_openais": "corosync 3 has no such services",
-    "cman/@debug_mask": "cman_tool debug enables debug logging",
+    "cman/@debug_mask": "enable debug logging with: standfast node debug on",
     "cman/@nodename": "each node finds its own name",
     "rm/@transition_throttling": "membership changes are ordered and need no throttling",
     "clusternode/multicast": "a node's name selects its network interface",

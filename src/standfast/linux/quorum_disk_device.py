@@ -82,13 +82,13 @@ def find_quorum_disk(label: str, device: str) -> FoundDisk:
     if not (disks := scan.disks):
         raise DiskError(
             f'no readable disk has the label "{label}"{scan.describe_unreadable()}; '
-            "list this node's quorum disks with: mkqdisk -L",
+            "list this node's quorum disks with: standfast storage quorum-disk list",
             code="quorum-disk-missing",
         )
     if len({_identify_device(disk.device) for disk in disks}) > 1:
         raise DiskError(
             f'the label "{label}" is on several disks: {", ".join(disk.path for disk in disks)}; '
-            "relabel all but one with mkqdisk",
+            "relabel all but one with: standfast storage quorum-disk init",
             code="quorum-disk-duplicate",
         )
     disk = disks[0]
@@ -99,7 +99,7 @@ def find_quorum_disk(label: str, device: str) -> FoundDisk:
     if disk.header.sector_size not in {0, disk.device.sector_size}:
         raise DiskError(
             f"disk {disk.path} has {disk.device.sector_size}-byte sectors, but was labelled with "
-            f"{disk.header.sector_size}-byte sectors; run mkqdisk again",
+            f"{disk.header.sector_size}-byte sectors; initialize it again with: standfast storage quorum-disk init",
             code="quorum-disk-invalid",
         )
     return disk
@@ -186,12 +186,13 @@ class StatusExchange:
             if any(b.claim and b.cluster not in {0, block.cluster} for b in read_blocks(self._disk).values()):
                 raise DiskError(
                     f"{found.path} belongs to another cluster; use another disk or, if that cluster no longer "
-                    "exists, run mkqdisk again",
+                    "exists, initialize it again with: standfast storage quorum-disk init",
                     code="quorum-disk-in-use",
                 )
         if layout.decode_header(self._disk.read(0, layout.HEADER_BYTES)) != found.header:
             raise DiskError(
-                f"the label on {found.path} was overwritten; see: mkqdisk -L", code="quorum-disk-missing"
+                f"the label on {found.path} was overwritten; see: standfast storage quorum-disk list",
+                code="quorum-disk-missing",
             )
         offset = layout.compute_block_offset(self._nodeid, found.device.sector_size)
         self._disk.write(offset, layout.encode_block(self._nodeid, block, int(time.time())))
@@ -213,7 +214,8 @@ def _read_label(path: str) -> FoundDisk:
             raise _build_io_error(path, error) from None
     if header is None:
         raise DiskError(
-            f"{path} has no quorum disk label; check the path, or create one with: mkqdisk -c {path} -l LABEL",
+            f"{path} has no quorum disk label; check the path, or create one with: "
+            f"standfast storage quorum-disk init {path} --label LABEL",
             code="quorum-disk-missing",
         )
     return FoundDisk(disk.device, header)

@@ -67,7 +67,7 @@ _OTHERS: Mapping[str, ElementDescription] = {
         {
             "enabled": ("Use the disk; set by: standfast storage enable quorum-disk", "0"),
             "model": ("disk, or net for a quorum server", "disk"),
-            "label": ("The label written by mkqdisk; overrides device", ""),
+            "label": ("The label of the disk; overrides device", ""),
             "device": ("The path of the disk", ""),
             "votes": ("The disk's votes", "the number of nodes minus 1"),
             "interval": ("Seconds between heartbeats on the disk", "1"),

@@ -4,9 +4,9 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Protocol
 
-from standfast.errors import UnreachableError
+from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.control_client import send_daemon_request
-from standfast.wire.control import Answer, Call, Failure, Status
+from standfast.wire.control import Acknowledged, Answer, Call, Failure, Status
 from standfast.wire.health import split_remedy
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
@@ -39,6 +39,26 @@ def extract_status(answer: Answer) -> Status:
 def describe_unexpected_response(answer: Answer) -> str:
     """Return the error message for a response that is not of the expected type."""
     return answer.text if isinstance(answer, Failure) else f"unexpected answer {type(answer).__name__}"
+
+
+def make_mismatch_error(answer: Answer) -> UnreachableError:
+    """Return the error for a response that does not belong to its request."""
+    return UnreachableError(
+        f"unexpected response {type(answer).__name__}: the daemon runs a different release; restart it",
+        code="not-our-protocol",
+    )
+
+
+def request_change(
+    ask: DaemonRequestSender, call: Call, progress: Callable[[str], None] | None = None
+) -> str:
+    """Send a request that the daemon only acknowledges, and return its remark or "". Raises StandfastError."""
+    answer = ask(call, progress=progress)
+    if isinstance(answer, Acknowledged):
+        return answer.text
+    if isinstance(answer, Failure):
+        raise StandfastError(answer.text, code=answer.code)
+    raise make_mismatch_error(answer)
 
 
 def make_daemon_client(environ: Mapping[str, str]) -> DaemonRequestSender:

@@ -191,7 +191,7 @@ class ReasonCode(Enum):
     NO_SUCH_SERVICE = "no such service"
     NOT_CONFIGURED = 'no service "{name}" is configured'
     SUPERSEDED = "it was superseded by a later request"
-    SERVICES_LOCKED = "the services are locked; unlock them with: clusvcadm -u"
+    SERVICES_LOCKED = "the services are locked; unlock them with: standfast service unlock"
     IS_DISABLED = "it is disabled; enable it"
     WRONG_STATE = "it is {state}"
     RUNS_ELSEWHERE = "it runs on {node}; move it with: {command}"

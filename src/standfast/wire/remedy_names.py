@@ -9,9 +9,11 @@ import re
 PRIMARY_NAMES_SINCE = 4  # the protocol version of the first release that knows the primary names
 
 _PRIMARY_PHRASES = {
+    "clusvcadm -c ": "standfast service repair ",
     "clusvcadm -d ": "standfast service disable ",
     "clusvcadm -e ": "standfast service enable ",
     "clusvcadm -r ": "standfast service move ",
+    "clusvcadm -u": "standfast service unlock",
     "clusvcadm -U ": "standfast service unfreeze ",
     "clusvcadm -Z ": "standfast service freeze ",
     "run: fence_ack_manual ": "run: standfast fence confirm ",

@@ -122,7 +122,7 @@ def test_node_gets_its_access_back_before_it_takes_part() -> None:
         assert os.fspath(plugs.folder) not in first.log
         elsewhere = first.ask(FenceNode(nodename=second.name, unfence=True))
         assert isinstance(elsewhere, Failure)
-        assert elsewhere.text.endswith(f"run this on {second.name} itself: fence_node -U")
+        assert elsewhere.text.endswith(f"run this on {second.name} itself: standfast fence unfence")
         itself = second.ask(FenceNode(nodename=second.name, unfence=True))
         assert isinstance(itself, Fenced)
         assert itself.result == "success"

@@ -1,9 +1,14 @@
-"""standfast fence node and fence confirm: the functions of fence_node and fence_ack_manual."""
+"""standfast fence node, unfence and confirm: the functions of fence_node and fence_ack_manual."""
+
+from msgspec import json
 
 from standfast.cli.fencing import fence_ack_manual, fence_node
-from standfast.cli.fencing.standfast_fence import PROGRAM, fetch_node_fencing
+from standfast.cli.fencing.standfast_fence import PROGRAM, FenceRefusedError, fetch_node_fencing
+from standfast.cli.services.operation_runner import CHANGE_NOTHING
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, UsageError
-from standfast.operations.daemon_client import DaemonRequestSender
+from standfast.operations.daemon_client import DaemonRequestSender, describe_unexpected_response
+from standfast.wire.control import Acknowledged
+from standfast.wire.fencing import Fenced, FenceNode
 
 _PARAMETERS = (Argument("<node>"), YES, JSON)
 
@@ -21,6 +26,34 @@ def _fence_node(args: Invocation, ask: DaemonRequestSender) -> int:
         args.print_error("nothing was done; to fence without confirmation, add --yes")
         return 1
     return fence_node.main([*options, "-v", "--", name], ask, args.out, args.err)
+
+
+@Command(
+    f"{PROGRAM} unfence",
+    Argument("[<node>]", "By default, this node"),
+    CHANGE_NOTHING,
+    JSON,
+    description="Runs the node's unfence devices, such as fence_scsi. A node does this itself when it starts.",
+    exit_status="0 if the node was unfenced, 2 if it has no unfence device, otherwise 1.",
+)
+def _unfence_node(args: Invocation, ask: DaemonRequestSender) -> int:
+    name = None if args.node is None else fetch_node_fencing(ask, args.node).name
+    answer = ask(FenceNode(nodename=name, unfence=True, ask_only=True))
+    if not isinstance(answer, Acknowledged | Fenced):
+        raise FenceRefusedError(describe_unexpected_response(answer))
+    if isinstance(answer, Fenced):
+        if args.json:
+            args.print_line(json.encode(answer).decode())
+        args.print_error(
+            f"{answer.nodename} has no unfence device; see its devices with: {PROGRAM} device list"
+        )
+        return fence_node.STATUSES[answer.result]
+    if args.dry_run:
+        text = f"{name or 'this node'} would be unfenced"
+        args.print_line(json.encode({"changed": True, "nodename": name}).decode() if args.json else text)
+        return 0
+    options = ["--json"] if args.json else []
+    return fence_node.main([*options, "-U", "-v", "--", *filter(None, [name])], ask, args.out, args.err)
 
 
 @Command(

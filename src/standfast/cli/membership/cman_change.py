@@ -12,7 +12,8 @@ from standfast.cli.membership.cman_daemon_call import (
 from standfast.cli.membership.cman_options import Options
 from standfast.cli.membership.cman_text import VERSION
 from standfast.errors import StandfastError, UnreachableError
-from standfast.linux.control_client import make_protocol_error, parse_answer
+from standfast.linux.control_client import make_protocol_error
+from standfast.operations.membership import override_expected_votes, set_debug_mask
 from standfast.wire.config import Updated, UpdateRejected
 from standfast.wire.control import (
     Answer,
@@ -22,11 +23,8 @@ from standfast.wire.control import (
     KillNode,
     LeaveCluster,
     Progress,
-    SetExpectedVotes,
     SetNodeVotes,
-    encode_call,
 )
-from standfast.wire.daemon import SetDebug
 
 AFTER_LEAVE = "--after-leave"  # option of standfast down: stop only corosync
 POLL_S = 0.1  # polling interval while the daemon exits
@@ -39,9 +37,11 @@ def set_expected_votes(options: Options, daemon: DaemonClient, err: TextIO) -> i
     if options.numbers["e"] < 1:
         raise StopError(f"{PROGRAM}: expected votes must be at least 1")
     try:
-        for answer in daemon.stream_answers(SetExpectedVotes(options.numbers["e"])):
-            if isinstance(answer, Progress) and answer.text:
-                err.write(f"{PROGRAM}: {answer.text}\n")
+        override_expected_votes(
+            daemon.send_request,
+            options.numbers["e"],
+            lambda text: print(f"{PROGRAM}: {text}", file=err) if text else None,
+        )
     except StandfastError as error:
         raise StopError(f"{PROGRAM}: can't set expected votes: {describe_refusal(error)}") from error
     return 0
@@ -109,10 +109,9 @@ def _submit_config(daemon: DaemonClient, text: str, limit_s: float | None, out: 
     from standfast.operations.configuration.submission import Undetermined, submit_config
 
     def ask(call: Call) -> Answer:
-        lines = daemon.send(encode_call(call), limit_s)
-        while isinstance(answer := parse_answer(next(lines)), Progress):
-            print(answer.text, file=out, flush=True)
-        return answer
+        return daemon.send_request(
+            call, timeout_s=limit_s, progress=lambda text: print(text, file=out, flush=True)
+        )
 
     outcome = submit_config(ask, text)
     if isinstance(outcome, Updated):
@@ -151,7 +150,7 @@ def read_validated_conf(options: Options, conf: str, err: TextIO, refusal: str) 
 def set_debug(options: Options, daemon: DaemonClient) -> int:
     """Run `cman_tool debug` and return its exit status."""
     try:
-        daemon.ask(SetDebug(options.debug))
+        set_debug_mask(daemon.send_request, options.debug)
     except StandfastError as error:
         raise StopError(f"{PROGRAM}: can't set debug: {describe_refusal(error)}") from error
     return 0

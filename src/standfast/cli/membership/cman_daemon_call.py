@@ -63,6 +63,16 @@ class DaemonClient(Struct):
             if not isinstance(answer, Progress):
                 return
 
+    def send_request(
+        self, call: Call, *, timeout_s: float | None = None, progress: Callable[[str], None] | None = None
+    ) -> Answer:
+        """Return the final answer to one call, even a Failure, as a DaemonRequestSender does."""
+        lines = self.send(encode_call(call), timeout_s)
+        while isinstance(answer := parse_answer(next(lines)), Progress):
+            if progress is not None:
+                progress(answer.text)
+        return answer
+
     def ask(self, call: Call, timeout_s: float | None = None) -> Answer:
         """Return the answer to one call that is not progress. Raises StandfastError."""
         *_, answer = self.stream_answers(call, timeout_s)

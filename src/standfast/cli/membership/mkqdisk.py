@@ -9,8 +9,8 @@ from standfast.cli.options import OptionError, read_options, render_usage
 from standfast.errors import StandfastError
 from standfast.linux import quorum_disk_device
 from standfast.linux.block_device import DirectDisk
-from standfast.linux.child_call import call_in_child
 from standfast.linux.command_wrapper import run_cli_main
+from standfast.operations.quorum_disk import InitializeQuorumDisk, find_quorum_disks
 from standfast.release import release
 from standfast.text import replace_unprintable
 from standfast.wire.quorum_disk import HEADER_MAGIC, NODE_IDS
@@ -50,19 +50,20 @@ def main(argv: Sequence[str], answers: TextIO, out: TextIO, err: TextIO) -> int:
 
 
 def _create_disk(path: str, label: str, answers: TextIO, out: TextIO) -> None:
-    call_in_child(lambda: quorum_disk_device.check_can_format(path, label))
+    operation = InitializeQuorumDisk(device=path, label=label)
+    operation.plan()
     out.write(f"Writing new quorum disk label '{label}' to {path}.\n")
     out.write(f"WARNING: About to destroy all data on {path}; proceed [N/y] ? ")
     out.flush()
     if answers.read(1) != "y":
         out.write("Good thinking.\n")
         return
-    call_in_child(lambda: quorum_disk_device.format_quorum_disk(path, label))
+    operation.execute()
     out.writelines(f"Initializing status block for node {nodeid}...\n" for nodeid in NODE_IDS)
 
 
 def _list_disks(label: str, out: TextIO, err: TextIO, *, shows_nodes: bool) -> int:
-    scan = call_in_child(lambda: quorum_disk_device.scan_disks(label))
+    scan = find_quorum_disks(label)
     for disk in scan.disks:
         fields = {
             "Magic:": f"{HEADER_MAGIC:08x}",

@@ -57,7 +57,7 @@ def describe_unavailable_peers(status: Status, order: RolloutOrder, name: str) -
             continue
         if found := describe_node_absence(node) if node.victim else describe_unusable_node(node):
             return found
-    return "the services are locked; unlock them with: clusvcadm -u" if status.locked else ""
+    return "the services are locked; unlock them with: standfast service unlock" if status.locked else ""
 
 
 def find_health_obstacle(status: Status, standing: RolloutStatus, order: RolloutOrder, name: str) -> str:

@@ -12,17 +12,13 @@ from msgspec.structs import replace
 from standfast.cli.options import Option, OptionError, read_options, render_usage
 from standfast.cli.services.operation_plan import show_forecast
 from standfast.cli.services.service_state import qualify_service_name
-from standfast.errors import UnreachableError
+from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED, run_cli_main
-from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
+from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client, make_mismatch_error
 from standfast.operations.operation import Context
-from standfast.operations.services.service_operation import (
-    STATUS_S_MAX,
-    ServiceAnswer,
-    ServiceOperation,
-    make_mismatch_error,
-)
+from standfast.operations.services.lock import SetServiceLock, fetch_service_lock
+from standfast.operations.services.service_operation import STATUS_S_MAX, ServiceAnswer, ServiceOperation
 from standfast.release import release
 from standfast.text import match_node_name
 from standfast.wire import control
@@ -119,26 +115,20 @@ def main(argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO
 def _run_lock_command(option: str, ask: DaemonRequestSender, out: TextIO, err: TextIO) -> int:
     """Lock or unlock the services, or show whether they are locked."""
     verb = {"-l": "Lock", "-u": "Unlock", "-S": "Query"}[option]
+    context = Context(ask=ask, environ=os.environ, reporter=ProgressPrinter(PROGRAM, err))
+    is_locked, warning = option == "-l", ""
     try:
-        answer = (
-            ask(control.GetStatus(), timeout_s=STATUS_S_MAX)
-            if option == "-S"
-            else ask(control.LockServices(locked=option == "-l"))
-        )
-    except UnreachableError as error:
+        if option == "-S":
+            is_locked = fetch_service_lock(context)
+        else:
+            warning = SetServiceLock(locked=is_locked).execute(context)
+    except StandfastError as error:
         err.write(f"{verb} operation failed\n{PROGRAM}: {error}\n")
         return 1
-    if isinstance(answer, control.Status) and not answer.unavailable:
-        out.write(LOCKED[answer.locked])
-        return 0
-    if isinstance(answer, control.Acknowledged):
-        out.write(LOCKED[option == "-l"])
-        if answer.text:
-            err.write(f"{PROGRAM}: {answer.text}\n")
-        return 0
-    text = answer.unavailable if isinstance(answer, control.Status) else getattr(answer, "text", "")
-    err.write(f"{verb} operation failed\n{PROGRAM}: {text or 'the daemon runs a different release'}\n")
-    return 1
+    out.write(LOCKED[is_locked])
+    if warning:
+        err.write(f"{PROGRAM}: {warning}\n")
+    return 0
 
 
 def run() -> int:

@@ -1,4 +1,4 @@
-"""standfast service: enables, disables, freezes, unfreezes, restarts and cleans up services."""
+"""standfast service: enables, disables, freezes, unfreezes, restarts, repairs and cleans up services."""
 
 from msgspec import json, to_builtins
 
@@ -45,13 +45,19 @@ Command(
 @Command(f"{PROGRAM} unfreeze", *_PARAMETERS)
 @Command(f"{PROGRAM} restart", *_PARAMETERS, description="A clone is restarted one copy at a time.")
 @Command(
+    f"{PROGRAM} repair",
+    *_PARAMETERS,
+    description="For a service that is only partially running. Its other resources are not interrupted.",
+)
+@Command(
     f"{PROGRAM} cleanup",
     *_PARAMETERS,
     description="Resets the fail count, the restart count and the delay before the next start attempt. "
     "A failed service is stopped again, and starts only if that stop succeeds. A disabled service stays disabled.",
 )
 def _run_operation(args: Invocation) -> int:
-    operation, node = Operation(args.subcommand), args.values.get("node")
+    operation = Operation.CONVALESCE if args.subcommand == "repair" else Operation(args.subcommand)
+    node = args.values.get("node")
     given = read_service_names(args, args.service)
     try:
         if given.is_bulk:
@@ -72,6 +78,10 @@ def _run_operation(args: Invocation) -> int:
 def _show_plan(args: Invocation, plan: ControlPlan) -> int:
     if not args.dry_run:
         return 0
+    step, is_refused = plan.steps[0], isinstance(plan.forecast, str) or bool(plan.forecast.refusal)
+    if step.request.operation is Operation.CONVALESCE and not (args.json or is_refused):
+        effect = "its stopped resources would start" if step.changed else "no resource is stopped"
+        args.print_line(f"{step.service}: {effect}")
     return show_forecast(
         f"{args.command_name}: nothing would be done",
         plan.forecast,

@@ -137,7 +137,7 @@ def render_warnings_and_notes(status: Status) -> str:
     if status.locked:
         notes.append(
             "the services are locked until the whole cluster is stopped, so none will start; unlock them "
-            "with: clusvcadm -u"
+            "with: standfast service unlock"
         )
     notes += [
         f"{member.name}: {member.note}" for member in status.nodes if member.note and member.note not in notes

@@ -38,7 +38,9 @@ _FEATURE = Argument(
 @Command(
     "standfast storage enable",
     _FEATURE,
-    Option("--label <label>", "The label of the quorum disk, as given to mkqdisk", convert=parse_text),
+    Option(
+        "--label <label>", "The label of the quorum disk, as given to quorum-disk init", convert=parse_text
+    ),
     Option("--device <device>", "The path of the quorum disk", convert=parse_path),
     DRY_RUN,
     YES,
@@ -69,7 +71,10 @@ def enable(args: Invocation) -> int:
     if feature is StorageFeature.QUORUM_DISK:
         label, device = (document.root.get_section("quorumd").get(key) or "" for key in ("label", "device"))
         if not (label or device):
-            raise UsageError("specify the disk with --label; to create one, run: mkqdisk -c DEVICE -l LABEL")
+            raise UsageError(
+                "specify the disk with --label; to create one, run: "
+                "standfast storage quorum-disk init DEVICE --label LABEL"
+            )
         cluster.disks.require_same_disk(
             InspectStorage(is_quorum_disk=True, quorum_label=label, device=device)
         )

@@ -138,7 +138,7 @@ def test_status_tells_a_lock_and_services_that_are_frozen_partial_or_slow() -> N
         0,
         plain_clustat(odd)
         + "\nthe services are locked until the whole cluster is stopped, so none will start; "
-        + "unlock them with: clusvcadm -u\n"
+        + "unlock them with: standfast service unlock\n"
         + "service:a: a part of it is stopped\n"
         + "service:b: frozen: not managed until standfast service unfreeze\n"
         + "service:c: starting for 62 s: why\n",
@@ -294,10 +294,7 @@ def test_check_names_file_line_and_cure_and_exits_2(tmp_path: Path) -> None:
     file.write_text(CONF.replace(' nodeid="2"', ""), encoding="utf-8")
     code, out, _ = run_word("check", str(file))
     assert (code, out.splitlines()[-1]) == (2, "Configuration fails to validate")
-    assert (
-        f"{file}:5:5: error: no node id for vapp2; run 'ccs_tool addnodeids -c FILE' [I17]\n    Add a unique"
-        in out
-    )
+    assert f"{file}:5:5: error: no node id for vapp2; add a nodeid attribute [I17]\n    Add a unique" in out
 
 
 def test_check_of_what_is_no_xml_exits_2(tmp_path: Path) -> None:

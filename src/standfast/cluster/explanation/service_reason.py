@@ -16,7 +16,6 @@ from standfast.services.on_fail import is_left_untouched
 from standfast.services.operator_advice import (
     explain_blocked_start,
     explain_failed_service,
-    format_clusvcadm_command,
     format_service_command,
     format_unfreeze_command,
     suggest_stop_confirmation,
@@ -98,7 +97,7 @@ def explain_service_state(record: ServiceRecord, state: ClusterState, context: S
     if record.is_partial and record.state is ServiceState.STARTED:
         return (
             f"a resource is stopped ({record.because}); start it again with: "
-            f"{format_clusvcadm_command('-c', record.name)}"
+            f"{format_service_command('repair', record.name)}"
         )
     names = {nodeid: state.name_of(nodeid) for nodeid in record.may_run_on}
     if record.removed and is_stuck(record):

@@ -84,7 +84,7 @@ def _explain_not_running(record: ServiceRecord, service: Service, context: Sched
             return str(explain_blocked_start(record, names, context.reachable))
         return "it could run there, but is disabled"
     if context.locked:
-        return "it could run there, but the services are locked; unlock them with: clusvcadm -u"
+        return "it could run there, but the services are locked; unlock them with: standfast service unlock"
     if dependency := find_unmet_dependency(service, context.placement):
         return f"it could run there once its dependency {dependency} is started"
     why = explain_stopped_service(record, context) or record.because

@@ -44,6 +44,7 @@ from standfast.services.tasks import (
     InitializeService,
     NotifyCopy,
     ProbeService,
+    RepairService,
     ServiceTask,
     StartService,
 )
@@ -200,7 +201,7 @@ class DryRunCluster:
                 id=(task.nodeid, task.generation, task.number), fenced=took_ms is not None
             )
             self._fencing.append((self.now_ms + (took_ms or 0), nodeid, attempt))
-        elif isinstance(task, InitializeService | ProbeService | PlannableTask):
+        elif isinstance(task, InitializeService | ProbeService | RepairService | PlannableTask):
             record = self.state.service(task.service)
             took_ms = 0
             if self._passes_time and record is not None and isinstance(task, PlannableTask):

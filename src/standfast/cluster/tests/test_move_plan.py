@@ -100,7 +100,7 @@ def test_what_is_frozen_or_locked_is_said_to_stay() -> None:
         because=locked.because,
         keeps_running=True,
     )
-    assert "clusvcadm -u" in locked.because
+    assert "standfast service unlock" in locked.because
 
 
 def test_service_stays_on_a_drained_node_whose_daemon_is_down():

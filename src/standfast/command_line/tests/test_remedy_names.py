@@ -31,9 +31,6 @@ REPLICATED_PATHS = ("cluster/maintenance/", "conf/fencing/reservations.py", "wir
 """Their texts cannot be reworded, and are displayed through `rename_commands`."""
 
 EXEMPT_PHRASES = {
-    "no primary command does this": (
-        "clusvcadm -u|fence_node -U|cman_tool expected|cman_tool debug|ccs_tool addnodeids"
-    ),
     "it says what an RHCS program is or has done": (
         r"\(clusvcadm |made with clusvcadm|same as clustat|status of clusvcadm|Standfast's fence_ack_manual|^clusvcadm $"
     ),
@@ -42,7 +39,9 @@ EXEMPT_PHRASES = {
     ),
 }
 RELEASED_NAMES = [name for name in list_command_names() if get_recommended_name(name) != name]
-RHCS_PROGRAMS = r"clustat|clusvcadm|ccs|ccs_\w+|cman_tool|fence_ack_manual|fence_node|fence_tool|rg_test"
+RHCS_PROGRAMS = (
+    r"clustat|clusvcadm|ccs|ccs_\w+|cman_tool|fence_ack_manual|fence_node|fence_tool|mkqdisk|rg_test"
+)
 RELEASED = re.compile(rf"(?<![\w/.-])(?:{'|'.join(RELEASED_NAMES)}|{RHCS_PROGRAMS})(?![\w/-])")
 
 

@@ -66,7 +66,7 @@ def test_file_of_the_founding_document_is_told_only_what_that_says_itself() -> N
         ),
         (
             cluster(nodes=node('name="b"')),
-            "f:4:1: error: no node id for b; run 'ccs_tool addnodeids -c FILE' [I17]",
+            "f:4:1: error: no node id for b; add a nodeid attribute [I17]",
         ),
         (
             cluster(nodes=node('name="b" nodeid="x"')),

@@ -62,7 +62,7 @@ TABLE = (
     ("I14", '<cluster name="c" config_version="1"><clusternodes/></cluster>', "E", "no clusternode defined"),
     ("I16", cluster(nodes=node("a", 1).replace('name="a" ', "")), "E", "clusternode without name"),
     ("I17", cluster(nodes=node("a", 1).replace('nodeid="1" ', "")), "E",
-     "no node id for a; run 'ccs_tool addnodeids -c FILE'"),
+     "no node id for a; add a nodeid attribute"),
     ("I18", cluster(nodes=node("a", 0)), "E", 'node a: nodeid "0" is not a positive integer'),
     ("I19", cluster(nodes=node("a", 65536)), "E", "node a: nodeid 65536 is out of range"),
     ("I20", cluster(nodes=node("a", 1) + node("b", 1)), "E", "nodeid 1 used by a and b"),

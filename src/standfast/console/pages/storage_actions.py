@@ -44,7 +44,9 @@ def list_storage_actions(cluster: ClusterPicture, values: Values = NO_VALUES) ->
             ("storage", "enable", entered["feature"], *_format_options(entered, "label")),
             (
                 feature,
-                ActionField(name="label", label="Label of the quorum disk", hint="as given to mkqdisk"),
+                ActionField(
+                    name="label", label="Label of the quorum disk", hint="as given when it was initialized"
+                ),
             ),
             notes=("All nodes must be online.",),
         ),

@@ -317,7 +317,9 @@ class CallHandler:
         self._leave_waiters.append(reply)
         self._leaves_alone = True
         kept = (
-            "; the other nodes still expect its votes until you run cman_tool expected" if call.remove else ""
+            "; the other nodes still expect its votes until you run: standfast cluster quorum expect VOTES"
+            if call.remove
+            else ""
         )
         reply(
             control.Progress(

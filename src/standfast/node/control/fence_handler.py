@@ -115,19 +115,19 @@ class FenceHandler:
         if not (node.unfence if call.unfence else node.methods):
             reply(fencing.Fenced(nodename=node.name, result="undefined"))
             return
-        if call.ask_only:
-            reply(Acknowledged())
-            return
         never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         if call.unfence and node.nodeid != self._me:
             agent = await self._devices.find_on_target_unfence_agent(node, never)
             if agent:
                 text = (
                     f"{agent} can only unfence the machine on which it runs; run this on {node.name} "
-                    "itself: fence_node -U"
+                    "itself: standfast fence unfence"
                 )
                 reply(Failure(code="fence-refused", text=text))
                 return
+        if call.ask_only:
+            reply(Acknowledged())
+            return
         state = self._get_participant().session.state
         member = None if state is None else state.member(node.nodeid)
         incarnation = None if state is None else get_incarnation(state, node.nodeid)

@@ -93,7 +93,9 @@ class PeerReachabilityMonitor:
         votes = sum(
             node.votes for node in cluster.nodes if node.nodeid in heard or node.nodeid == self._nodeid
         )
-        hint = f". To continue without nodes that are permanently off: cman_tool expected -e {votes}"
+        hint = (
+            f". To continue without nodes that are permanently off: standfast cluster quorum expect {votes}"
+        )
         return hint if votes else ""
 
     async def _withdraw_if_disrupting_ring(

@@ -283,7 +283,7 @@ async def query_device(
         if metadata.is_fabric_fencing:
             return (
                 Proof.FAILED,
-                f"{what}; unfence {node.name} with fence_node -U on that node, or restart it",
+                f"{what}; restart {node.name}, or run on it: standfast fence unfence",
             )
         return Proof.FAILED, f"{what}; switch this power supply on, or correct the plug in cluster.conf"
     plugs = get_configured_plugs(task.device.arguments)

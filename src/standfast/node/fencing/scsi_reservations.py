@@ -64,5 +64,5 @@ async def find_unreserved_disk(
         if (reservation := await run_tool(tool, *arguments, disk)) is None:
             return f"{tool} cannot read the reservation of {disk}"
         if not _HOLDER.search(reservation):
-            return f"{disk} has no reservation, so the node can still write; run fence_node -U on all other nodes"
+            return f"{disk} has no reservation, so the node can still write; run on all other nodes: standfast fence unfence"
     return ""

@@ -42,7 +42,7 @@ def _diagnose(state: State) -> tuple[Condition, str]:
     if election.other_disk_users:
         return severity, (
             f"node ID {_join_numbers(election.other_disk_users)} uses a different disk; "
-            "compare on all nodes: mkqdisk -L"
+            "compare on all nodes: standfast storage quorum-disk list"
         )
     if failing := [number for number, passes in enumerate(state.passing, 1) if passes is False]:
         return Condition.DEGRADED if state.is_fit else Condition.FAILED, (

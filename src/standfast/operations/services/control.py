@@ -1,4 +1,4 @@
-"""Enables, disables, restarts, cleans up, freezes, unfreezes or moves any number of services, one at a time."""
+"""Enables, disables, restarts, repairs, cleans up, freezes, unfreezes or moves any number of services, one at a time."""
 
 from collections.abc import Sequence
 
@@ -47,6 +47,7 @@ _PARTICIPLES = {
     Operation.FREEZE: "frozen permanently",
     Operation.UNFREEZE: "unfrozen",
     Operation.RESTART: "restarted",
+    Operation.CONVALESCE: "repaired",
     Operation.CLEANUP: "cleaned up",
     Operation.RELOCATE: "moved",
     Operation.MIGRATE: "migrated",
@@ -185,6 +186,14 @@ def _plan_change(
     if target and make_copy_name(service, target) in rows:
         service = make_copy_name(service, target)
     changed = any(_would_change(operation, one) for one in rows.get(service, ()))
+    if (
+        operation is Operation.CONVALESCE
+        and not changed
+        and own
+        and all(one.state == "started" for one in own)
+    ):
+        whole = ServiceOperationResult(code=Code.RUNNING, text=f"{service} has no stopped resource to repair")
+        return Step(request=request, service=service, changed=False, answer=whole)
     return Step(request=request, service=service, changed=changed, is_deleted=is_deleted)
 
 
@@ -245,6 +254,8 @@ def _would_change(operation: Operation, row: ServiceStatus) -> bool:
             return row.freeze_lifetime != PERMANENT
         case Operation.UNFREEZE:
             return row.frozen
+        case Operation.CONVALESCE:
+            return row.partial
         case Operation.CLEANUP:
             return any(
                 (

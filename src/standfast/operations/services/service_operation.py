@@ -4,10 +4,13 @@ from msgspec import Struct
 
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
-from standfast.operations.daemon_client import DaemonRequestSender, describe_unexpected_response
+from standfast.operations.daemon_client import (
+    DaemonRequestSender,
+    describe_unexpected_response,
+    make_mismatch_error,
+)
 from standfast.operations.operation import Context
 from standfast.wire.control import (
-    Answer,
     Failure,
     Moves,
     OperatePermanently,
@@ -65,14 +68,6 @@ def fetch_planned_moves(call: PlanOperation, ask: DaemonRequestSender) -> Moves 
     except UnreachableError as error:
         return str(error)
     return answer if isinstance(answer, Moves) else describe_unexpected_response(answer)
-
-
-def make_mismatch_error(answer: Answer) -> UnreachableError:
-    """Return the error for a response that does not belong to its request."""
-    return UnreachableError(
-        f"unexpected response {type(answer).__name__}: the daemon runs a different release; restart it",
-        code="not-our-protocol",
-    )
 
 
 def is_success(answer: ServiceAnswer) -> bool:

@@ -90,7 +90,7 @@ GENERATED = (
             cluster('<logging debug="on"/>'),
             (
                 "f:2:10: warning: logging/@debug does not apply to standfastd: corosync uses it; "
-                "standfastd logs at level info until you run: cman_tool debug [I80]"
+                "standfastd logs at level info until you run: standfast node debug on [I80]"
             ),
         ),
         (
