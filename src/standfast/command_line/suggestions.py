@@ -17,6 +17,7 @@ from standfast.command_line.table import (
 )
 
 LIKENESS_MIN = 0.75  # of 1: accepts two swapped letters in four, but not "before" for "force"
+PREFIXED_LIKENESS_MIN = 0.6  # for an option with the same first two letters
 SUGGESTIONS_MAX = 3
 
 PCS_EQUIVALENTS = {
@@ -160,7 +161,10 @@ def describe_unknown_option(command: Command, name: str, flag: str) -> str:
             return f'option "{flag}" requires {form.rpartition(" ")[2]}'
     flags = [*_list_flags(command), *(form.rpartition(" ")[2] for form in list_forms(name))]
     long_flags = {one[2:]: one for one in flags if one.startswith("--")}
-    similar = [long_flags[one] for one in _find_typo(flag.lstrip("-"), long_flags)]
+    word = flag.lstrip("-")
+    alike = [one for one in long_flags if one[:2] == word[:2]]
+    found = _find_typo(word, long_flags) or get_close_matches(word, alike, 1, PREFIXED_LIKENESS_MIN)
+    similar = [long_flags[one] for one in found]
     return f'unknown option "{flag}"{_format_question(similar)}'
 
 

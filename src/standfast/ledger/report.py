@@ -16,7 +16,7 @@ from standfast.ledger.sentences import describe_event, describe_root_cause, get_
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.ledger.storage_periods import StoragePeriod, find_storage_periods
 from standfast.ledger.unknown_time import UnknownPeriod, find_unknown_periods
-from standfast.wire.ledger import CauseKind, LedgerLine, split_operator
+from standfast.wire.ledger import CauseKind, LedgerLine, join_operator, split_operator
 
 
 class Step(Struct, frozen=True):
@@ -80,6 +80,12 @@ class OperatorAction(Struct, frozen=True, kw_only=True):
     text: str
     refusal: str = ""
     previous: str = ""
+    node: str = ""  # where the command ran
+
+    @property
+    def requester(self) -> str:
+        """The user and the node."""
+        return _join_requester(self.operator, self.node)
 
     @property
     def description(self) -> str:
@@ -94,6 +100,13 @@ class NewConfig(Struct, frozen=True, kw_only=True):
     text: str
     operator: str
     changes: str = ""
+    node: str = ""  # where the command ran
+
+    @property
+    def requester(self) -> str:
+        """The user, the node and the command; "" if they are unknown."""
+        user, command = split_operator(self.operator)
+        return join_operator(_join_requester(user, self.node), command)
 
 
 class Report(Struct, frozen=True, kw_only=True):
@@ -292,6 +305,7 @@ def _build_config_change(line: LedgerLine, asked: Mapping[str, LedgerLine]) -> N
         text=line.text,
         operator="" if by is None else by.operator or get_requester(by),
         changes=line.words,
+        node="" if by is None else by.node,
     )
 
 
@@ -304,4 +318,9 @@ def _build_operator_action(line: LedgerLine, refusal: str) -> OperatorAction:
         text=line.text,
         refusal=refusal,
         previous=line.previous,
+        node=line.node,
     )
+
+
+def _join_requester(user: str, node: str) -> str:
+    return f"{user} on {node}" if node and not user.endswith(f" on {node}") else user

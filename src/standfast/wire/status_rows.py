@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from standfast.wire.attributes import AttributeKind
 from standfast.wire.bans import BAN_PREFIX
 from standfast.wire.control import ServiceStatus, Status
+from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
 
 
 def list_all_rows(status: Status) -> tuple[ServiceStatus, ...]:
@@ -34,7 +35,7 @@ def sort_by_service(rows: Iterable[ServiceStatus]) -> list[ServiceStatus]:
 
 
 def collect_node_attributes(status: Status, node: str) -> dict[str, str]:
-    """Return the current values of a node's attributes other than bans and private ones, sorted by name."""
+    """Return a node's current attributes by name, without bans, the maintenance mark and private ones."""
     own = (one for one in status.attributes if one.node == node and one.kind is not AttributeKind.PRIVATE)
-    own = (one for one in own if not one.name.startswith(BAN_PREFIX))
+    own = (one for one in own if not one.name.startswith(BAN_PREFIX) and one.name != MAINTENANCE_ATTRIBUTE)
     return {one.name: one.value for one in sorted(own, key=lambda one: one.name) if one.value is not None}

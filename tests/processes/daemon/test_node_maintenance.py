@@ -25,6 +25,13 @@ def test_only_the_services_of_that_node_are_left_alone():
         assert run(other, f"node maintenance on {node.name} --json") == plan
         assert not run(other, f"node maintenance on {node.name} --json")["changed"]
         run(other, f"service move mail {node.name}", 241)
+        status = run(other, "status")
+        assert f"standfast node maintenance off {node.name}" in status
+        assert "unfreeze" not in status
+        assert "standfast service unfreeze web" in run(other, "service move web", 245)
+        assert "standfast service unfreeze web" in run(other, "service rename web www --yes", 1)
+        assert 'did you mean "web"' in run(other, "service move wbe", 252)
+        assert f"site a --node {node.name}" in run(other, f"node attribute set {node.name} site=a", 2)
 
         stopped = {"web": node.pid_of("web"), "mail": other.pid_of("mail")}
         for pid in stopped.values():
@@ -35,3 +42,9 @@ def test_only_the_services_of_that_node_are_left_alone():
         run(other, f"node maintenance off {node.name}")
         eventually(lambda: node.runs("web") and node.pid_of("web") != stopped["web"])
         assert not other.sees(node.name).drained
+
+        for command in ("standby {} --yes", "maintenance on {}", "maintenance off {}"):
+            run(other, f"node {command.format(node.name)}")
+        assert other.sees(node.name).drained
+        report = " ".join(run(node, "report").split())
+        assert f" on {other.name}: begin the maintenance of {node.name}" in report

@@ -82,7 +82,7 @@ def test_interrupted_command_changes_no_further_service(cluster):
     hold.unlink()
     assert command.returncode == 130
     assert list_states(output) == [("mail", "done"), ("web", "interrupted"), ("app", "pending")]
-    assert "1 of 3 services done; not started: service:app" in errors
+    assert "1 of 3 services done; not changed: service:app" in errors
     eventually(lambda: node.service("web").state == "disabled")
     assert node.service("app").state == "started"
     run(node, "service enable web mail")

@@ -18,6 +18,7 @@ from standfast.cli.admin.arguments import (
 from standfast.cli.admin.change import read_config
 from standfast.cli.admin.resources import parse_resource, refuse_service_settings
 from standfast.cli.config.installed_agents import query_agent_metadata
+from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.document import Document
 from standfast.conf.edit import service_edits
@@ -34,6 +35,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.redact import redact_document
 from standfast.conf.service_elements import CLONE
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
+from standfast.operations.services.selection import select_services
 from standfast.wire.control import GetStatus, ServiceStatus
 
 PROGRAM = "standfast service"
@@ -120,9 +122,11 @@ def _set_service(args: Invocation) -> int:
     Argument("<name>", "The new name"),
     *EDIT_OPTIONS,
     description="Constraints, event filters and the service's own failover domain follow. A running service is restarted; "
-    "a disabled, frozen or banned one stays so.",
+    "a disabled or banned one stays so. A frozen one that runs is renamed only with --force, and restarts at its unfreeze.",
 )
 def _rename_service(args: Invocation) -> int:
+    if args.conf_file is None and not args.force:
+        _refuse_frozen_service(args)
     return run_edit(
         args, lambda conf: service_edits.rename_service(conf, args.service, args.name), service=args.name
     )
@@ -213,3 +217,12 @@ def _build_definition(conf: Document, found: LocatedElement) -> Definition:
 def _render_definition(definition: Definition) -> Iterator[str]:
     yield f"{definition.type} {format_settings(definition.settings)}"
     yield from (f"  {line}" for child in definition.children for line in _render_definition(child))
+
+
+def _refuse_frozen_service(args: Invocation) -> None:
+    """Raise ConfError if the service would keep running under a name that is no longer configured."""
+    status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
+    if any(one.frozen and one.owner for one in select_services(status, [qualify_service_name(args.service)])):
+        raise make_edit_error(
+            f"{args.service} is frozen, and a rename must restart it; run first: standfast service unfreeze {args.service}"
+        )

@@ -96,7 +96,7 @@ def render_html(
             "Configuration changes",
             ("When", "What", "Operator"),
             [
-                (at(c.at_ms), escape(": ".join(filter(None, (c.text, c.changes)))), escape(c.operator))
+                (at(c.at_ms), escape(": ".join(filter(None, (c.text, c.changes)))), escape(c.requester))
                 for c in report.configs
             ],
         ),
@@ -239,7 +239,7 @@ def _build_request_rows(report: Report, at: report_text.TimeFormatter) -> list[t
     return [
         (
             at(one.at_ms),
-            escape(one.operator),
+            escape(one.requester),
             f"{escape(one.description)}<br><code>{escape(one.command)}</code>",
             escape(one.refusal or "done"),
         )

@@ -89,7 +89,7 @@ def render_report_text(
     if report.configs:
         lines += ["", "Configuration changes"]
         for config in report.configs:
-            by = f", by {config.operator}" if config.operator else ""
+            by = f", by {config.requester}" if config.operator else ""
             changes = f": {config.changes}" if config.changes else ""
             lines.append(_wrap_item(f"{at(config.at_ms)}  {config.text}{by}{changes}", width))
         lines.append(_wrap_item("roll back with: standfast config rollback VERSION", width))
@@ -99,7 +99,7 @@ def render_report_text(
             said = f"{request.text}{f' ({request.command})' if request.command else ''}"
             said += f"; was {request.previous}" if request.previous else ""
             refusal = f"; failed: {request.refusal}" if request.refusal else ""
-            lines.append(_wrap_item(f"{at(request.at_ms)}  {request.operator}: {said}{refusal}", width))
+            lines.append(_wrap_item(f"{at(request.at_ms)}  {request.requester}: {said}{refusal}", width))
     missing = [
         name
         for name, found in (

@@ -1,5 +1,7 @@
 """standfast attribute: lists, reads, sets and deletes node attributes."""
 
+import shlex
+
 from msgspec import json
 
 from standfast.cli.services.operation_plan import render_moves
@@ -8,11 +10,14 @@ from standfast.command_line.declaration import JSON, Argument, Command, Invocati
 from standfast.conf.attribute_syntax import describe_invalid_attribute
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import (
+    ANSWER_S_MAX,
+    extract_status,
     make_daemon_client,
 )
 from standfast.operations.services.attributes import AttributePlan, ChangeAttribute, fetch_attributes
-from standfast.text import align_columns, replace_unprintable
+from standfast.text import align_columns, match_node_name, replace_unprintable
 from standfast.wire.attributes import CLUSTER, AttributeKind
+from standfast.wire.control import GetStatus
 
 PROGRAM = "standfast attribute"
 _NAME = Argument("<name>", "The attribute's name")
@@ -75,6 +80,7 @@ def _get_attribute(args: Invocation) -> int:
 )
 def _change_attribute(args: Invocation) -> int:
     _validate_attribute(args)
+    _refuse_node_as_name(args)
     request = ChangeAttribute(
         name=args.name,
         value=args.values.get("value"),
@@ -101,6 +107,16 @@ def _read_node(args: Invocation) -> str | None:
         )
     node: str | None = args.node
     return CLUSTER if args.cluster else node
+
+
+def _refuse_node_as_name(args: Invocation) -> None:
+    """Raise UsageError for pcs's form NODE KEY=VALUE, which would set an attribute of this node."""
+    key, equals, value = (args.values.get("value") or "").partition("=")
+    if equals and _read_node(args) is None:
+        status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
+        if node := match_node_name(args.name, [one.name for one in status.nodes]):
+            command = shlex.join(("standfast", "node", "attribute", "set", key, value, "--node", node))
+            raise UsageError(f'"{args.name}" is a node; did you mean: {command}')
 
 
 def _validate_attribute(args: Invocation) -> None:

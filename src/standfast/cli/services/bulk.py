@@ -98,8 +98,8 @@ def _show_result(args: Invocation, plan: ControlPlan, result: ControlResult) -> 
         args.print_error(f"interrupted; {outcomes[-1].service} may still change, see: standfast status")
     outcomes += (StepOutcome(name, StepState.PENDING) for name in rest)
     done, total = sum(one.state is StepState.DONE for one in outcomes), len(outcomes) + len(plan.skipped)
-    not_started = f"; not started: {', '.join(rest)}" if rest else ""
-    CommandReporter(args).report(f"{done} of {total} services done{not_started}")
+    unchanged = f"; not changed: {', '.join(rest)}" if rest else ""
+    CommandReporter(args).report(f"{done} of {total} services done{unchanged}")
     if args.json:
         changed = any(step.changed and is_success(answer) for step, answer in finished)
         _print_json(args, plan, outcomes, changed=changed)

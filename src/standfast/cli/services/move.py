@@ -3,6 +3,7 @@
 A virtual machine is live-migrated, as with clusvcadm -M. The move leaves no location constraint behind.
 """
 
+from functools import partial
 from io import StringIO
 
 from msgspec import json
@@ -20,9 +21,11 @@ from standfast.cli.services.operation_runner import NEVER_ASKS, PLAN_ONLY, repor
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.errors import StandfastError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.operations.services.control import ControlPlan, ControlResult, ControlServices
-from standfast.operations.services.selection import select_services
+from standfast.operations.services.selection import require_services, select_services
 from standfast.operations.services.service_operation import STATUS_S_MAX
 from standfast.text import match_node_name, replace_unprintable
 from standfast.wire.control import GetStatus, ServiceOperationResult
@@ -67,7 +70,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
             operation=Operation.RELOCATE, services=given.names, node=node, needs_forecast=needs_forecast
         ),
         show_plan=_show_plan,
-        show_result=_show_result,
+        show_result=partial(_show_result, ask),
         list_affected=list_affected_services,
         ask=ask,
         reporter=ProgressPrinter(args.command_name, args.err),
@@ -93,7 +96,7 @@ def _show_plan(args: Invocation, plan: ControlPlan) -> int:
     return 0
 
 
-def _show_result(args: Invocation, plan: ControlPlan, result: ControlResult) -> int:
+def _show_result(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan, result: ControlResult) -> int:
     (step,), out = plan.steps, StringIO() if args.json else args.out
     if result.is_interrupted:
         print(file=out, flush=True)
@@ -110,4 +113,16 @@ def _show_result(args: Invocation, plan: ControlPlan, result: ControlResult) -> 
     )
     if answer.code is Code.SUCCESS and answer.text and is_elsewhere:
         args.print_error(replace_unprintable(answer.text))
+    if answer.code is Code.FROZEN:
+        name = get_configured_name(step.service) if is_primary(step.service) else step.service
+        args.print_error(
+            f"unfreeze it first with: standfast service unfreeze {name.removeprefix('service:')}"
+        )
+    elif answer.code is Code.NO_SERVICE:
+        try:
+            require_services(
+                extract_status(ask(GetStatus(local=True), timeout_s=STATUS_S_MAX)), [step.service]
+            )
+        except StandfastError as error:
+            args.print_error(error)
     return status

@@ -36,7 +36,7 @@ def _begin_maintenance(args: Invocation) -> int:
 @Command(
     f"{PROGRAM} off",
     _NODE,
-    description="This also ends a standby of the node, and freezes of its services, that began before the maintenance.",
+    description="This also unfreezes services of the node that were frozen before. An earlier standby remains.",
 )
 def _end_maintenance(args: Invocation) -> int:
     return run_operation(
@@ -52,7 +52,8 @@ def _show_plan(args: Invocation, plan: NodeMaintenancePlan) -> int:
     reporter = CommandReporter(args)
     for text in plan.warnings:
         reporter.warn(f"warning: {text}")
-    for line in ("Plan:", *(f"  {one}" for one in _list_changes(args, plan))) if plan.changed else ():
+    changes = _list_changes(args, plan)
+    for line in ("Plan:", *(f"  {one}" for one in changes)) if changes else ():
         reporter.report(line)
     (args.err if args.json else args.out).write(render_moves(plan.moves) if plan.moves else "")
     if args.dry_run:

@@ -1,6 +1,6 @@
 """standfast status: prints clustat's output, followed by clones, attributes, storage and unexpected conditions."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from io import StringIO
 from shlex import quote
 from typing import TextIO
@@ -15,6 +15,7 @@ from standfast.wire.bans import Ban, list_bans
 from standfast.wire.capacity import describe_capacity
 from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, Status
 from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.wire.node_maintenance import list_nodes_in_maintenance
 from standfast.wire.status_rows import collect_node_attributes, list_notable_rows
 from standfast.wire.storage_overview import describe_locks, group_storage_items
 
@@ -139,13 +140,29 @@ def render_warnings_and_notes(status: Status) -> str:
             "the services are locked until the whole cluster is stopped, so none will start; unlock them "
             "with: standfast service unlock"
         )
-    notes += [
-        f"{member.name}: {member.note}" for member in status.nodes if member.note and member.note not in notes
-    ]
+    in_maintenance = list_nodes_in_maintenance(status)
+    for member in status.nodes:
+        if member.name in in_maintenance and not member.victim:
+            notes.append(
+                f"{member.name}: it is in maintenance: its services are not managed, and no others start there; "
+                f"end it with: standfast node maintenance off {member.name}"
+            )
+        elif member.note and member.note not in notes:
+            notes.append(f"{member.name}: {member.note}")
+    covered = {
+        name
+        for row in status.services or ()
+        if row.frozen and (row.owner or row.last_owner) in in_maintenance
+        for name in (row.name, row.unfreeze_name)
+    }
     notes += [
         f"{service.name}: {note}"
         for service in list_notable_rows(status)
-        for note in (*_list_service_notes(service, status.time_s), service.remark)
+        for note in (
+            *_list_freeze_notes(service, covered),
+            *_list_service_notes(service, status.time_s),
+            service.remark,
+        )
         if note
     ]
     notes += map(describe_ban, list_bans(status.attributes))
@@ -160,12 +177,19 @@ def describe_ban(ban: Ban) -> str:
     return f"{ban.service}: banned from {ban.node}{until}; clear it with: {command}"
 
 
+def _list_freeze_notes(service: ServiceStatus, covered: Collection[str]) -> list[str]:
+    """Return the note about a freeze, unless the note about a node's maintenance has `covered` it."""
+    if not service.frozen or service.name in covered:
+        return []
+    if lifetime := _LIFETIMES.get(service.freeze_lifetime):
+        target = service.unfreeze_name.removeprefix("service:")
+        return [f"frozen {lifetime}: not managed; unfreeze it with: standfast service unfreeze {target}"]
+    return ["frozen: not managed until standfast service unfreeze"]
+
+
 def _list_service_notes(service: ServiceStatus, time_s: int) -> list[str]:
     name = service.name.removeprefix("service:")
-    notes = ["frozen: not managed until standfast service unfreeze"] if service.frozen else []
-    if service.frozen and (lifetime := _LIFETIMES.get(service.freeze_lifetime)):
-        target = service.unfreeze_name.removeprefix("service:")
-        notes = [f"frozen {lifetime}: not managed; unfreeze it with: standfast service unfreeze {target}"]
+    notes = []
     if service.state == "started":
         if service.restarts_counted and service.max_restarts:
             notes.append(

@@ -19,6 +19,7 @@ from standfast.wire.bans import Ban, list_bans
 from standfast.wire.forecast import GetForecast
 from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction
 from standfast.wire.monitoring import GetMonitoring
+from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
 from standfast.wire.objections import GetObjections
 from standfast.wire.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.storage_inspection import InspectStorage
@@ -80,6 +81,12 @@ def _list_attribute_changes(call: attributes.SetAttribute, context: CallContext)
             text = f"clear the ban of {ban.service} from {ban.node}"
         previous = [f"banned{_describe_ban_time(one, context.now_s)}" for one in list_bans(old)]
         yield Change(ban.service, text, "".join(previous) or ("not banned" if state else ""))
+        return
+    if write.name == MAINTENANCE_ATTRIBUTE:
+        text = f"{'begin' if write.value else 'end'} the maintenance of {write.node}"
+        yield Change(
+            write.node, text, "" if state is None else "in maintenance" if old else "not in maintenance"
+        )
         return
     what = f"the {write.kind} attribute {write.name} of {write.node or 'the cluster'}"
     yield Change(

@@ -1,6 +1,7 @@
 """Maintenance of one node: its services keep running but are frozen, and its standby keeps others from starting there.
 
-There is no state besides those freezes and the standby, so a request that was interrupted can be repeated or reversed.
+A node attribute marks the period. It is written first and removed last, so that a caller without the permission changes
+nothing, and a request that was interrupted can be repeated or reversed.
 """
 
 from collections.abc import Iterator
@@ -12,12 +13,15 @@ from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import extract_status
 from standfast.operations.operation import Context
+from standfast.operations.services.attributes import forecast_writes, write_attribute
 from standfast.operations.services.control import ControlServices
 from standfast.operations.services.selection import resolve_node_name
 from standfast.operations.services.service_operation import STATUS_S_MAX, describe_failure, is_success
 from standfast.operations.services.standby import SetStandby
+from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control import PERMANENT, GetStatus, Move, ServiceStatus, Status
 from standfast.wire.maintenance import MAINTENANCE_NOTE
+from standfast.wire.node_maintenance import FROM_STANDBY, ON, build_maintenance_write, list_maintenance_marks
 from standfast.wire.operations import Operation
 
 
@@ -27,13 +31,14 @@ class NodeMaintenancePlan(Struct, frozen=True, kw_only=True):
     node: str
     services: tuple[ServiceName, ...]
     changes_standby: bool
+    mark: NodeAttribute | None = None  # the write, unless the mark is as requested already
     warnings: tuple[str, ...] = ()
     moves: tuple[Move, ...] = ()
 
     @property
     def changed(self) -> bool:
         """Whether there is anything to do."""
-        return bool(self.services) or self.changes_standby
+        return bool(self.services) or self.changes_standby or self.mark is not None
 
 
 class BeginNodeMaintenance(Struct, frozen=True):
@@ -63,17 +68,24 @@ class BeginNodeMaintenance(Struct, frozen=True):
             for name in pending
             if name in clones
         ]
-        if not is_drained:
+        is_marked = node in list_maintenance_marks(status) and is_drained
+        if not is_marked:
             frozen = dict.fromkeys(subjects[row.name] for row in own if row.frozen)
             warnings += [
                 f"{name} is frozen already, and is unfrozen when this maintenance ends" for name in frozen
             ]
         return NodeMaintenancePlan(
-            node=node, services=tuple(pending), changes_standby=not is_drained, warnings=tuple(warnings)
+            node=node,
+            services=tuple(pending),
+            changes_standby=not is_drained,
+            mark=None if is_marked else build_maintenance_write(node, FROM_STANDBY if is_drained else ON),
+            warnings=tuple(warnings),
         )
 
     def execute(self, context: Context, plan: NodeMaintenancePlan) -> None:
         """Freeze first, because the standby moves whatever is not frozen. Raises StandfastError."""
+        if plan.mark is not None:
+            write_attribute(context.ask, plan.mark)
         for name in plan.services:
             _control_service(context, Operation.FREEZE, name)
         if late := self.plan(context).services:
@@ -93,22 +105,35 @@ class EndNodeMaintenance(Struct, frozen=True):
     def plan(self, context: Context) -> NodeMaintenancePlan:
         """Return the services to unfreeze. Raises StandfastError."""
         status, rows, node = _fetch_status(context, self.node)
-        drained = _list_drained_nodes(status)
+        drained, marks = _list_drained_nodes(status), list_maintenance_marks(status)
+        if node not in marks:
+            return NodeMaintenancePlan(node=node, services=(), changes_standby=False)
+        ends_standby = node in drained and marks[node] != FROM_STANDBY
         services, warnings = [], []
+        if node in drained and not ends_standby:
+            warnings.append(
+                f"{node} was in standby before, and stays so; end that with: standfast node unstandby {node}"
+            )
         for name in dict.fromkeys(_iter_frozen_subjects(rows, node)):
-            others = {row.owner for row in rows if row.service == name and row.frozen} & (drained - {node})
+            others = {row.owner for row in rows if row.service == name and row.frozen} & (
+                marks.keys() - {node}
+            )
             if others:  # their copies would be stopped
                 names = ", ".join(sorted(filter(None, others)))
                 warnings.append(f"{name} stays frozen until the maintenance of {names} ends")
             else:
                 services.append(name)
+        forecast_writes(
+            context.ask, (build_maintenance_write(node, None),)
+        )  # refuses a caller without the permission
         request = SetStandby(nodes=(node,), standby=False)
         return NodeMaintenancePlan(
             node=node,
             services=tuple(services),
-            changes_standby=node in drained,
+            changes_standby=ends_standby,
+            mark=build_maintenance_write(node, None),
             warnings=tuple(warnings),
-            moves=request.plan(context).forecast.moves if node in drained else (),
+            moves=request.plan(context).forecast.moves if ends_standby else (),
         )
 
     def execute(self, context: Context, plan: NodeMaintenancePlan) -> None:
@@ -117,6 +142,8 @@ class EndNodeMaintenance(Struct, frozen=True):
             _set_standby(context, plan.node, standby=False)
         for name in plan.services:
             _control_service(context, Operation.UNFREEZE, name)
+        if plan.mark is not None:
+            write_attribute(context.ask, plan.mark)
 
 
 def _fetch_status(context: Context, node: str) -> tuple[Status, tuple[ServiceStatus, ...], str]:

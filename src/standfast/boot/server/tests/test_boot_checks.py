@@ -54,7 +54,7 @@ def test_a_root_over_nfs_is_a_risk_and_no_fault() -> None:
         ({"cluster": None}, "no valid cluster.conf"),
         (
             {"cluster": replace(CLUSTER, nodes=CLUSTER.nodes[:1])},
-            "vapp2 boots from here and is not in cluster.conf",
+            "vapp2 boots from here but is not in cluster.conf",
         ),
         (
             {"cluster": replace(CLUSTER, nodes=tuple(replace(node, methods=()) for node in CLUSTER.nodes))},
