@@ -18,7 +18,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The daemon is not running on {{ $labels.instance }}"
-          description: "Services cannot fail over to this node. Find the cause: journalctl -u standfastd. Then start the daemon: standfast up."
+          description: "Services cannot fail over to this node. Find the cause: journalctl -u standfastd. Then start the daemon: standfast node start."
 
       - alert: StandfastDaemonHangs
         expr: standfast_daemon_state{state="silent"} == 1
@@ -34,7 +34,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No daemon of cluster {{ $labels.cluster }} is reachable"
-          description: "All services may be down. Check that the nodes are powered on, then run on each: standfast status. To start a daemon: standfast up."
+          description: "All services may be down. Check that the nodes are powered on, then run on each: standfast status. To start a daemon: standfast node start."
 
       - alert: StandfastNoQuorum
         expr: max by (cluster) (standfast_cluster_quorate) == 0
@@ -50,7 +50,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} is not an active member of cluster {{ $labels.cluster }}"
-          description: "The next failure may cause a lasting outage. Find the cause: standfast report. Then run on that node: standfast up."
+          description: "The next failure may cause a lasting outage. Find the cause: standfast report. Then run on that node: standfast node start."
 
       - alert: StandfastFencingStuck
         expr: max by (cluster, node) (standfast_node_victim) == 1
@@ -58,14 +58,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Failover in cluster {{ $labels.cluster }} is waiting for {{ $labels.node }} to be fenced"
-          description: "Find the cause: standfast why-fenced {{ $labels.node }}. Fix the fence device, or power the node off manually and only then run: fence_ack_manual {{ $labels.node }}."
+          description: "Find the cause: standfast why {{ $labels.node }}. Fix the fence device, or power the node off manually and only then run: standfast fence confirm {{ $labels.node }}."
 
       - alert: StandfastNodeWasFenced
         expr: max by (cluster, node) (standfast_node_fencings{window="1h"}) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} of cluster {{ $labels.cluster }} was fenced within the last hour"
-          description: "Find the cause before it happens again: standfast why-fenced {{ $labels.node }}."
+          description: "Find the cause before it happens again: standfast why {{ $labels.node }}."
 
       - alert: StandfastFenceDeviceFails
         expr: min by (cluster, node, device) (standfast_fence_device_ok) == 0
@@ -80,7 +80,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.service }} of cluster {{ $labels.cluster }} could not be stopped and cannot start on any node"
-          description: "Find the cause: standfast why {{ $labels.service }}. Make sure that all its resources are stopped, then run: clusvcadm -d {{ $labels.service }}, and clusvcadm -e {{ $labels.service }}."
+          description: "Find the cause: standfast why {{ $labels.service }}. Make sure that all its resources are stopped, then run: standfast service disable {{ $labels.service }}, and standfast service enable {{ $labels.service }}."
 
       - alert: StandfastServiceDown
         expr: >-
@@ -90,7 +90,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.service }} of cluster {{ $labels.cluster }} is not running"
-          description: "Find the cause: standfast why {{ $labels.service }}. If it should stay stopped: clusvcadm -d {{ $labels.service }}."
+          description: "Find the cause: standfast why {{ $labels.service }}. If it should stay stopped: standfast service disable {{ $labels.service }}."
 
       - alert: StandfastServiceDisabled
         # Catches recovery="disable". The alert expires, because an operator may have disabled the service on purpose.
@@ -104,7 +104,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.service }} of cluster {{ $labels.cluster }} was disabled within the last hour"
-          description: "Check whether an operator or a failure disabled it: standfast why {{ $labels.service }}. To start it: clusvcadm -e {{ $labels.service }}."
+          description: "Check whether an operator or a failure disabled it: standfast why {{ $labels.service }}. To start it: standfast service enable {{ $labels.service }}."
 
       - alert: StandfastCloneDegraded
         expr: max by (cluster, service) (standfast_clone_copies_wanted - (standfast_clone_copies > 0)) > 0
@@ -147,7 +147,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.service }} of cluster {{ $labels.cluster }} has been frozen for hours"
-          description: "The service will not be recovered if it fails. After maintenance, run: clusvcadm -U {{ $labels.service }}."
+          description: "The service will not be recovered if it fails. After maintenance, run: standfast service unfreeze {{ $labels.service }}."
 
       - alert: StandfastLeftInMaintenance
         expr: max by (cluster) (standfast_cluster_maintenance) == 1
@@ -155,7 +155,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Cluster {{ $labels.cluster }} has been in maintenance mode for an hour"
-          description: "No service is recovered and no node is fenced. End it with: standfast maintenance off."
+          description: "No service is recovered and no node is fenced. End it with: standfast cluster maintenance off."
 
       - alert: StandfastServicesLeftLocked
         expr: max by (cluster) (standfast_cluster_locked) == 1
