@@ -253,6 +253,9 @@ def check_destruction(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedM
     vapp2.must("systemctl", "stop", "ssh")
     assert "standfast cluster destroy --without vapp2" in run_refused(vapp1, "cluster destroy --yes")
     vapp2.must("systemctl", "start", "ssh")
+    run_json(vapp1, "service freeze db")
+    assert "standfast service unfreeze" in run_refused(vapp1, "cluster destroy --dry-run")
+    run_json(vapp1, "service unfreeze db")
     assert "stops all services and destroys the cluster shop" in run_refused(vapp1, "cluster destroy")
     plan = run_json(vapp1, "cluster destroy --dry-run")["changes"]
     assert plan[-1] == "delete the configuration and key on vapp1, vapp2, vapp3"

@@ -39,7 +39,8 @@ def stop_cluster(args: Invocation) -> int:
     WITHOUT,
     *OPERATION_OPTIONS,
     description="Stops all services and nodes, deletes the configuration and key on every node, and disables it at boot. "
-    'Service data is kept. To keep the configuration, first run "standfast cluster backup".',
+    "Service data is kept. Copies of the configuration, with its passwords, remain in /etc/cluster/cluster.conf.old and "
+    '/var/lib/standfast/former-cluster. To be able to restore the cluster, first run "standfast cluster backup".',
 )
 def destroy_cluster(args: Invocation) -> int:
     """Stop the cluster, and remove it from all nodes."""

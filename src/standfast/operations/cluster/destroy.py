@@ -7,6 +7,11 @@ from standfast.operations.cluster import preflight, start_stop
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult, describe_action
 from standfast.wire.node_steps import RemoveFiles
 
+_COPIES_NOTE = (
+    "\nCopies of the configuration, with its passwords, remain in /etc/cluster/cluster.conf.old and "
+    "/var/lib/standfast/former-cluster"
+)
+
 
 class DestroyPlan(ClusterPlan, frozen=True, kw_only=True):
     """How the cluster is stopped, and the nodes that have its files. `stop` is None if there is no cluster."""
@@ -55,7 +60,7 @@ class DestroyCluster(Struct, frozen=True, kw_only=True):
                 f"{node} keeps its files; delete its /etc/cluster before it is connected again"
             )
         return DestroyPlan(
-            summary=f"Cluster {cluster.name} is destroyed on {', '.join(facts)}",
+            summary=f"Cluster {cluster.name} is destroyed on {', '.join(facts)}{_COPIES_NOTE if configured else ''}",
             changes=(*stop.changes, *describe_action("delete the configuration and key on", configured)),
             consequence=" and ".join(
                 filter(None, (stop.consequence, f"destroys the cluster {cluster.name}"))

@@ -5,11 +5,15 @@ from collections.abc import Collection
 from msgspec import Struct
 
 from standfast.command_line.declaration import UsageError
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.errors import UnreachableError
 from standfast.operations.cluster import preflight, provisioning
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult, describe_action
+from standfast.wire.control import Status
+from standfast.wire.node_maintenance import list_nodes_in_maintenance
 from standfast.wire.node_steps import StopAllMembers
+from standfast.wire.reasons import ReasonCode
 
 
 class StartPlan(ClusterPlan, frozen=True, kw_only=True):
@@ -120,6 +124,7 @@ def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> 
             for one in quorate[leader].nodes
             if one.manager and one.name not in facts
         )
+        preflight.refuse_problems(_describe_frozen_services(quorate[leader]))
     keeps_services = not stops_services and any(found.in_maintenance for found in facts.values())
     note = "; services keep running in maintenance mode" if keeps_services else ""
     return StopPlan(
@@ -129,6 +134,19 @@ def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> 
         running=running,
         leader=leader if stops_services else "",
     )
+
+
+def _describe_frozen_services(status: Status) -> list[str]:
+    """Return a line with its remedy for each running service that the cluster must not stop."""
+    in_maintenance = list_nodes_in_maintenance(status)
+    frozen = [one for one in status.services or () if one.frozen and one.owner]
+    if nodes := sorted(in_maintenance.intersection(one.owner for one in frozen)):
+        return [
+            f"{node}: its services are frozen; run first: standfast node maintenance off {node}"
+            for node in nodes
+        ]
+    names = dict.fromkeys(get_configured_name(one.name) for one in frozen)
+    return [str(ReasonCode.SERVICE_FROZEN(service=name)) for name in names]
 
 
 def stop_services(context: ClusterContext, plan: StopPlan) -> None:
