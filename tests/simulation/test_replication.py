@@ -10,8 +10,17 @@ from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.state import DrainRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.simulation.chronicle import DaemonUp, ReplicaPromoted
-from standfast.simulation.fault import Ask, Crash, Defect, EraseDisk, KillAllDaemons, PowerCut, ServiceDies
-from standfast.simulation.run import run_world
+from standfast.simulation.fault import (
+    Ask,
+    Crash,
+    Defect,
+    EraseDisk,
+    InstanceDies,
+    KillAllDaemons,
+    PowerCut,
+    ServiceDies,
+)
+from standfast.simulation.run import ScenarioFamily, draw_family_scenario, run_world
 from standfast.simulation.scenario import Scenario, Scheduled
 from standfast.simulation.world import World
 from standfast.wire.operations import Operation
@@ -157,6 +166,12 @@ def test_service_beside_a_standby_changes_places_with_the_primary():
         (2, "node2", False),
     ]
     assert status.promotions[0].position < status.promotions[1].position
+
+
+def test_service_beside_a_standby_that_crashes_waits_until_it_has_caught_up_again():
+    assert run_world(World(draw_family_scenario(250, ScenarioFamily.REPLICATION))).violations == ()
+    states = sample_states(2, (0, InstanceDies(2, 0)), observer=1)
+    assert list_reader_nodes(states) == [2, None, 2]
 
 
 def test_service_beside_a_standby_is_not_restarted_with_the_daemons():

@@ -12,9 +12,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from standfast.conf.instances import get_configured_name, is_primary, make_primary_name
+from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, make_primary_name
 from standfast.conf.model import Cluster, Service
-from standfast.conf.policy_model import AttributeRule, OnFail, Relation
+from standfast.conf.policy_model import AttributeRule, Constraint, OnFail, Relation, Role
 from standfast.ids import NodeId, ServiceName
 from standfast.simulation import chronicle as steps
 from standfast.simulation.chronicle import ActualState, Step
@@ -230,10 +230,13 @@ class RestartInPlace(InstanceRule):
         match step:
             case steps.BecameIdle():
                 if self._before and self._before.facts == step.facts and self._restarted and self._config:
-                    dependents = find_dependents(self._restarted, self._config)
+                    service = get_configured_name(self._restarted)
+                    dependents = find_dependents(service, self._config)
                     for one in self._interrupted:
-                        if one.service not in dependents:
-                            yield f"{one} was interrupted, although {self._restarted} only restarted in place"
+                        if one.service not in dependents and not _reads_from(
+                            one, self._restarted, self._config
+                        ):
+                            yield f"{one} was interrupted, although {service} only restarted in place"
                 self._before, self._restarted, self._interrupted = step, None, []
             case steps.PolicyActivated():
                 self._config, self._before = step.config, None
@@ -241,7 +244,7 @@ class RestartInPlace(InstanceRule):
                 steps.ServiceStateChanged(truth=ActualState.DEAD)
                 | steps.OperatorRequestSent(operation="restart")
             ) if self._restarted is None:
-                self._restarted = get_configured_name(ServiceName(step.service))
+                self._restarted = ServiceName(step.service)
             case steps.StartDecided() if (step.service, step.nodeid) not in self._list_former_places():
                 self._before = None
             case (
@@ -259,6 +262,21 @@ class RestartInPlace(InstanceRule):
 
     def _list_former_places(self) -> tuple[Key, ...]:
         return () if self._before is None else self._before.running
+
+
+def _reads_from(one: Instance, restarted: ServiceName, config: Cluster) -> bool:
+    """Return True if the instance needs this standby of a replicated database to have caught up, which its stop ends."""
+    services = {service.name: service for service in config.rm.services}
+    database, reader = services.get(get_configured_name(restarted)), services.get(one.service)
+    if database is None or reader is None or database.clone is None or database.clone.replication is None:
+        return False
+    node = get_copy_node(restarted)  # None if the whole clone was restarted
+    is_beside = node is None or any((n.name, n.nodeid) == (node, one.nodeid) for n in config.nodes)
+    return is_beside and any(
+        isinstance(rule, Constraint)
+        and (rule.relation, rule.service, rule.role) == (Relation.COLOCATE, database.name, Role.SECONDARY)
+        for rule in reader.rules
+    )
 
 
 class NeedlessFencing(InstanceRule):
