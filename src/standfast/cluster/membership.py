@@ -298,7 +298,7 @@ def bring_member_online(state: ClusterState, sender: NodeId, inventory: Inventor
     state = set_service_manager_state(state, sender, stopped=inventory.manager_stopped)
     if state.awaited_configs and not inventory.newer_config:
         state = replace(state, awaited_configs=tuple(n for n in state.awaited_configs if n != sender))
-    if not has_failed_stops(state, inventory):
+    if not has_failed_stops(state, inventory) or _is_late_after_restart(state, member):
         domain = move_victim_to_history(
             state.fence,
             sender,
@@ -310,6 +310,16 @@ def bring_member_online(state: ClusterState, sender: NodeId, inventory: Inventor
         state = replace(state, fence=domain)
     is_change = not member.has_been_online  # otherwise only its daemon has restarted
     return reevaluate_placement(state) if is_change else _continue_with_same_nodes(state)
+
+
+def _is_late_after_restart(state: ClusterState, member: Member) -> bool:
+    """Return True if the member is a victim only because its daemon was the last to return when all had exited.
+
+    A failed stop then blocks its service, as on the nodes that were in time, and is no reason to fence the node.
+    """
+    victim = state.fence.victim(member.nodeid)
+    is_absent_at_startup = victim is not None and victim.reason.code is ReasonCode.ABSENT_AT_STARTUP
+    return state.protocol >= releases.STORED_RECORDS_SINCE and is_absent_at_startup and member.has_been_online
 
 
 def set_service_manager_state(state: ClusterState, nodeid: NodeId, *, stopped: bool) -> ClusterState:

@@ -348,3 +348,13 @@ def test_only_new_resources_wait_for_removed_ones_unless_the_file_was_edited(edi
     inventory = Inventory(incarnation=1, running=("service:web",), broken=(), resources=resources)
     records = merge_inventory(state, 1, inventory)
     assert [r.name.removeprefix("service:") for r in records if Handovers(records).must_wait(r)] == waiting
+
+
+def test_node_with_a_failed_stop_is_not_fenced_because_its_daemon_returns_last():
+    cluster = Cluster(ORDERED, make_service(policy='domain="d"'))
+    cluster.tell("stop_fails service:web 3", "check service:web failed")
+    assert cluster.record().state == "failed"
+    cluster.kill_all()
+    story = cluster.tell("daemon 1 starts", "daemon 2 starts", "daemon 3 starts", "time 120000")
+    assert (cluster.state.fence.victims, "fences" in story) == ((), False)
+    assert (cluster.record().state, cluster.record().may_run_on) == ("failed", (3,))
