@@ -106,13 +106,18 @@ def _show_result(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan, 
     (answer,) = result.answers
     if args.json:
         args.print_line(json.encode(answer).decode())
-    status = show_answer(args.command_name, step.request, answer, (out, args.err))
+    is_released_name = args.command_name == PROGRAM  # its messages are those of clusvcadm
+    status = show_answer(
+        "clusvcadm" if is_released_name else args.command_name, step.request, answer, (out, args.err)
+    )
     is_elsewhere = isinstance(answer, ServiceOperationResult) and step.request.target not in (
         None,
         answer.owner,
     )
     if answer.code is Code.SUCCESS and answer.text and is_elsewhere:
         args.print_error(replace_unprintable(answer.text))
+    if is_released_name:
+        return status
     if answer.code is Code.FROZEN:
         name = get_configured_name(step.service) if is_primary(step.service) else step.service
         args.print_error(
