@@ -93,7 +93,7 @@ QUESTIONS = (
     Question(
         "did anybody change the configuration, who, and what?",
         lambda n: (n.dead, "report"),
-        lambda _: ('version 1 to 2, by root: ccs_tool update .* post_join_delay "3" becomes "4"',),
+        lambda _: ('version 1 to 2, by root on vapp.: ccs_tool update .* post_join_delay "3" becomes "4"',),
     ),
     Question(
         "can I go back, and whom would that interrupt?",
@@ -174,7 +174,7 @@ QUESTIONS = (
     Question(
         "who has emptied that node?",
         lambda n: (n.dead, "report"),
-        lambda n: (rf"root: drain {n.drained} \(standfast drain {n.drained}\)",),
+        lambda n: (rf"root on vapp.: drain {n.drained} \(standfast drain {n.drained}\)",),
     ),
     Question(
         "has this one been interrupted before?",

@@ -452,7 +452,7 @@ def test_unfreeze_hints_name_the_clone():
     plan = forecast_moves(db.state, DrainRequest(id="plan", asked_by=2, nodeid=1, drained=True))
     hints = [move.because for move in plan.moves if move.service != "service:vip"]
     hints.append(str(describe_frozen_service(db.state, 1)))
-    assert [hint.partition("clusvcadm ")[2] for hint in hints] == ["-U service:db"] * 3
+    assert [hint.partition("standfast service unfreeze ")[2] for hint in hints] == ["service:db"] * 3
 
 
 def test_frozen_copy_is_not_promoted():
