@@ -18,6 +18,7 @@ from standfast.command_line.remote_table import (
     RemoteForm,
 )
 from standfast.command_line.table import MAIN_PROGRAM, find_form, get_canonical_name, is_subcommand
+from standfast.conf.redact import is_secret
 from standfast.wire.ricci import Right
 
 ARGUMENTS_MAX = 64
@@ -56,7 +57,7 @@ def authorize_remote_command(words: Sequence[str]) -> RemoteCommand:
     given = _read_command_line(name, words)
     form = _select_form(name, forms, given)
     for one in given:
-        _check_value(one)
+        _check_value(one, name)
     return RemoteCommand(
         right=form.right,
         reads_file=any(_get_table_names(one.parameter) == {"<file>"} for one in given),
@@ -127,12 +128,18 @@ def _select_form(name: str, forms: Sequence[RemoteForm], given: Sequence[GivenPa
     raise RemoteAccessError(f'"{name}" is not available remotely with this combination of options')
 
 
-def _check_value(given: GivenParameter) -> None:
+def _check_value(given: GivenParameter, command: str) -> None:
     placeholder, label, value = given.parameter.placeholder, _get_label(given.parameter), given.value
     if placeholder in FILE_PLACEHOLDERS and value != "-":
         raise RemoteAccessError(f"{label} cannot read files on the node for a console, and must be -")
     if placeholder == "setting" and _SETTING_FROM_FILE.match(value):
         raise RemoteAccessError("a setting cannot be read from a file on the node")
+    key, _, text = value.partition("=")
+    element = "fencedevice" if command.startswith(f"{MAIN_PROGRAM} fence ") else ""
+    if placeholder == "setting" and text and is_secret(key, element):
+        raise RemoteAccessError(
+            f"{key} would be visible in the node's process list; write {key}@- and send it as stdin"
+        )
     if "/" in value and placeholder not in SLASH_PLACEHOLDERS:
         raise RemoteAccessError(f"{label} cannot contain a slash")
     if value == "--":  # `standfast rollout` would take the following words for a program
