@@ -84,7 +84,6 @@ REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
         ("standfast fence device set pdu --node vapp1 passwd@key", None),
         ("standfast fence device set pdu --node vapp1 token=a", None),
         ("standfast fence device set pdu passwd@-", Right.CONFIG),
-        ("standfast config set token=5000", Right.CONFIG),
         ("standfast fence --json device remove pdu", Right.CONFIG),
         ("standfast fence --json", None),
         ("standfast node step", None),

@@ -33,7 +33,7 @@ def test_with_the_same_addresses_a_node_starts_with_its_own_file() -> None:
 
 def test_a_node_with_another_address_is_told_how_it_comes_back() -> None:
     with pytest.raises(
-        RefusedError, match=r"vapp3 has the address 10.0.0.13.* still use 10.0.0.3: .* delnode vapp3"
+        RefusedError, match=r"vapp3 has the address 10.0.0.13.* still use 10.0.0.3: .* node remove vapp3"
     ):
         choose_startup_conf(THREE, NODES[2], conf(1, 2, 13), told(conf(1, 2, 3), 1, 2))
 
