@@ -3,6 +3,7 @@
 import time
 from random import Random
 
+from tests.torture.clones.judge import list_nodes
 from tests.torture.clones.policy import PRIMARY
 from tests.torture.commands import services
 from tests.torture.commands.model import DRAINED, EXTRA, Decision
@@ -130,7 +131,16 @@ def enter_maintenance(trial: CommandTrial, rng: Random) -> None:
         trial.in_maintenance = True
 
 
+def _demote_surplus_primaries(trial: CommandTrial) -> None:
+    """Choose the data to keep after a restore has lowered `primaries`. The cluster refuses to make that choice."""
+    rules = trial.configuration.policy.services.get(PRIMARY)
+    for node in sorted(list_nodes(PRIMARY, trial.judge.up))[rules.limit :] if rules else ():
+        with trial.run_step("a demotion by hand"):
+            trial.call_agent("demote", "db", node)
+
+
 def leave_maintenance(trial: CommandTrial, rng: Random) -> None:
+    _demote_surplus_primaries(trial)
     with trial.run_step("standfast maintenance off") as step:
         trial.require_command(f"{step.text} --json --yes")
         trial.in_maintenance = False
