@@ -79,7 +79,7 @@ def test_bad_input_changes_nothing(disk: SharedDisk) -> None:
     assert "a different disk" in fence(disk, f"-u 0{UUID[1:]}")
     assert "with the current settings" in fence(disk, "-p other")
     assert "or sees a copy" in fence(disk, "-o monitor -b later")
-    assert "fence_node" in call(f"fence_disk -d {path} -u {UUID} -n b", 1)
+    assert "standfast fence node" in call(f"fence_disk -d {path} -u {UUID} -n b", 1)
     disk.fail("a")
     assert "Input/output error" in fence(disk)
     run("blockdev", "--setro", path)
