@@ -77,12 +77,14 @@ def test_daemon_that_runs_out_of_memory_ends_and_the_next_one_adopts_the_service
         "head -c 3000000 /dev/zero | tr '\\0' x >/run/long",
         "sed 's/config_version=.[0-9]*/&9/; /<.cluster>/d' /etc/cluster/cluster.conf >/run/long.conf",
         "{ echo '<!--'; cat /run/long; echo '--></cluster>'; } >>/run/long.conf",
-        "! ccs_tool update /run/long.conf 2>/dev/null",
+        # The command waits for the next daemon, to learn what became of the update.
+        "{ setsid -f sh -c 'ccs_tool update /run/long.conf || touch /run/refused' </dev/null >/dev/null 2>&1; }",
     )
     pair.logs("the daemon is out of memory")
     pair.logs(f"member.away subject={owner}")
     pair.logs(f"lab: the daemon (pid {pid}) ")
     pair.lab.operate_daemon(owner, DaemonAction.START)
+    pair.shell(owner, "timeout 60 sh -c 'until [ -e /run/refused ]; do sleep 0.1; done'")
     explained = (
         f"member.away subject={owner}",
         "lab: the daemon (pid",
