@@ -85,4 +85,4 @@ def carry(sender: BootedMachine, receiver: BootedMachine) -> None:
 
 def warned(block: str) -> str:
     """The check ends with 1 where there is a warning, as there is of a person who has to fence."""
-    return re.sub(r"(?m)^standfast config check", r"\g<0> || [ $? = 1 ]", block)
+    return re.sub(r"(?m)^standfast (config )?check", r"\g<0> || [ $? = 1 ]", block)
