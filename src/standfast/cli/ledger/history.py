@@ -19,7 +19,7 @@ from standfast.operations.daemon_client import (
 )
 from standfast.text import format_table, join_printable_lines, replace_unprintable
 from standfast.wire.control import GetHistory, History, HistoryLine
-from standfast.wire.ledger import LedgerLine, join_operator, split_operator
+from standfast.wire.ledger import LedgerLine
 from standfast.wire.paths import AGENT_OUTPUT, make_failure_output_name, paths_under
 
 PROGRAM = "standfast history"
@@ -115,9 +115,7 @@ def _read_logged_history(here: QueryContext, last: int) -> History:
 
 
 def _format_event_text(line: LedgerLine) -> str:
-    user, command = split_operator(line.operator)
-    requester = join_operator(f"{user} on {line.node}" if line.node else user, command)
-    text = f"{line.text}, by {requester}" if line.operator else line.text
+    text = f"{line.text}, by {line.operator}" if line.operator else line.text
     return f"{text}; was {line.previous}" if line.previous else text
 
 
