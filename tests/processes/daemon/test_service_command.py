@@ -39,9 +39,8 @@ def run_rg_test(node: Node, file: Path, line: str) -> tuple[int, str]:
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("disabel web", 'did you mean "disable"'),
         ("disable", "missing argument <service>"),
-        ("disable web db", 'unexpected argument "db"'),
+        ("disable web db", 'there is no service "db"'),
         ("disable webb", 'did you mean "web"'),
         ("disable webb --json", '"code":"service-unknown"'),
         ("disable web -m vapp1", 'unknown option "-m"'),
@@ -52,6 +51,11 @@ def test_bad_input_is_refused(cluster: Town, line: str, message: str) -> None:
     status, text = run_service(cluster.nodes[0], line)
     assert (status, message in text) == (1, True), text
     assert cluster.owner("web").runs("web")
+
+
+def test_unknown_subcommand_is_a_usage_error(cluster: Town) -> None:
+    status, text = run_service(cluster.nodes[0], "disabel web")
+    assert (status, 'did you mean "disable"' in text) == (2, True), text
 
 
 def test_dry_run_changes_nothing(cluster: Town) -> None:
