@@ -40,7 +40,7 @@ def run_rg_test(node: Node, file: Path, line: str) -> tuple[int, str]:
     ("line", "message"),
     [
         ("disable", "missing argument <service>"),
-        ("disable web db", 'there is no service "db"'),
+        ("disable web dbb", 'there is no service "dbb"'),
         ("disable webb", 'did you mean "web"'),
         ("disable webb --json", '"code":"service-unknown"'),
         ("disable web -m vapp1", 'unknown option "-m"'),
