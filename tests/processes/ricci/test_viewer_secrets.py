@@ -160,5 +160,5 @@ def test_viewer_reads_no_secret(cluster: Town) -> None:
     assert 'passwd="****"' in printed["standfast config show"]
     assert "passwd=****" in printed["standfast fence check --last"]
     assert "--password=****" in printed["standfast history"]
-    assert "**** becomes ****" in printed["standfast plan -"]
+    assert "standfast plan -" not in printed  # A plan would confirm a guessed password.
     assert "--password=****" in printed["standfast report --events"]
