@@ -4,7 +4,6 @@ import pytest
 from lxml import html
 from msgspec.structs import replace
 
-from standfast.alerting.problem import Severity
 from standfast.alerting.status_problems import find_status_problems
 from standfast.cli.config.completion_names import extract_names
 from standfast.cli.config.plan import render_plan
@@ -24,6 +23,7 @@ from standfast.monitoring.snmp_objects import build_mib_objects
 from standfast.node.control.config_plan import plan_config_update
 from standfast.node.control.tests.test_config_plan import forest_of
 from standfast.wire.attributes import NodeAttribute
+from standfast.wire.health import Severity
 from standfast.wire.ricci import Daemon
 
 CLONE = make_clone(2, 'primaries="1" notify="0"')

@@ -9,7 +9,6 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import make_alert_key
-from standfast.alerting.problem import Severity
 from standfast.alerting.status_problems import find_status_problems
 from standfast.cli.doctor.node_checks import convert_health_warnings
 from standfast.cli.doctor.stalls import assess_stall, find_longest_stall
@@ -40,7 +39,7 @@ from standfast.node.stall_detection import StallDetector
 from standfast.this_machine.replaced_code import list_deleted_mapped_binaries
 from standfast.wire.control import Status
 from standfast.wire.forecast import FailureKind
-from standfast.wire.health import STALLED, Check
+from standfast.wire.health import STALLED, Check, Severity
 from standfast.wire.ledger import DAY_MS, LedgerLine
 from standfast.wire.rollout import RolloutOrder, RolloutStatus
 

@@ -6,7 +6,6 @@ import pytest
 from msgspec.structs import replace
 from tests.storage_examples import BLOCKED_MOUNT, FAILED_DISK, FENCE_DISK, GROUP, MOUNT, add_storage
 
-from standfast.alerting.problem import Severity
 from standfast.alerting.status_problems import find_status_problems
 from standfast.cli.doctor.storage_checks import check_storage_status
 from standfast.cli.ledger.report_html import render_html
@@ -18,6 +17,7 @@ from standfast.monitoring.metrics import render_node_metrics
 from standfast.monitoring.tests.looks import look, service
 from standfast.node.daemon.health_subsystem import HealthEventRecorder
 from standfast.node.files.event_history import NodeHistory
+from standfast.wire.health import Severity
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.storage import NodeStorage
 from standfast.wire.storage_overview import build_storage_overview

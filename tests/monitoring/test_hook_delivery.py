@@ -20,7 +20,6 @@ from tests.monitoring.hook_receivers import CREDENTIALS, run_receiver
 
 from standfast.alerting.alerts import Alert, News
 from standfast.alerting.delivery_failures import read_delivery_failures
-from standfast.alerting.problem import Severity
 from standfast.alerting.webhook_delivery import HookTarget, post_webhook
 from standfast.alerting.webhook_formats import HookFormat, detect_format
 from standfast.boot.server_programs import is_listening
@@ -29,6 +28,7 @@ from standfast.console.work.hooks import WebhookManager
 from standfast.monitoring.alert_dispatcher import SavedAlertState
 from standfast.monitoring.daemon_poll import now_ms
 from standfast.monitoring.node_notifications import NodeAlertState
+from standfast.wire.health import Severity
 
 TEXT = 'my_db_1 failed: *é* "<!channel>" <users/all> @everyone &lt; \\'
 ALERT = Alert(cluster="c", key="a\nb", severity=Severity.DOWN, text=TEXT, since_ms=1, seen_ms=2)

@@ -9,7 +9,7 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.alerting.problem import Problem, Severity
+from standfast.wire.health import Problem, Severity
 
 LASTING_MS = 10_000  # a problem must be present, or absent, this long before the change is reported
 

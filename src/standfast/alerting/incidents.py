@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import Key, News
-from standfast.alerting.problem import Severity
+from standfast.wire.health import Severity
 
 GATHER_MS = 20_000  # notifications this soon after the first are sent in the same email
 QUIET_MS = 10 * 60_000  # minimum interval between emails, unless the severity rises or everything is resolved

@@ -10,9 +10,9 @@ from time import localtime, strftime
 
 from standfast.alerting.alerts import Alert, Key, News
 from standfast.alerting.mail_settings import MailSettings
-from standfast.alerting.problem import Severity
 from standfast.alerting.problem_causes import shorten_to_cause
 from standfast.decoding import collapse_to_line
+from standfast.wire.health import Severity
 
 _WORDS = {Severity.DOWN: "Down", Severity.DANGER: "At risk", Severity.HINT: "Notice"}
 _SUBJECT_CHARS_MAX = 150

@@ -6,8 +6,8 @@ Pure. Source: Prometheus, "Exposition formats".
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 
-from standfast.alerting.problem import Problem, Severity
 from standfast.wire.control import CloneStatus, ServiceStatus
+from standfast.wire.health import Problem, Severity
 
 MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 

@@ -7,11 +7,10 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from standfast.alerting.problem import Place, Problem, Severity
 from standfast.wire.boot_receipt import RAM_ONLY
 from standfast.wire.control import CloneStatus, NodeState, NodeStatus, ServiceStatus, Status
 from standfast.wire.fencing import FenceReport, Proof
-from standfast.wire.health import ADVISORY, Check, get_warning_subject
+from standfast.wire.health import ADVISORY, Check, Place, Problem, Severity, get_warning_subject
 from standfast.wire.maintenance import MAINTENANCE_NOTE, NOT_FENCED
 from standfast.wire.status_rows import list_notable_rows
 from standfast.wire.storage import DATA_KINDS, find_warning_item

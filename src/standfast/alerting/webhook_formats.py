@@ -8,8 +8,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from standfast.alerting.alerts import Alert, News
-from standfast.alerting.problem import Severity
 from standfast.decoding import collapse_to_line
+from standfast.wire.health import Severity
 
 TEXT_CHARS_MAX = 990  # escaping can double it, and Discord accepts 2000
 REFRESH_S = 60.0  # Alertmanager resolves an alert that is not repeated

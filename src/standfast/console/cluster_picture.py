@@ -5,9 +5,9 @@ Pure.
 
 from msgspec import Struct
 
-from standfast.alerting.problem import Problem
 from standfast.wire.control import ServiceStatus, Status
 from standfast.wire.fencing import FenceReport
+from standfast.wire.health import Problem
 from standfast.wire.machine_load import MachineLoad
 from standfast.wire.ricci import Daemon
 from standfast.wire.status_rows import list_all_rows

@@ -5,7 +5,6 @@ Pure.
 
 from collections.abc import Iterator, Sequence
 
-from standfast.alerting.problem import Place, Problem, Severity
 from standfast.alerting.status_problems import (
     describe_node_state,
     find_status_problems,
@@ -15,6 +14,7 @@ from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.status_source import SILENT_MS, NodeObservation, choose_status_source
 from standfast.wire.control import NodeStatus, Status
 from standfast.wire.fencing import FenceReport
+from standfast.wire.health import Place, Problem, Severity
 from standfast.wire.ricci import Daemon
 
 CLOCK_MS_MAX = 60_000  # tolerated clock skew between a node and the console

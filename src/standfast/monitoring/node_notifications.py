@@ -12,7 +12,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import LASTING_MS, Alert, Key, News, make_alert_key, update_alerts
-from standfast.alerting.problem import Place, Problem, Severity
 from standfast.alerting.status_problems import find_status_problems, sort_problems_by_severity
 from standfast.ledger.causes import OPERATOR_EVENTS, trace_causes
 from standfast.ledger.clone_outages import merge_clone_outages
@@ -23,7 +22,7 @@ from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import is_node_fenced_event
 from standfast.wire.control import Status
-from standfast.wire.health import Check
+from standfast.wire.health import Check, Place, Problem, Severity
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.monitoring import Link
 from standfast.wire.remedy_names import rename_commands

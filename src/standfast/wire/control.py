@@ -16,7 +16,7 @@ from standfast.wire.config import ConfigAnswer, ConfigCall, GetConfig
 from standfast.wire.daemon import DaemonCall, DaemonReport
 from standfast.wire.fencing import FenceAnswer, FenceCall
 from standfast.wire.forecast import Forecasts, GetForecast
-from standfast.wire.health import HealthWarning
+from standfast.wire.health import Cause, FencingProgress, HealthWarning, Problem
 from standfast.wire.locks import ApplicationAnswer, ApplicationCall, LockSummary
 from standfast.wire.maintenance import ChangeMaintenance, Maintenance, MaintenancePlan
 from standfast.wire.monitoring import GetMonitoring, Monitoring
@@ -248,6 +248,10 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     silent_s: int = 0  # Unix time since which it is unresponsive but may run services, or 0
     drain_lifetime: str = ""  # PERMANENT or UNTIL_FULL_STOP; "" if it is not drained
     manager_stopped: bool = False  # its daemon votes and fences, but runs no services
+    condition: str = ""  # a NodeCondition; see `Status.problems`
+    fencing: FencingProgress | None = None  # of a victim
+    was_fenced: bool = False  # it is offline because it was fenced
+    in_rollout: bool = False  # a rollout is updating it
 
 
 class ServiceStatus(Struct, frozen=True, kw_only=True):
@@ -280,6 +284,10 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     service: str = ""  # the clone that this instance belongs to
     role: str = ""  # in a clone: primary (the role, and the copy that has it), secondary, or copy
     idle: bool = False  # stopped by design: a spare, or an instance that no available node is meant to run
+    condition: str = ""  # a ServiceCondition; see `Status.problems`
+    planned: bool = False  # it is starting, stopping or stopped because an operator wants that
+    cause: Cause | None = None
+    preferred_node: str = ""  # the node that it prefers, if it runs on another
 
     @property
     def is_copy(self) -> bool:
@@ -295,7 +303,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
 class CloneStatus(ServiceStatus, frozen=True, kw_only=True):
     """A clone as a whole. It is started while any copy is, and its owner is the node of its only primary."""
 
-    copies: tuple[str, ...]  # the nodes with a started copy
+    copies: tuple[str, ...]  # the nodes with a started copy, except lost ones
     copies_wanted: int
     primaries: tuple[str, ...]
     primaries_wanted: int
@@ -331,6 +339,11 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     locks: LockSummary | None = None  # None if no node uses application locks
     capacity: tuple[CapacityUsage, ...] = ()
     attributes: tuple[NodeAttribute, ...] = ()  # each after those that it overrides
+    # Worst first. An earlier release sends None and no conditions; alerting.status_problems.assess_status adds both.
+    problems: tuple[Problem, ...] | None = None
+    unknown_services: tuple[
+        ServiceName, ...
+    ] = ()  # the configured services and clones, if `services` is None
 
 
 class StatusUpdate(Struct, frozen=True, tag="status-news"):

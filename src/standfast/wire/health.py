@@ -1,8 +1,11 @@
-"""The health model: warnings about lost redundancy, each labelled with the check that produced it."""
+"""The health model: the conditions of services and nodes, the warnings of each node, and the cluster's problems.
+
+Records carry the values of the string enumerations as plain strings, so a later release can add more.
+"""
 
 import re
 from collections.abc import Iterable, Iterator
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 
 from msgspec import Struct
 
@@ -11,7 +14,7 @@ STALL_MS_MIN = 1000  # shorter stalls are not recorded
 
 
 class Check(StrEnum):
-    """The kinds of health warning. Records carry them as plain strings, so a later release can add more."""
+    """The kinds of health warning."""
 
     QUORUM_DEVICE = "quorum-device"
     LINK = "link"
@@ -48,6 +51,175 @@ class HealthWarning(Struct, frozen=True, kw_only=True):
     def line(self) -> str:
         """The warning as `standfast status` prints it."""
         return f"{self.node}: {self.text}"
+
+
+class ServiceCondition(StrEnum):
+    """What a service or a copy is really doing. Its RHCS state says only what the cluster has recorded."""
+
+    RUNNING = "running"
+    STARTING = "starting"
+    STOPPING = "stopping"
+    STOPPED = "stopped"  # it should run, but does not; also an idle copy
+    DISABLED = "disabled"
+    FAILED = "failed"  # it could not be stopped, or is blocked
+    WAITING = "waiting"  # for fencing, a dependency or its first probe
+    UNKNOWN = "unknown"  # there is no quorum, or its node is absent during maintenance
+
+
+class NodeCondition(StrEnum):
+    """The state of a node."""
+
+    ONLINE = "online"
+    OFFLINE = "offline"
+    LOST = "lost"  # not yet fenced
+    STANDBY = "standby"
+    MAINTENANCE = "maintenance"
+
+
+class CauseKind(StrEnum):
+    """Why a service is not running, or only in part."""
+
+    FAILURE = "failure"  # of an agent's action
+    FENCING = "fencing"  # `node` must be fenced first
+    PROBE = "probe"  # a node has not reported whether the service runs there
+    DEPENDENCY = "dependency"  # `service` must run first
+    OTHER = "other"
+
+
+class Cause(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Why a service is not running, or only in part. `text` is one clause: for a failure, the agent's message."""
+
+    kind: str
+    text: str
+    node: str = ""
+    service: str = ""
+    action: str = ""  # the agent's action that failed, such as "stop"
+    resource_type: str = ""
+    resource: str = ""
+
+
+class FencingPhase(StrEnum):
+    """How far the fencing of a lost node has come."""
+
+    PENDING = "pending"  # a delay is running, or the cluster has no quorum
+    RUNNING = "running"
+    FAILED = "failed"  # and is retried
+    MANUAL = "manual"  # only an operator can end it
+    SUSPENDED = "suspended"  # by maintenance mode
+
+
+class FencingProgress(Struct, frozen=True, kw_only=True):
+    """The fencing of a lost node. `cause` is why the last attempt failed, or else why the node is lost."""
+
+    phase: str
+    cause: str
+    failures: int = 0
+    device: str = ""  # that failed last
+
+
+class Severity(IntEnum):
+    """The severity of a problem, worst first. Webhooks use names: 0 is "down", 1 "danger" and 2 "hint"."""
+
+    DOWN = 0  # a service is unavailable, or data is unprotected
+    DANGER = 1  # the next failure will cause an outage
+    HINT = 2  # not urgent, or planned; never triggers an alert
+
+
+class ProblemKind(StrEnum):
+    """The kinds of problem."""
+
+    NO_QUORUM = "no-quorum"
+    QUORUM_AT_RISK = "quorum-at-risk"
+    MAINTENANCE = "maintenance"
+    SERVICES_LOCKED = "services-locked"
+    NODE_LOST = "node-lost"
+    FENCING_FAILED = "fencing-failed"
+    NODE_OFFLINE = "node-offline"
+    NODE_STANDBY = "node-standby"
+    NODE_MAINTENANCE = "node-maintenance"
+    FENCE_DEVICE_FAILED = "fence-device-failed"
+    FENCE_DEVICE_MISSING = "fence-device-missing"
+    FENCE_DEVICE_UNTESTED = "fence-device-untested"
+    SERVICE_FAILED = "service-failed"
+    SERVICE_STOPPED = "service-stopped"
+    SERVICE_RECOVERING = "service-recovering"
+    SERVICE_WAITING = "service-waiting"
+    SERVICE_DEGRADED = "service-degraded"
+    SERVICE_DISABLED = "service-disabled"
+    SERVICE_FROZEN = "service-frozen"
+    SERVICE_UNSTABLE = "service-unstable"
+    REPLICATION = "replication"
+    STORAGE = "storage"
+    LINK = "link"
+    ROLLOUT = "rollout"
+    WARNING = "warning"
+
+
+class RemedyOperation(StrEnum):
+    """The operations that remedy problems, each named as its `standfast` command."""
+
+    CLEANUP = "service cleanup"
+    ENABLE = "service enable"
+    DISABLE = "service disable"
+    REPAIR = "service repair"
+    UNFREEZE = "service unfreeze"
+    UNLOCK = "service unlock"
+    CONFIRM_FENCING = "fence confirm"
+    CHECK_FENCING = "fence check"
+    DRILL_FENCING = "fence drill"
+    START_NODE = "node start"
+    UNSTANDBY = "node unstandby"
+    END_NODE_MAINTENANCE = "node maintenance off"
+    END_MAINTENANCE = "cluster maintenance off"
+
+
+class Remedy(Struct, frozen=True):
+    """An operation, and the services (by their full names) or nodes to apply it to."""
+
+    operation: str
+    targets: tuple[str, ...] = ()
+    node: str = ""  # on which it must run; "" for any
+
+    @property
+    def command(self) -> tuple[str, ...]:
+        """The words of the command."""
+        return ("standfast", *self.operation.split(), *(one.removeprefix("service:") for one in self.targets))
+
+
+class Place(Struct, frozen=True):
+    """The console page, and the item on it, where a problem can be fixed."""
+
+    page: str  # "nodes", "services", "fencing", "storage", "configuration"
+    name: str = ""  # of the node, service or device; "": the page as a whole
+
+
+class Problem(Struct, frozen=True, kw_only=True):
+    """One root cause, with what it affects and its remedy. `text`, `cure` and `about` repeat other fields."""
+
+    severity: Severity
+    text: str  # the whole problem as one line
+    place: Place
+    cure: tuple[str, ...] = ()  # a command with the aim of `remedy` that every release knows, if any
+    cure_node: str = ""  # the node on which to run the command; "" for any
+    about: str = ""  # distinguishes problems with the same location
+    key: str = ""  # unique in a cluster, and unchanged while the problem lasts, even if its kind changes
+    kind: str = ProblemKind.WARNING.value
+    subject: str = ""  # for display, such as "mail", "vapp2" or "12 services"; "" for the whole cluster
+    subjects: tuple[str, ...] = ()  # the full names of the services or nodes that have the problem
+    state: str = ""  # such as "stop failed on vapp2"
+    cause: str = ""  # such as "target is busy"
+    node: str = ""  # where it happened
+    since_s: int = 0  # Unix time; 0 if unknown
+    planned: bool = False  # an operator intends it
+    affected: tuple[str, ...] = ()  # other services that are down or degraded as a result
+    risk: str = ""  # what else follows from it, such as "one more node failure would lose quorum"
+    advice: str = ""  # what to do by hand, before `remedy` or instead of it
+    remedy: Remedy | None = None
+
+    @property
+    def headline(self) -> str:
+        """The subject and its state, such as "mail: stop failed on vapp2"."""
+        return ": ".join(filter(None, (self.subject, self.state))) if self.state else self.text
 
 
 def list_down_links(warnings: Iterable[HealthWarning]) -> Iterator[tuple[str, int, str]]:

@@ -4,7 +4,6 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from standfast.alerting.problem import Problem
 from standfast.console.api.calls import EndpointRegistry
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.config.configurations import Configuration, EditedConfiguration, PlanWithWarnings
@@ -16,6 +15,7 @@ from standfast.console.web.request_context import RequestContext
 from standfast.console.work.commands import build_dry_run
 from standfast.console.work.task import Task
 from standfast.console.work.task_access import mask_arguments
+from standfast.wire.health import Problem
 from standfast.wire.ricci import Right
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 

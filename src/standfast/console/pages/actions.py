@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from standfast.alerting.problem import Problem
 from standfast.cluster.replication.releases import MAINTENANCE_SINCE
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages.action import (
@@ -20,6 +19,7 @@ from standfast.console.pages.action import (
 from standfast.console.pages.badges import find_node_status
 from standfast.console.pages.service_actions import list_service_actions
 from standfast.wire.control import NodeStatus, Status
+from standfast.wire.health import Problem
 from standfast.wire.ricci import Daemon
 
 

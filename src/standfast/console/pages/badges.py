@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterable
 
 from msgspec import Struct
 
-from standfast.alerting.problem import Severity
 from standfast.alerting.problem_causes import find_agent_failure
 from standfast.boot.server.boot_overview import NodeBoot
 from standfast.boot.stages import FAILED, JOINED
@@ -18,6 +17,7 @@ from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
 from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus
 from standfast.wire.fencing import Proof
+from standfast.wire.health import Severity
 from standfast.wire.ricci import Daemon
 from standfast.wire.storage import Condition
 

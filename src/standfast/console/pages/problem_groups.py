@@ -9,10 +9,10 @@ from hashlib import sha256
 
 from msgspec import Struct
 
-from standfast.alerting.problem import Problem
 from standfast.alerting.problem_causes import find_root_cause
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.badges import make_natural_key, shorten_service_name
+from standfast.wire.health import Problem
 
 _MEASUREMENT = re.compile(r"\b\d+(?:\.\d+)? (?:s|min|h|times)\b")
 _DEVICE_CHECK = re.compile(r'(fence device ".*?" failed its check) on [^(]* \((.*)\); ')

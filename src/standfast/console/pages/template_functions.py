@@ -11,7 +11,6 @@ from urllib.parse import quote, urlencode
 
 from msgspec import json
 
-from standfast.alerting.problem import Place, Problem, Severity
 from standfast.alerting.problem_causes import find_root_cause
 from standfast.cli.fencing.fence_text import HOW
 from standfast.cli.times import LOCAL_TIME
@@ -31,6 +30,7 @@ from standfast.console.pages.problem_groups import group_problems
 from standfast.console.pages.service_actions import list_service_actions
 from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.wire.control import CloneStatus, ServiceStatus
+from standfast.wire.health import Place, Problem, Severity
 from standfast.wire.remedy_names import PRIMARY_NAMES_SINCE, rename_commands
 from standfast.wire.ricci import Daemon, Right
 from standfast.wire.storage import describe_kind

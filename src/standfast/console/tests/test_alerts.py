@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from standfast.alerting.alerts import Alert, News, update_alerts
 from standfast.alerting.incidents import Incident, add_notifications
 from standfast.alerting.mail_message import format_body, format_subject
-from standfast.alerting.problem import Place, Problem, Severity
 from standfast.alerting.status_problems import find_status_problems, sort_problems_by_severity
 from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.cli.tests.daemon_double import STATUS
@@ -26,6 +25,7 @@ from standfast.console.store.records import Records
 from standfast.console.work.alert_watch import AlertNotifier
 from standfast.console.work.event_watch import EventPoller, ReportedEvents
 from standfast.console.work.hooks import WebhookManager
+from standfast.wire.health import Place, Problem, Severity
 
 
 def votus(*problems: tuple[Severity, str, str]) -> ClusterPicture:

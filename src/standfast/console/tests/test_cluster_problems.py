@@ -4,13 +4,13 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from standfast.alerting.problem import Severity
 from standfast.console.api.metrics import render_metrics
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.cluster_view import build_cluster_status_view
 from standfast.console.status_source import NodeObservation
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.control import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
+from standfast.wire.health import Severity
 from standfast.wire.ricci import Daemon, NodeReport
 
 NOW_MS = 1_800_000_000_000

@@ -20,11 +20,11 @@ from standfast.alerting.incidents import (
 )
 from standfast.alerting.mail_message import format_body, format_subject
 from standfast.alerting.mail_settings import MailSettings, Protection
-from standfast.alerting.problem import Severity
 from standfast.alerting.webhook_formats import format_text
 from standfast.console.http_errors import NodeError, RequestError
 from standfast.console.store.database import Database
 from standfast.console.work.mail import EmailNotifier
+from standfast.wire.health import Severity
 
 DOWN, DANGER = Severity.DOWN, Severity.DANGER
 

@@ -8,13 +8,13 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import Alert, News, update_alerts
-from standfast.alerting.problem import Severity
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records, pin_released_name
 from standfast.console.work.event_watch import EventPoller
 from standfast.console.work.hooks import WebhookManager
 from standfast.console.work.mail import EmailNotifier
+from standfast.wire.health import Severity
 
 LOOK_S = 5.0
 

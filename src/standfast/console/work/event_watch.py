@@ -7,7 +7,6 @@ from contextlib import suppress
 from msgspec import Struct
 
 from standfast.alerting.alerts import Alert, News
-from standfast.alerting.problem import Severity
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import RequestError
 from standfast.console.nodes.connection import OUTPUT_CHARS_MAX
@@ -16,6 +15,7 @@ from standfast.console.store.records import Records
 from standfast.console.work.commands import CommandRunner, Requester
 from standfast.decoding import UnreadableError, from_json
 from standfast.ledger.report import Fencing, Outage
+from standfast.wire.health import Severity
 from standfast.wire.ricci import Right
 
 INTERVAL_MS = 20_000  # minimum time between two reports of a cluster

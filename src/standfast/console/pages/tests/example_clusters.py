@@ -1,10 +1,10 @@
 """Clusters as the console may find them, for tests of its pages."""
 
-from standfast.alerting.problem import Place, Problem, Severity
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.control import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
 from standfast.wire.fencing import FencePath, FenceReport, FenceRow, PathReport, Proof
+from standfast.wire.health import Place, Problem, Severity
 from standfast.wire.ricci import Daemon
 
 NOW_MS = 1_798_000_000_000
