@@ -1,7 +1,7 @@
 """The version of the package that is being built: when its last commit was made, so that a later one is always newer.
 
 hatchling runs this (pyproject.toml), and git fills in ARCHIVED as it makes an archive (.gitattributes).
-The reasons: docs/decisions/0022-versions-are-times.md.
+The reasons: docs/dev/decisions/version-numbers.md.
 """
 
 import os

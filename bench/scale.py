@@ -1,6 +1,6 @@
 """Measure planning and validation with 100 to 10,000 services of about 1 KB each.
 
-Prints the medians and draws docs/performance.svg. Uses CPU time to reduce the effect of other load.
+Prints the medians and draws docs/images/performance.svg. Uses CPU time to reduce the effect of other load.
 """
 
 import resource
@@ -29,7 +29,7 @@ COUNTS = (100, 300, 1000, 3000, 10_000)
 NODES_MANY = 16
 RUNS = 3
 COMMAND = "from standfast.cli.standfast import run; run()"
-PICTURE = Path(__file__).resolve().parents[1] / "docs" / "performance.svg"
+PICTURE = Path(__file__).resolve().parents[1] / "docs/images/performance.svg"
 
 SERVICE = """
 <service name="customer{n:05}" domain="domain{d}" recovery="relocate">

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: docs/monitoring.md.
+# Alert rules for Prometheus: docs/operate/monitoring.md.
 # Every node reports on the whole cluster, so the rules aggregate across nodes to raise one alert per fault.
 groups:
   - name: standfast

@@ -1,4 +1,4 @@
-"""docs/agents.md names every agent and every attribute, as the agents' own metadata describe them."""
+"""docs/reference/agents.md names every agent and every attribute, as the agents' own metadata describe them."""
 
 import os
 import re
@@ -9,7 +9,7 @@ from standfast.conf.load import load
 from standfast.resources.agent import AgentMetadata, Parameter
 from standfast.resources.builtin import BUILTIN_AGENTS
 
-PAGE = Path(__file__).resolve().parents[1] / "docs/agents.md"
+PAGE = Path(__file__).resolve().parents[1] / "docs/reference/agents.md"
 BEGIN = "<!-- from here on made by: REWRITE=1 ./run test tests/test_agents_page.py -->\n"
 HEAD = "| Attribute | Default | Description |\n|---|---|---|\n"
 SHARED_LEAST = 4  # as many agents have an attribute word for word: the page explains it once
@@ -92,7 +92,8 @@ def test_page_says_of_every_agent_how_it_was_tested() -> None:
 
 
 def test_page_begins_with_a_whole_service_for_each_kind_of_server() -> None:
-    examples = re.findall(r"```xml\n(.*?)```", PAGE.read_text().split("\n## ")[1], re.DOTALL)
+    section = (PAGE.parents[1] / "workloads/servers.md").read_text().split("\n## ")[1]
+    examples = re.findall(r"```xml\n(.*?)```", section, re.DOTALL)
     kinds = {kind for example in examples for kind in re.findall(r"<([\w-]+) ", example)}
     servers = "postgres-8 mariadb redis apache nginx named openldap samba tomcat cron systemd process"
     assert kinds == {"service", "fs", "ip", *servers.split()}

@@ -1,4 +1,4 @@
-"""docs/architecture.md leads to what is there: every folder has its line, and every file and function it names exists."""
+"""The architecture page is current: every folder has its line, and every file and function it names exists."""
 
 import ast
 import re
@@ -6,7 +6,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 SOURCE = ROOT / "src/standfast"
-PAGE = (ROOT / "docs/architecture.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/dev/architecture.md").read_text(encoding="utf-8")
 
 
 def functions(path: Path) -> set[str]:

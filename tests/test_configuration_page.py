@@ -1,6 +1,6 @@
-"""docs/configuration.md lists exactly what conf/settings_without_effect.py says has no effect; REWRITE=1 renews its tables.
+"""docs/reference/cluster-conf.md lists exactly what conf/settings_without_effect.py says has no effect.
 
-Its whole file can be used as it is.
+REWRITE=1 renews its tables. Its whole file can be used as it is.
 """
 
 import os
@@ -11,7 +11,7 @@ from pathlib import Path
 from standfast.conf.load import load
 from standfast.conf.settings_without_effect import OBSOLETE, PARTLY_IMPLEMENTED, UNIMPLEMENTED
 
-PAGE = Path(__file__).resolve().parents[1] / "docs/configuration.md"
+PAGE = Path(__file__).resolve().parents[1] / "docs/reference/cluster-conf.md"
 
 
 def table(title: str, entries: Mapping[str, str]) -> str:

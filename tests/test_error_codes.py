@@ -1,4 +1,4 @@
-"""docs/errors.md quotes every message that has an error code. REWRITE=1 updates its quotes and remedies."""
+"""docs/reference/errors.md quotes every message that has an error code. REWRITE=1 updates its quotes and remedies."""
 
 import ast
 import itertools
@@ -10,7 +10,7 @@ from tests.messages import FINDING, ROOT, messages, messages_in, said, says
 
 from standfast.conf.remedies import REMEDIES
 
-PAGE = ROOT / "docs/errors.md"
+PAGE = ROOT / "docs/reference/errors.md"
 EXAMPLES = {"cluster.conf:12:5: error: …", "corosync.conf: error: …"}
 PLAY = "lab-"  # these are messages to who plays with a lab, and say all themselves
 ROW = re.compile(r"^\| (`.*`) \|(.*)\| (`[^|]*`) \|$")

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.corosync.booted import CONF
+from tests.manual.pages import read_example
 
 from standfast.cli.rollout.operator_command import LOG
 from standfast.command_line.dispatch import dispatch_command
@@ -57,6 +58,6 @@ def test_firewalld_reads_the_ports_that_an_ordinary_cluster_needs(tmp_path: Path
 
 
 def test_documented_apt_command_installs_new_kernels_and_never_prompts() -> None:
-    lines = (ROOT / "docs/updating.md").read_text().splitlines()
+    lines = read_example("rollout-apt").splitlines()
     command = next(line for line in lines if line.startswith("standfast cluster rollout"))
     assert {"--with-new-pkgs", "Dpkg::Options::=--force-confold"} <= set(command.split())

@@ -4,7 +4,9 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-REFERENCE = re.compile(r'(docs/[\w/-]+\.md)`?(?:[,:] "([^"\n]+)")?')  # `docs/trouble.md`, "Fencing"
+REFERENCE = re.compile(
+    r'(docs/[\w/-]+\.md)`?(?:[,:] "([^"\n]+)")?'
+)  # `docs/operate/troubleshooting.md`, "Fencing"
 
 
 def test_pages_and_headings_that_are_named_exist() -> None:
@@ -30,9 +32,10 @@ def test_pages_and_headings_that_are_named_exist() -> None:
     assert missing == {}
 
 
-def test_every_page_has_its_row_in_the_readme() -> None:
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    assert [page.name for page in ROOT.glob("docs/*.md") if f"(docs/{page.name})" not in readme] == []
+def test_every_page_has_its_link_in_the_index() -> None:
+    index = (ROOT / "docs/index.md").read_text(encoding="utf-8")
+    pages = [page.relative_to(ROOT / "docs") for page in ROOT.glob("docs/*/*.md")]
+    assert [page for page in pages if f"({page})" not in index and page.parts[0] != "dev"] == []
 
 
 def read_prose(page: Path) -> str:

@@ -1,4 +1,4 @@
-"""The command tables of docs/pcs.md agree with the manuals of the real pcs and crmsh, and with our commands."""
+"""The command tables of docs/migrate/pcs.md agree with the manuals of the real pcs and crmsh, and with our commands."""
 
 import gzip
 import re
@@ -9,7 +9,7 @@ from tests.pacemaker_tools import provide_tools
 
 from standfast.command_line.table import list_subcommands
 
-PAGE = (Path(__file__).parents[1] / "docs/pcs.md").read_text().partition("\n## All commands")[2]
+PAGE = (Path(__file__).parents[1] / "docs/migrate/pcs.md").read_text().partition("\n## All commands")[2]
 
 
 def read_column(number: int, text: str = PAGE) -> set[tuple[str, ...]]:

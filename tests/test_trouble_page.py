@@ -1,11 +1,11 @@
-"""What docs/trouble.md quotes from the screen is what the product prints: whoever searches the page for it finds it."""
+"""The messages that docs/operate/troubleshooting.md quotes are those that the product prints."""
 
 import re
 from collections.abc import Iterator
 
 from tests.messages import ROOT, said, says
 
-PAGE = ROOT / "docs/trouble.md"
+PAGE = ROOT / "docs/operate/troubleshooting.md"
 EXAMPLES = {"(vapp1)", "[Z]", "[P]", "/etc/cluster/cluster.conf:12:5: error: …"}
 
 

@@ -2,7 +2,7 @@
 
 
 class StandfastError(Exception):
-    """An expected failure: its text says where, what is wrong and what to do; `code` names it in docs/errors.md."""
+    """An expected failure: its text says where, what is wrong and what to do; `code` is in docs/reference/errors.md."""
 
     def __init__(self, text: str, *, code: str) -> None:
         super().__init__(text)

@@ -13,11 +13,11 @@ import pytest
 from tests.console.browser import Browser, running_console
 from tests.console.chromium import PROGRAM, running_chromium
 from tests.console.stand_ins import stand_ins
+from tests.manual.pages import read_example
 
 from standfast.console.certificate import make_certificate
 
 NGINX = shutil.which("nginx", path="/usr/sbin:/usr/bin") or ""
-MANUAL = (Path(__file__).parents[2] / "docs/console-administration.md").read_text()
 
 pytestmark = [pytest.mark.lab, pytest.mark.skipif(not NGINX, reason="requires nginx: apt-get install nginx")]
 
@@ -40,13 +40,13 @@ def running_nginx(directory: Path, back_port: int, certificate: Path) -> Iterato
         front_port = front.getsockname()[1]
     origin = f"https://localhost:{front_port}"
 
-    def read_example(pattern: str) -> str:
-        example = re.search(pattern, MANUAL, re.DOTALL)[1]
+    def adapt_example(name: str) -> str:
+        example = read_example(name)
         return example.replace(":8084", f":{back_port}").replace("https://example.com", origin)
 
     kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     directories = "".join(f"{kind}_temp_path {directory}/{kind};" for kind in kinds)
-    location = read_example(r"```nginx\n(.*?)```")
+    location = adapt_example("console-proxy-nginx")
     (directory / "nginx.conf").write_text(f"""daemon off; master_process off; pid {directory}/pid; events {{}}
         error_log stderr notice;
         http {{ access_log off; {directories} server {{
@@ -57,7 +57,7 @@ def running_nginx(directory: Path, back_port: int, certificate: Path) -> Iterato
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as nginx:
         try:
             assert "[notice]" in nginx.stderr.readline()  # logged once the port is open
-            yield origin, read_example(r"OPTIONS=([^\n]*--public-url[^\n]*)").split()
+            yield origin, adapt_example("console-proxy-options").partition("=")[2].split()
         finally:
             nginx.terminate()
 

@@ -126,7 +126,7 @@ class BootedMachine:
         (self._disk / "var/log/journal").mkdir(parents=True)  # the journal outlasts a boot
 
     def install(self, services: str = "", conf: str = CONF) -> None:
-        """Make it a node of the cluster, as docs/running.md says, whose daemon starts at boot."""
+        """Make it a node of the cluster, as docs/start/installation.md says, whose daemon starts at boot."""
         self.install_system()
         units = self._disk / "etc/systemd/system"
         shutil.copytree(ROOT / "systemd", units, dirs_exist_ok=True)

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tests.corosync.booted import KEY, ROOT, BootedMachine
+from tests.manual.pages import read_example
 from tests.releases import COMMITS, extract_release
 
-WITHOUT_A_PACKAGE = "Installing without a package"
 LIBRARIES = "/var/lib/libraries"
 TYPED_S_MAX = 400.0  # pip compiles a whole package, beside everything else that the suite does
 OFFLINE = {
@@ -32,21 +32,13 @@ def released_source(folder: Path) -> Path:
     return extract_release(min(COMMITS), folder)
 
 
-def commands(page: str, heading: str, kind: str = "bash") -> tuple[str, ...]:
-    """Return the blocks of commands, or of another kind, that a page has below a heading."""
-    _, found, below = (ROOT / page).read_text(encoding="utf-8").partition(f"\n## {heading}\n")
-    assert found, f"{page} has no heading {heading}"
-    text = below.partition("\n## ")[0]
-    return tuple(re.findall(rf"^```{kind}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL))
-
-
 def type_in(machine: BootedMachine, block: str, folder: str = str(ROOT)) -> str:
     """Run a block of commands in a folder of the machine, as root does; each has to succeed."""
     return machine.must("bash", "-ec", f"cd {folder}\n{block}", timeout_s=TYPED_S_MAX)
 
 
 def install(machines: Sequence[BootedMachine], checkout: str = str(ROOT)) -> None:
-    """Install the package from a checkout, as docs/running.md says.
+    """Install the package from a checkout, as docs/start/installation.md says.
 
     They are typed on the first machine, and the others get what came of it: pip would do half a minute's work on each.
     """
@@ -61,14 +53,14 @@ def install(machines: Sequence[BootedMachine], checkout: str = str(ROOT)) -> Non
             machine.write(path, text)
         machine.must("ln", "-s", "-t", LIBRARIES, *ours)
     first, *others = machines
-    type_in(first, commands("docs/running.md", WITHOUT_A_PACKAGE)[0], checkout)
+    type_in(first, read_example("install-with-pip"), checkout)
     for other in others:
         subprocess.run(("cp", "-a", first.seen("/opt/standfast"), other.seen("/opt")), check=True)
 
 
 def install_units(machine: BootedMachine) -> None:
-    """Bring the units to where systemd looks, as docs/running.md says."""
-    type_in(machine, commands("docs/running.md", WITHOUT_A_PACKAGE)[2])
+    """Bring the units to where systemd looks, as docs/start/installation.md says."""
+    type_in(machine, read_example("install-units"))
 
 
 def configure(machine: BootedMachine, conf: str) -> None:

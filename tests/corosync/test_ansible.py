@@ -1,4 +1,4 @@
-"""The built Ansible collection and the playbook of docs/ansible.md, with ansible-core and the Debian package.
+"""The built Ansible collection and the playbook of docs/operate/automation.md, with ansible-core and the Debian package.
 
 vapp3 is the control node. It logs in to vapp1 and vapp2 as admin, and they cannot log in to each other.
 """
@@ -17,11 +17,11 @@ from tests.corosync.administered import (
     emulated_bmcs,
 )
 from tests.corosync.booted import ROOT, BootedMachine
-from tests.corosync.packaged import commands
+from tests.manual.pages import read_example
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
-PLAYBOOK = commands("docs/ansible.md", "Example", "yaml")[0].replace("10.1.4.", "10.77.0.")
+PLAYBOOK = read_example("ansible-playbook").replace("10.1.4.", "10.77.0.")
 PLAYBOOK = PLAYBOOK.replace("lanplus:", "cipher: 3, lanplus:")  # ipmi_sim does not list its ciphers
 CHANGED_PLAYBOOK = PLAYBOOK.replace(".150/", ".151/")
 INVENTORY = f"""[shop]

@@ -1,4 +1,4 @@
-"""Nodes that systemd itself boots, runs, restarts and shuts down: its units do what docs/running.md says."""
+"""Nodes that systemd itself boots, runs, restarts and shuts down: its units do what docs/operate/clusters.md says."""
 
 import re
 import subprocess

@@ -28,7 +28,7 @@ def test_commands_write_the_file_of_three_machines() -> None:
             machine.put("/usr/local/bin/scp", SCP, 0o755)
             machine.power_on()
         install(machines)
-        first.must("test", "-s", "/opt/standfast/share/doc/standfast/trouble.md")
+        first.must("test", "-s", "/opt/standfast/share/doc/standfast/operate/troubleshooting.md")
         type_in(first, warned(CONFIGURE))
         carry(first, second)
         assert all(" is up\n" in text for text in both.map(lambda machine: type_in(machine, up), machines))

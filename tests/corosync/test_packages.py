@@ -18,10 +18,10 @@ from tests.corosync.administered import (
 from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
 from tests.corosync.packaged import (
     OFFLINE,
-    commands,
     configure,
     type_in,
 )
+from tests.manual.pages import read_example
 from tests.releases import COMMITS, has_history
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -61,10 +61,9 @@ def fresh_machines(packages: dict[str, Path], ssh_key: Path | None = None) -> It
         yield machines
 
 
-def step(heading: str, kind: str = "bash") -> list[str]:
-    """The blocks of a step of docs/start.md, with the addresses of these machines."""
-    found = commands("docs/start.md", heading, kind)
-    return [re.sub(r"10\.1\.4\.(20)?", "10.77.0.", block) for block in found]
+def read_step(name: str) -> str:
+    """Return an example of the first cluster, with the addresses of these machines."""
+    return re.sub(r"10\.1\.4\.(20)?", "10.77.0.", read_example(f"first-cluster-{name}"))
 
 
 def check_coexistence(node: BootedMachine) -> None:
@@ -84,22 +83,18 @@ def check_coexistence(node: BootedMachine) -> None:
 
 
 def test_getting_started_leads_to_a_fenced_cluster(package: Path, tmp_path: Path) -> None:
-    (install,) = step("1. Install")
-    setup, fencing, service = (
-        *step("2. Create the cluster"),
-        *step("3. Add fencing"),
-        *step("4. Add a service"),
-    )
+    install = read_example("install-package")
+    setup, fencing, service = map(read_step, ("setup", "fencing", "service"))
     assert len((setup + fencing + service).replace("\\\n", "").splitlines()) == 3
     fencing = fencing.replace("lanplus=1", "lanplus=1 cipher=3")  # ipmi_sim does not list its ciphers
-    move, explain = step("Try it")
+    move, explain = read_step("move"), read_step("explain")
     with (
         fresh_machines({"/root": package}, get_ssh_key(package)) as machines,
         emulated_bmcs(machines, tmp_path),
     ):
         vapp1, vapp2 = machines
         type_in(vapp1, install, "/root")
-        type_in(vapp2, commands("README.md", "Installation")[0], "/root")
+        type_in(vapp2, read_example("readme-install"), "/root")
         assert [vapp1.unit(unit, "ActiveState") for unit in UNITS] == [
             "inactive"
         ] * 3  # nothing starts unasked
@@ -116,13 +111,13 @@ def test_getting_started_leads_to_a_fenced_cluster(package: Path, tmp_path: Path
             timeout_s=COMMAND_S_MAX,
         )
         assert "/usr/share/cluster" not in vapp1.run("standfast", "check").stdout + vapp1.journal()
-        assert "start.md" in type_in(vapp1, move)
+        assert "index.md" in type_in(vapp1, move)
         assert "10.77.0.150" in vapp2.must("ip", "address")
         vapp2.unplug()
         eventually("the BMC has powered vapp2 off", lambda: not vapp2.is_on, COMMAND_S_MAX)
         eventually(
             "the page is back",
-            lambda: "start.md" in vapp1.run("curl", "-m5", "http://10.77.0.150/").stdout,
+            lambda: "index.md" in vapp1.run("curl", "-m5", "http://10.77.0.150/").stdout,
             COMMAND_S_MAX,
         )
         assert "bmc" in type_in(vapp1, f"set +e\n{explain}")
@@ -157,7 +152,7 @@ def traces(machine: BootedMachine) -> set[str]:
 
 def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp_path: Path) -> None:
     first = build_package(tmp_path, "--commit", COMMITS[1]) if has_history() else package
-    upgrade, _without_a_package, _back = commands("docs/running.md", "Upgrading")
+    upgrade = read_example("upgrade-package")
     with fresh_machines({"/root/first": first, "/root": package}) as machines:
         before = traces(machines[0])
         for machine in machines:

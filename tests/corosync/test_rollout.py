@@ -6,7 +6,8 @@ from collections.abc import Iterator
 import pytest
 from tests.corosync import repositories
 from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
-from tests.corosync.packaged import commands, type_in
+from tests.corosync.packaged import type_in
+from tests.manual.pages import read_example
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -123,7 +124,7 @@ def test_unit_that_has_failed_since_stops_it(machines: Machines) -> None:
     other.must("rm", "/root/harmful")
     assert (stopped.returncode, "the node is unhealthy: harmed.service failed" in stopped.stdout) == (1, True)
 
-    type_in(node, commands("docs/updating.md", "Unattended upgrades")[0])
+    type_in(node, read_example("unattended-upgrades"))
     repositories.offer_deb(node, 2)
     node.must("systemctl", "start", "apt-daily")
     assert node.run("systemctl", "start", "apt-daily-upgrade").returncode != 0
@@ -142,7 +143,7 @@ def moves_nothing(node: BootedMachine, unit: str) -> bool:
 def test_unattended_upgrades_take_turns_and_move_nothing_without_need(machines: Machines) -> None:
     node, other = at_rest(machines)
     for machine in machines:
-        type_in(machine, commands("docs/updating.md", "Unattended upgrades")[0])
+        type_in(machine, read_example("unattended-upgrades"))
         repositories.offer_deb(machine, 3)
     for machine in machines:  # both timers ring at once, as after a boot: the lists are not fetched yet
         machine.must("systemctl", "start", "--no-block", "apt-daily", "apt-daily-upgrade")
@@ -159,7 +160,7 @@ def test_unattended_upgrades_take_turns_and_move_nothing_without_need(machines: 
 )
 def test_nothing_moves_in_a_night_without_unattended_upgrades(machines: Machines, setting: str) -> None:
     node, _ = at_rest(machines)
-    type_in(node, commands("docs/updating.md", "Unattended upgrades")[0])
+    type_in(node, read_example("unattended-upgrades"))
     repositories.offer_deb(node, 4)
     node.must("systemctl", "start", "apt-daily")
     node.write("/etc/apt/apt.conf.d/zzz-not-now", f"{setting}\n")
@@ -170,7 +171,7 @@ def test_nothing_moves_in_a_night_without_unattended_upgrades(machines: Machines
 
 def test_package_that_is_left_half_installed_at_night_keeps_its_node_out(machines: Machines) -> None:
     node, other = at_rest(machines)
-    type_in(other, commands("docs/updating.md", "Unattended upgrades")[0])
+    type_in(other, read_example("unattended-upgrades"))
     repositories.offer_deb(other, 5)
     other.write("/root/failing", "")
     other.must("systemctl", "start", "apt-daily", "apt-daily-upgrade", timeout_s=300)

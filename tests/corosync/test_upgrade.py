@@ -1,4 +1,4 @@
-"""A cluster is upgraded from the oldest release while its service runs, node after node, as docs/running.md says."""
+"""A cluster is upgraded from the oldest release while its service runs, node after node, as the manual says."""
 
 import re
 from collections.abc import Iterator
@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
-from tests.corosync.packaged import commands, configure, install, install_units, released_source, type_in
+from tests.corosync.packaged import configure, install, install_units, released_source, type_in
+from tests.manual.pages import read_example
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -74,7 +75,7 @@ def test_service_goes_on_while_its_cluster_is_upgraded(
     def both_see(name: str) -> bool:
         return all(owner(machine) == name for machine in machines)
 
-    _with_a_package, upgrade, _back = commands("docs/running.md", "Upgrading")
+    upgrade = read_example("upgrade-with-pip")
     eventually("both are up", lambda: both_see("vapp1") or both_see("vapp2"))
     first = owner(machines[0])
     node, other = machines if first == "vapp1" else machines[::-1]

@@ -147,7 +147,9 @@ def test_every_installed_agent_is_understood(tmp_path: Path) -> None:
 
     cycles = {agent: tasks_of(replace(m, name=agent), method="cycle").cuts for agent, m in known.items()}
     unverified = {agent for agent, cuts in cycles.items() if not (cuts and cuts[0].confirm)}
-    assert unverified == CANNOT_TELL | REBOOT_BY_THEMSELVES | CYCLE_ON_REQUEST  # as in docs/fencing.md
+    assert (
+        unverified == CANNOT_TELL | REBOOT_BY_THEMSELVES | CYCLE_ON_REQUEST
+    )  # as in docs/operate/fencing.md
     assert tasks_of(replace(known["fence_heuristics_ping"], name="/usr/sbin/fence_heuristics_ping")).objection
     doubted = {
         agent for agent, cuts in cycles.items() if not cuts or explain_unverified(cuts[0], known[agent])

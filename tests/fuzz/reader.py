@@ -17,7 +17,8 @@ JSON_DEPTH = "1000"
 class Reader(Struct, frozen=True, kw_only=True):
     """One thing that is read.
 
-    `name`, `writer`, `bytes_max`, `depth` and `time` are its row in docs/limits.md; `sound` draws what it is made for.
+    `name`, `writer`, `bytes_max`, `depth` and `time` are its row in docs/dev/input-limits.md.
+    `sound` draws what it is made for.
     `read` returns what comes of some bytes, or raises one of `refuses`.
     `covers`: the functions below src/standfast that decode on its way. `is_cut_before`: who takes the bytes in keeps to the
     limit, and `read` gets no more.

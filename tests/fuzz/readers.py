@@ -1,4 +1,4 @@
-"""Everything that reads what others write, with its limits: for the tests, for `./run fuzz`, and for docs/limits.md.
+"""Everything that reads what others write, with its limits: for the tests, `./run fuzz` and docs/dev/input-limits.md.
 
 Whoever adds a reader adds it here. test_readers.py finds those that decode and are not in the list.
 """

@@ -13,7 +13,7 @@ from tests.fuzz.trial import run_trial
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCE = ROOT / "src/standfast"
-PAGE = ROOT / "docs/limits.md"
+PAGE = ROOT / "docs/dev/input-limits.md"
 DECODERS = {"from_json", "from_msgpack", "fromstring", "loads", "read_typed_json"}
 NOT_LISTED = {
     "linux/block_device.py": "the output of wipefs",
@@ -162,7 +162,7 @@ def size(count: int) -> str:
 
 
 def table() -> str:
-    """The table of docs/limits.md."""
+    """The table of docs/dev/input-limits.md."""
     head = ("| what is read | who writes it | longest | deepest | longest wait |", "|---|---|---|---|---|")
     rows = (f"| {r.name} | {r.writer} | {size(r.bytes_max)} | {r.depth} | {r.time} |" for r in READERS)
     return "\n".join((*head, *rows)) + "\n"

@@ -1,17 +1,16 @@
-"""The clone example of docs/drbd.md, with LINBIT's unmodified agent and the DRBD of Debian's kernel."""
+"""The clone example of docs/workloads/drbd.md, with LINBIT's unmodified agent and the DRBD of Debian's kernel."""
 
-import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 from tests.machines.conftest import boot_storage_lab
+from tests.manual.pages import read_example
 
 from standfast.lab.emulated.storage_lab import Machine, StorageLab, build_cluster_conf
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 
-(EXAMPLE,) = re.findall(r"<clone [^`]*", (Path(__file__).parents[2] / "docs/drbd.md").read_text())
+EXAMPLE = read_example("drbd-linbit-clone")
 RESOURCE_FILE = "/etc/drbd.d/r0.res"
 HANDLER = "/usr/local/bin/standfast drbd-fence-peer"
 RESOURCE = f"""resource r0 {{

@@ -7,10 +7,10 @@ import shlex
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
 import pytest
 from tests.machines.conftest import boot_storage_lab
+from tests.manual.pages import read_example
 
 from standfast.errors import StandfastError
 from standfast.lab.demo_output import wait_until
@@ -44,7 +44,6 @@ exec 7<"$2"; touch /run/formatting
 while test -e /run/formatting; do sleep 1; done
 exec mke2fs -t ext4 "$@"
 """
-MANUAL = (Path(__file__).parents[2] / "docs/drbd.md").read_text()
 
 
 def wait_for_status(machine: Machine, pattern: str, service: str = "data") -> None:
@@ -323,7 +322,9 @@ def test_peer_is_barred_until_all_volumes_are_in_sync(lab: StorageLab) -> None:
     first, second = lab.machines
     lab.shell_on_all("cat >/etc/drbd.d/r0.res; drbdadm create-md --force r0", data=TWO_VOLUMES.encode())
     first.shell("drbdadm up r0; drbdadm primary --force r0; udevadm settle; drbdadm down r0")
-    (command,) = re.findall(r"^standfast service .*drbd-replica.*", MANUAL, re.MULTILINE)
+    (command,) = re.findall(
+        r"^standfast service .*drbd-replica.*", read_example("drbd-existing"), re.MULTILINE
+    )
     first.shell(f"{command} --yes")
     second.wait_until("test \"$(drbdadm dstate r0 | xargs)\" = 'UpToDate/UpToDate Inconsistent/UpToDate'")
     wait_for_status(first, "vapp2 +standby +seeding 5[0-9]%", "disk")

@@ -1,17 +1,15 @@
-"""The examples of docs/mariadb.md, with the unmodified `mariadb` and `galera` OCF agents and real servers."""
+"""The examples of docs/workloads/ocf-agents.md, with the unmodified `mariadb` and `galera` OCF agents and real servers."""
 
 import itertools
 import re
 import shlex
-import textwrap
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
+from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
 
-PAGE = Path(__file__).parents[2] / "docs/mariadb.md"
 VIRTUAL_IP = "10.1.4.150"
 NODES = {"node1", "node2", "node3"}
 SMALL_FILES = "innodb_log_file_size = 8M\nwsrep_provider_options = gcache.size=8M\n"
@@ -58,15 +56,15 @@ class Client:
 
 
 @contextmanager
-def open_example(heading: str) -> Iterator[OcfCluster]:
-    """Start the cluster that a section of the page describes."""
-    section = PAGE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    blocks = {kind: textwrap.dedent(text) for kind, text in re.findall(r"(?s)```(\w+)\n(.*?)```", section)}
-    with open_ocf_cluster(blocks["xml"]) as cluster:
+def open_example(name: str) -> Iterator[OcfCluster]:
+    """Start the cluster that the manual's examples of this name describe."""
+    sql = read_example("mariadb-sql") if name == "mariadb" else ""
+    options = read_example(f"{name}-settings")
+    with open_ocf_cluster(read_example(f"{name}-services")) as cluster:
         setup = cluster.directory / "setup.sql"
-        setup.write_text(f"{APPLICATION}{blocks.get('sql', '')}SHUTDOWN;\n")
+        setup.write_text(f"{APPLICATION}{sql}SHUTDOWN;\n")
         for number, node in enumerate(cluster.nodes, 1):
-            settings = re.sub(r"(?m)^(server_id.*|wsrep_node_address.*)1$", rf"\g<1>{number}", blocks["ini"])
+            settings = re.sub(r"(?m)^(server_id.*|wsrep_node_address.*)1$", rf"\g<1>{number}", options)
             cluster.run(
                 node,
                 "rm -rf /var/lib/mysql/*",
@@ -95,7 +93,7 @@ def cold_start(cluster: OcfCluster, *, late: str) -> None:
 
 
 def test_mariadb_keeps_its_data_through_switchover_node_loss_and_cold_start() -> None:
-    with open_example("One primary with replicas") as cluster:
+    with open_example("mariadb") as cluster:
         client = Client(cluster)
         first = client.write_and_verify(NODES)
 
@@ -121,7 +119,7 @@ def test_mariadb_keeps_its_data_through_switchover_node_loss_and_cold_start() ->
 
 
 def test_galera_keeps_its_data_through_switchover_node_loss_and_cold_start() -> None:
-    with open_example("Galera") as cluster:
+    with open_example("galera") as cluster:
         client = Client(cluster)
 
         def verify(nodes: set[str]) -> str:
@@ -146,10 +144,12 @@ def test_galera_keeps_its_data_through_switchover_node_loss_and_cold_start() -> 
 
 
 @pytest.mark.parametrize(
-    ("heading", "primaries"), [("One primary with replicas", 1), ("Galera", 3)], ids=["replicas", "galera"]
+    ("name", "primaries"),
+    [("mariadb", 1), ("galera", 3)],
+    ids=["replicas", "galera"],
 )
-def test_server_crash_and_clean_shutdown(heading: str, primaries: int) -> None:
-    with open_example(heading) as cluster:
+def test_server_crash_and_clean_shutdown(name: str, primaries: int) -> None:
+    with open_example(name) as cluster:
         client = Client(cluster)
 
         def verify() -> str:

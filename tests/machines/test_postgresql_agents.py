@@ -1,26 +1,19 @@
-"""The examples of docs/ocf-agents.md, with the unmodified agents pgsqlms (PAF) and pgsql and real PostgreSQL servers."""
+"""The manual's examples, with the unmodified agents pgsqlms (PAF) and pgsql and real PostgreSQL servers."""
 
-import re
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
+from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
 
 pytestmark = MARKS
 
-PAGE = (Path(__file__).parents[2] / "docs/ocf-agents.md").read_text()
 BOOT = "install -d -o postgres -g postgres /run/postgresql"  # done by systemd-tmpfiles on a real node
 PSQL = "timeout 60 /usr/lib/postgresql/15/bin/psql -XAtq -U postgres"
 UNLOCK = "rm -f /var/lib/postgresql/tmp/PGSQL.lock"
 ADDRESS = "10.1.4.150"
-
-
-def find_example(word: str) -> str:
-    """Return the first code block of the page that contains the word."""
-    return next(block for block in re.findall(r"```\w+\n(.*?)```", PAGE, re.DOTALL) if word in block)
 
 
 class Database:
@@ -38,7 +31,7 @@ class Database:
         self.cluster.start(*nodes)
 
     def copy_data(self, node: str, primary: str) -> None:
-        self.cluster.run(node, f"PRIMARY={primary}", find_example("pg_basebackup"))
+        self.cluster.run(node, f"PRIMARY={primary}", read_example("ocf-postgresql-copy"))
 
     def verify(self, primary: str, *, without: str = "") -> None:
         """Commit a row through the virtual IP, and wait until every standby has all rows and could take over."""
@@ -89,7 +82,9 @@ class Database:
 
 @contextmanager
 def open_database(agent: str) -> Iterator[Database]:
-    services = find_example(f"<ocf.heartbeat.{agent} ").replace('"10s"', '"3s"') + find_example("db-ip")
+    services = read_example(f"{agent}-clone").replace('"10s"', '"3s"') + read_example(
+        "ocf-postgresql-address"
+    )
     with open_ocf_cluster(services) as cluster:
         database = Database(cluster)
         for node in cluster.nodes:
@@ -98,7 +93,7 @@ def open_database(agent: str) -> Iterator[Database]:
                 BOOT,
                 "rm -rf /etc/postgresql/15 /var/lib/postgresql/15",  # in the node's overlay
                 "pg_createcluster 15 main -o fsync=off -o ssl=off -o wal_retrieve_retry_interval=500 -- --no-sync",
-                find_example("start.conf"),
+                read_example("ocf-postgresql-prepare"),
                 "echo 'host all postgres samenet trust' >>pg_hba.conf",
                 "echo 'host replication postgres fd00:10:1:4::/64 trust' >>pg_hba.conf",
             )
@@ -118,7 +113,7 @@ def paf() -> Iterator[Database]:
             ["apt-get", "-qq", "download", "resource-agents-paf"], cwd=cluster.directory, check=True
         )
         for node in cluster.nodes:
-            cluster.run(node, f"cd {cluster.directory}", find_example("dpkg-deb"))
+            cluster.run(node, f"cd {cluster.directory}", read_example("paf-install"))
         database.start()
         database.verify("node1")
         yield database

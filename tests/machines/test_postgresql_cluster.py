@@ -4,15 +4,13 @@ import re
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
+from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
 
 pytestmark = MARKS
 
-EXAMPLE = re.findall(
-    r"```xml\n(.*?)```", (Path(__file__).parents[2] / "docs/postgresql.md").read_text(), re.DOTALL
-)[0]
+EXAMPLE = read_example("postgresql-services")
 ADDRESS = "10.1.4.150"
 DATA, CONFIG = "/var/lib/postgresql/15/main", "/etc/postgresql/15/main"
 CONNINFO = "user=postgres sslmode=disable connect_timeout=15 keepalives_idle=3 keepalives_interval=1 tcp_user_timeout=5000"

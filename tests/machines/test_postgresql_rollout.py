@@ -2,15 +2,14 @@
 
 import json
 import re
-from pathlib import Path
 
 from tests.machines.test_postgresql_cluster import DATA, EXAMPLE, open_database
+from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS
 
 pytestmark = MARKS
 
-PAGE = (Path(__file__).parents[2] / "docs/replication.md").read_text()
-ONLY_STANDBY, FALLBACK = re.findall(r"```xml\n(.*?)```", PAGE, re.DOTALL)
+ONLY_STANDBY, FALLBACK = read_example("read-address"), read_example("read-address-fallback")
 READER = re.sub("<colocate.*", FALLBACK, ONLY_STANDBY)
 READ_ADDRESS = "10.1.4.151"
 

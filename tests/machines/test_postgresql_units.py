@@ -14,13 +14,13 @@ import pytest
 from msgspec import Struct
 from tests.contract.agents.postgresql_copies import BINDIR
 from tests.corosync.booted import CONF, BootedMachine, eventually, two_machines
+from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, WAIT_S_MAX
 
 pytestmark = MARKS
 
 ADDRESS = "10.77.0.150"
 ADOPT = f"standfast adopt postgresql --replicas vapp2 --address {ADDRESS} --yes"
-MANUAL = (Path(__file__).parents[2] / "docs/postgresql.md").read_text()
 
 
 class Layout(Struct, frozen=True):
@@ -137,7 +137,7 @@ def test_unit_starts_no_second_server_after_reboots(layout: Layout) -> None:
             assert query(machine, layout, "select pg_is_in_recovery()") == "t"
         assert query(second, layout, "table t", "-h", ADDRESS) == "1\n2\n3"
 
-        (script,) = re.findall(r"## Returning to a single server.*?```bash\n(.*?)```", MANUAL, re.DOTALL)
+        script = read_example("postgresql-single-server")
         script = script.replace(DEBIAN.data, layout.data).replace(DEBIAN.unit, layout.unit)
         shell(first, "standfast service delete postgresql-ip --yes --wait")
         shell(first, script.replace("psql", f"{layout.bindir}/psql"))

@@ -13,7 +13,7 @@ from standfast.monitoring.metrics import METRICS
 ROOT = Path(__file__).resolve().parents[2]
 RULES = ROOT / "monitoring/standfast.rules.yml"
 BOARD = ROOT / "monitoring/standfast.grafana.json"
-PAGE = ROOT / "docs/monitoring.md"
+PAGE = ROOT / "docs/operate/monitoring.md"
 ALERTS = re.findall(r"- alert: Standfast(\w+)", RULES.read_text())
 
 WEB, NODE = 'service="service:web"', 'node="vapp1"'

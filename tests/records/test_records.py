@@ -1,7 +1,7 @@
 """Records of real daemons lead to the states that they had, in this release too, and tell the same story.
 
 `./run keep-record RECORD NAME` adds one. REWRITE=1 renews the stories, and the fingerprints where the states are meant to be
-others: then nodes of both releases would not agree (docs/development.md).
+others: then nodes of both releases would not agree (docs/dev/development.md).
 """
 
 import os

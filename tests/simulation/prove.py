@@ -1,4 +1,4 @@
-"""Look for the seed with which the simulator finds each breakage; see docs/simulation.md.
+"""Look for the seed with which the simulator finds each breakage; see docs/dev/simulation.md.
 
     .venv/bin/python -m tests.simulation.prove [--seeds N] [--keep] [NAME...]
 

@@ -61,5 +61,5 @@ def test_all_parts_are_needed_to_show_it(breakage: Breakage) -> None:
 
 
 def test_every_breakage_is_in_the_table() -> None:
-    text = (HERE.parent.parent / "docs" / "simulation.md").read_text()
+    text = (HERE.parent.parent / "docs/dev/simulation.md").read_text()
     assert [b.name for b in ALL if b.name not in text] == []

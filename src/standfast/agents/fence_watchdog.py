@@ -1,7 +1,7 @@
 """fence_watchdog: waits until a node's own watchdog must have reset it.
 
 The daemon passes that time as `wait`, but only if the node's watchdog was armed when it was last seen.
-Without `wait` the agent fails, because waiting alone fences nothing. See docs/fencing.md.
+Without `wait` the agent fails, because waiting alone fences nothing. See docs/operate/fencing.md.
 """
 
 import time

@@ -1,7 +1,7 @@
 """Obtains Debian's signed boot loaders for each firmware type.
 
 They are taken out of their packages without installing them, since an installed one may change how this machine boots.
-Source: apt-get(8), "download"; docs/diskless.md.
+Source: apt-get(8), "download"; docs/workloads/diskless.md.
 """
 
 import tempfile
@@ -98,6 +98,6 @@ def _run(words: tuple[str, ...], directory: Path, question: str) -> None:
     if ended.exit_code != 0:
         text = (
             f"{' '.join(words)} failed: {ended.reason}; {question} You can also install the boot loaders "
-            "manually (docs/diskless.md)"
+            "manually (docs/workloads/diskless.md)"
         )
         raise StandfastError(text, code="boot-program")

@@ -1,6 +1,6 @@
 """The boot server's key pair, which signs boot files and decrypts the secrets that machines submit.
 
-Source: openssl-genpkey(1), openssl-dgst(1), openssl-pkeyutl(1); docs/decisions/0024.
+Source: openssl-genpkey(1), openssl-dgst(1), openssl-pkeyutl(1); docs/dev/decisions/boot-server.md.
 """
 
 from pathlib import Path

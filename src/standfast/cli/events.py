@@ -4,7 +4,8 @@
     if event["type"] == "node" and event["node_state"] == "down":
         notice(f"{event['node_name']} is gone")
 
-Every operation is an operator request: the cluster may refuse it, and the history records it. See docs/events.md.
+Every operation is an operator request: the cluster may refuse it, and the history records it.
+See docs/operate/automation.md.
 """
 
 import json
@@ -49,7 +50,7 @@ def read_event() -> dict[str, Any]:
 
 
 event = read_event() if os.environ.get("STANDFAST_EVENT") else {"type": ""}
-"""The event: `type` is node or service; the other keys are in docs/events.md."""
+"""The event: `type` is node or service; the other keys are in docs/operate/automation.md."""
 
 
 def status() -> Status:

@@ -1,4 +1,4 @@
-"""The Standfast API for applications: cluster-wide locks, membership and events. See docs/locks.md.
+"""The Standfast API for applications: cluster-wide locks, membership and events. See docs/operate/automation.md.
 
     from standfast.client import Client
 

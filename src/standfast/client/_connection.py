@@ -15,7 +15,7 @@ _POLL_S_MAX = 3600.0
 
 
 class ClientError(Exception):
-    """A request failed. `code` is listed in docs/errors.md."""
+    """A request failed. `code` is listed in docs/reference/errors.md."""
 
     def __init__(self, text: str, code: str = "") -> None:
         super().__init__(text)

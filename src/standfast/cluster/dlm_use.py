@@ -1,7 +1,7 @@
 """Which nodes may hold kernel (DLM) locks, and when the other nodes may recover those locks.
 
 A member reports its use through the log before it starts dlm_controld, and again after it has stopped it.
-See docs/decisions/0043-the-lock-manager-follows-our-fencing.md.
+See docs/dev/decisions/dlm-fencing.md.
 """
 
 from standfast.cluster.state import ClusterState, Member, MemberStatus

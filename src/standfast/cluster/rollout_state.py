@@ -1,6 +1,6 @@
 """The replicated state of `standfast rollout`. At most one rollout exists, and it processes one node at a time.
 
-Part of `apply`. Source: docs/decisions/0035-a-rollout-is-part-of-the-state.md.
+Part of `apply`. Source: docs/dev/decisions/rollouts.md.
 """
 
 from typing import assert_never

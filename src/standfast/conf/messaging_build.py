@@ -18,8 +18,8 @@ SUBSYSTEMS = (
 TOKEN_MS_DEFAULT = 3_000  # with what follows, corosync's own since 3.1
 TOKEN_COEFFICIENT_MS_DEFAULT = 650  # for each node beyond the second
 LEGACY_TOKEN_MS = 10_000  # cman's, which the other timers of a file were chosen for
-IDLE_TURNS = 10  # token rotations after a message before the token is held; docs/decisions/0036
-# The defaults for two nodes; docs/decisions/0041.
+IDLE_TURNS = 10  # token rotations after a message before the token is held; docs/dev/decisions/idle-token.md
+# The defaults for two nodes; docs/dev/decisions/two-node-timers.md.
 PAIR_HOLD_MS = 180
 PAIR_ONE_LINK_CONSENSUS_MS = 1_800
 PAIR_ONE_LINK_PING_TIMEOUT_MS = 6_000  # the only link is not given up before its node

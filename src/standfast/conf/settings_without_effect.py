@@ -1,4 +1,4 @@
-"""The cluster.conf settings that are accepted but ignored; used for warnings and for docs/configuration.md.
+"""The cluster.conf settings that are accepted but ignored; used for warnings and for docs/reference/cluster-conf.md.
 
 Remove an entry when its setting is implemented. Names follow conf/grammar.py: an element with its parent
 (`quorumd/heuristic`), or alone below <cluster>; an attribute with its element (`cman/@ccsd_poll`); `*` for any

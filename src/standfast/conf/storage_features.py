@@ -1,7 +1,7 @@
 """The shared storage sections of cluster.conf, which take effect only with enabled="1".
 
 Earlier releases accepted and ignored these sections, so their mere presence must not change a running cluster.
-See docs/decisions/0044-storage-is-enabled-explicitly.md.
+See docs/dev/decisions/storage-features.md.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,7 @@
 """Resolves the fence race after a split-brain in a two-node cluster: which node fences the other, and when.
 
 The node that clients can reach wins, and a node waits only as long as a live peer would need to fence first. Each
-node decides from its own current observations. See the table in docs/fencing.md.
+node decides from its own current observations. See the table in docs/operate/fencing.md.
 """
 
 from collections.abc import Mapping

@@ -1,6 +1,6 @@
 """Watchdog fencing: how long to wait until a lost node without a fence device has certainly reset itself.
 
-See docs/fencing.md, and node/daemon/liveness.py for when a node feeds its watchdog.
+See docs/operate/fencing.md, and node/daemon/liveness.py for when a node feeds its watchdog.
 """
 
 from msgspec.structs import replace

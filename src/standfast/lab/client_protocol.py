@@ -130,7 +130,7 @@ class Done(Struct, frozen=True, tag="done"):
 
 
 class Refused(Struct, frozen=True, tag="refused"):
-    """The reply to a rejected request, with the reason and a `code` from docs/errors.md."""
+    """The reply to a rejected request, with the reason and a `code` from docs/reference/errors.md."""
 
     text: str
     code: str

@@ -20,7 +20,7 @@ from standfast.resources.builtin import BUILTIN_AGENTS
 def render_man_pages(commands: Sequence[Command], docs: Path) -> Iterator[tuple[str, str]]:
     """Yield the path of each page relative to `man`, and its text."""
     examples = command_page.read_examples(
-        page.read_text(encoding="utf-8") for page in sorted(docs.glob("*.md"))
+        page.read_text(encoding="utf-8") for page in sorted(docs.glob("*/*.md"))
     )
     version = release()
     for name in (

@@ -2,7 +2,7 @@
 
 In each cycle a node writes its own block and then reads all others. It acquires a lease if it wrote a bid and then found no
 live claim from another partition. Of two bidders, at least one therefore sees the other, however late their I/O completes.
-See docs/decisions/0045-quorum-disk-leases.md.
+See docs/dev/decisions/quorum-disk.md.
 """
 
 from collections.abc import Mapping

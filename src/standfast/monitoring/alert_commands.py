@@ -18,7 +18,10 @@ from standfast.wire.paths import PREFIX_VARIABLE
 PROGRAM = "standfast alert"
 _KIND = Argument("<mail|webhook>", key="kind")
 
-Command(PROGRAM, description='For the settings, see docs/alerts.md. "standfast alert test" sends a test.')
+Command(
+    PROGRAM,
+    description='For the settings, see docs/operate/monitoring.md. "standfast alert test" sends a test.',
+)
 
 
 def add_receiver(text: str, kind: str, settings: Mapping[str, str]) -> str:

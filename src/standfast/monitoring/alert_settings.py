@@ -77,6 +77,6 @@ def parse_alert_settings(path: Path, text: str) -> AlertSettings:
 
 def _make_settings_error(path: Path, fault: str) -> ConfError:
     return ConfError(
-        f"{path}: cannot load the alert settings: {fault}; see the example in docs/alerts.md",
+        f"{path}: cannot load the alert settings: {fault}; see the example in docs/operate/monitoring.md",
         code="alerts-settings",
     )

@@ -41,7 +41,7 @@ _SETTINGS = Option(
     Option(
         "--data <directory>", "Queue of undelivered alerts (default: /var/lib/standfast/alerts)", convert=Path
     ),
-    description="Reports persistent problems, fencing and outages. For the settings, see docs/alerts.md. "
+    description="Reports persistent problems, fencing and outages. For the settings, see docs/operate/monitoring.md. "
     "Enable it on every node:\n\n    systemctl enable --now standfast-alerts",
     getopt=True,
     usage_status=USAGE_STATUS,

@@ -1,6 +1,6 @@
 """Metrics from the last 30 days of the event log: outages, fencings, and start and stop durations.
 
-They are gauges over windows, not counters: docs/decisions/0034. Pure.
+They are gauges over windows, not counters: docs/dev/decisions/monitoring.md. Pure.
 """
 
 from collections import defaultdict

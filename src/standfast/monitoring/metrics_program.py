@@ -53,7 +53,7 @@ def _validate_address(text: str) -> str:
     Option("--port <port>", f"Port to listen on (default: {PORT})", convert=_parse_port, default=PORT),
     Option("--print", "Print the metrics once and exit"),
     description=f"Serves the {PATH} endpoint without encryption or authentication. For the metrics, alert rules and Grafana "
-    "dashboard, see docs/monitoring.md. To run it permanently:\n\n    systemctl enable --now standfast-metrics",
+    "dashboard, see docs/operate/monitoring.md. To run it permanently:\n\n    systemctl enable --now standfast-metrics",
     getopt=True,
     usage_status=USAGE_STATUS,
 )

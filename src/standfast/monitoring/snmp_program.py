@@ -79,7 +79,7 @@ def _format_typed_value(value: Value) -> str:
 
 @Command(
     PROGRAM,
-    description="Implements REDHAT-CLUSTER-MIB; see docs/monitoring.md. Add this line to snmpd.conf:\n\n"
+    description="Implements REDHAT-CLUSTER-MIB; see docs/operate/monitoring.md. Add this line to snmpd.conf:\n\n"
     "    pass_persist .1.3.6.1.4.1.2312.8 /usr/bin/standfast snmp",
     extra_argument_hint="use pass_persist, not pass, in snmpd.conf",
     getopt=True,

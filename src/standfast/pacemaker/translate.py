@@ -1,6 +1,6 @@
 """Translates a CIB and a corosync.conf into a cluster.conf, with a finding for every construct.
 
-docs/decisions/0059-pacemaker-import.md describes the design.
+docs/dev/decisions/pacemaker-import.md describes the design.
 """
 
 from collections.abc import Iterator

@@ -30,7 +30,7 @@ def check_key(paths: NodePaths) -> None:
     read_cluster(paths.cluster_conf)
     if Path(paths.prefix or "/", RECEIPT_PATH).exists():
         raise RefusedError(
-            "a diskless node gets its key from the boot server; replace the key manually, as running.md describes",
+            "a diskless node gets its key from the boot server; replace the key manually (docs/operate/clusters.md)",
             code="step-failed",
         )
 

@@ -155,7 +155,7 @@ def enable_local_agent(environ: Mapping[str, str]) -> str:
         because = str(failure)
     if not because:
         return ""
-    return f"systemd did not start {AGENT} ({because}); docs/running.md shows how units are installed.\n{by_hand}"
+    return f"systemd did not start {AGENT} ({because}); docs/start/installation.md shows how units are installed.\n{by_hand}"
 
 
 if __name__ == "__main__":

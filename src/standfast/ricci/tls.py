@@ -1,6 +1,7 @@
 """Server-side TLS that accepts any self-signed client certificate and identifies the client by fingerprint.
 
-Python's ssl module rejects such certificates before exposing them, hence pyOpenSSL (docs/decisions/0026). This module
+Python's ssl module rejects such certificates before exposing them, hence pyOpenSSL
+(docs/dev/decisions/client-certificates.md). This module
 operates on bytes, not sockets.
 """
 

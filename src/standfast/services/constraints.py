@@ -1,7 +1,7 @@
 """Evaluates restricted domains, bans, colocation, separation, attribute rules and capacity.
 
 `Constraints.find_refusals` decides whether an instance may run on a node. The choice of a node, the check of a start
-in `apply`, the eviction of a running instance and the explanations all call it. See docs/constraints.md for the rules,
+in `apply`, the eviction of a running instance and the explanations all call it. See docs/operate/placement.md for the rules,
 and `claims` for the terms "claim" and "hold".
 """
 

@@ -107,7 +107,7 @@ def _parser() -> argparse.ArgumentParser:
         "--kind",
         choices=[kind.value for kind in run.ScenarioFamily],
         default=run.ScenarioFamily.ANY.value,
-        help="kind of scenario, see docs/simulation.md (default: any fault)",
+        help="kind of scenario, see docs/dev/simulation.md (default: any fault)",
     )
     shape = parser.add_mutually_exclusive_group()
     shape.add_argument("--json", action="store_true", help="print the report as JSON")

@@ -428,7 +428,7 @@ class History(Struct, frozen=True, tag="history"):
 
 
 class Failure(Struct, frozen=True, tag="failure", kw_only=True):
-    """An error response, with a `code` from docs/errors.md and a human-readable `text`."""
+    """An error response, with a `code` from docs/reference/errors.md and a human-readable `text`."""
 
     code: str
     text: str

@@ -1,4 +1,4 @@
-"""The control socket records for applications: cluster-wide locks and the event stream. See docs/locks.md."""
+"""The control socket records for applications: cluster-wide locks and the event stream. See docs/operate/automation.md."""
 
 from typing import Annotated
 

@@ -1,7 +1,7 @@
 """Reason codes: why the cluster made a decision or changed its state, and the text that people read for each.
 
 Only a code's name and its arguments are replicated, so the texts here can be reworded freely. Pure.
-See docs/decisions/0042-reason-codes.md.
+See docs/dev/decisions/reason-codes.md.
 """
 
 # mypy: disable-error-code="explicit-override"

@@ -1,4 +1,4 @@
-"""What the agent of a replicated clone is told, and what it reports. Source: docs/decisions/0058-replicated-data.md.
+"""What the agent of a replicated clone is told, and what it reports. Source: docs/dev/decisions/replicated-data.md.
 
 Every action gets a ReplicaOrder as JSON in ORDER_VARIABLE. The action `replicate` takes a step towards that order and
 prints one line: REPORT_PREFIX and a ReplicaReport as JSON.

@@ -1,4 +1,4 @@
-"""The journal and the node steps of a takeover from Pacemaker. See docs/decisions/0060-pacemaker-takeover.md."""
+"""The journal and the node steps of a takeover from Pacemaker. See docs/dev/decisions/pacemaker-takeover.md."""
 
 from enum import StrEnum
 

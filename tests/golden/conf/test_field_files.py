@@ -28,7 +28,7 @@ EXPECTED = {
     "I300",
     "I310",
 }
-"""The warnings that RHCS files commonly get; see docs/errors.md."""
+"""The warnings that RHCS files commonly get; see docs/reference/errors.md."""
 
 NAMES = {"ip": frozenset({"address", "monitor_link", "sleeptime"}), "script": frozenset({"name", "file"})}
 

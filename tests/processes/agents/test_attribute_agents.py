@@ -1,14 +1,13 @@
 """Services that follow health checks and the real ping and ethmonitor agents; Pacemaker commands on a clone."""
 
 import re
-from pathlib import Path
 
 from tests.daemon_calls import status_at
+from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, open_ocf_cluster
 
 pytestmark = MARKS
 
-PAGE = Path(__file__).parents[3] / "docs/node-attributes.md"
 COMMANDS = "/run/standfast/pacemaker"
 HAPROXY = """global
   maxconn 50
@@ -54,7 +53,7 @@ def wait_for_values(cluster, names, **expected):
 
 
 def test_documented_virtual_ip_follows_a_healthy_haproxy():
-    services = re.search(r"<rm>(.*?)</rm>", PAGE.read_text(), re.DOTALL)[1]
+    services = re.search(r"<rm>(.*?)</rm>", read_example("haproxy-services"), re.DOTALL)[1]
     with open_ocf_cluster(services, 2) as cluster:
 
         def wait_for_answer(node):

@@ -1,14 +1,13 @@
-"""The example of docs/roles.md, with the unmodified `redis` OCF agent and real servers."""
+"""The example of docs/operate/clones.md, with the unmodified `redis` OCF agent and real servers."""
 
-import re
 import shutil
 from pathlib import Path
 
 import pytest
+from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
 
 AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/redis")
-PAGE = Path(__file__).parents[3] / "docs/roles.md"
 VIRTUAL_IP = "10.1.4.150"
 
 pytestmark = [
@@ -42,7 +41,7 @@ def write_and_replicate(cluster: OcfCluster, key: str, nodes: set[str]) -> str:
 
 
 def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
-    services, settings = re.findall(r"```\w+\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    services, settings = read_example("redis-services"), read_example("redis-settings")
     settings += "appendfsync always\nrepl-diskless-sync-delay 0\n"
     with open_ocf_cluster(services) as cluster:
         nodes = set(cluster.nodes)

@@ -108,6 +108,6 @@ def _find_units_that_start(name: str, seen: set[str]) -> set[str]:
 def _run_systemctl(*words: str) -> str:
     if not UNITS.is_dir():
         raise AdoptError(
-            "this machine was not booted with systemd; write the service manually (see docs/agents.md)"
+            "this machine was not booted with systemd; write the service manually (see docs/workloads/servers.md)"
         )
     return run_checked(("systemctl", *words), package="systemd")

@@ -179,7 +179,9 @@ def inspect_named(server: RunningServer) -> ServerProfile:
     notes = []
     with suppress(OSError):
         if "(enforce)" in Path(f"/proc/{server.pids[0]}/attr/current").read_text():
-            notes.append("AppArmor must allow named to read the generated configuration; see docs/agents.md.")
+            notes.append(
+                "AppArmor must allow named to read the generated configuration; see docs/workloads/servers.md."
+            )
     return ServerProfile(
         type="named",
         attributes={

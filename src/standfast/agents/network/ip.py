@@ -1,6 +1,7 @@
 """The ip resource: one address that moves between nodes with its service.
 
-It goes on the interface that has a static address in the same subnet, or on the configured one (docs/virtual-ip.md).
+It goes on the interface that has a static address in the same subnet, or on the configured one.
+See docs/workloads/virtual-ip.md.
 The cluster's own link addresses (ringX_addr in corosync.conf) are never added or removed.
 """
 

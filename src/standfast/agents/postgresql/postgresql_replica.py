@@ -1,6 +1,6 @@
 """The postgresql-replica resource: one copy of a database with streaming replication.
 
-The cluster chooses the primary and the synchronous standbys. Source: docs/decisions/0058-replicated-data.md.
+The cluster chooses the primary and the synchronous standbys. Source: docs/dev/decisions/replicated-data.md.
 """
 
 import os

@@ -1,7 +1,7 @@
 """The drbd-replica resource: one of the two copies of a DRBD resource, in a clone with replication.
 
 The cluster chooses the primary. The agent passes on to the fence-peer handler whether it may write without its peer.
-Source: docs/decisions/0061-drbd-replication.md.
+Source: docs/dev/decisions/drbd-replication.md.
 """
 
 from collections.abc import Callable, Mapping

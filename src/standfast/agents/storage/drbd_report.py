@@ -2,7 +2,7 @@
 
 DRBD has no log positions. The history is one branch, named after the data generations, and the position is always 0.
 One copy therefore contains another only if both have the same generations; otherwise DRBD must resynchronize them first.
-Source: docs/decisions/0061-drbd-replication.md.
+Source: docs/dev/decisions/drbd-replication.md.
 """
 
 from hashlib import sha256

@@ -1,6 +1,6 @@
 """Admits a machine: it submits its secret to the boot server once, and can then decrypt its identity.
 
-Source: docs/decisions/0024.
+Source: docs/dev/decisions/boot-server.md.
 """
 
 import hmac

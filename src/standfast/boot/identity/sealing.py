@@ -1,6 +1,6 @@
 """Signs a node's identity archive and encrypts it so that only that machine can read it.
 
-Source: docs/decisions/0024; openssl-enc(1).
+Source: docs/dev/decisions/boot-server.md; openssl-enc(1).
 """
 
 import gzip

@@ -1,4 +1,4 @@
-"""Copies the running Standfast release into an image, at the paths described in docs/running.md."""
+"""Copies the running Standfast release into an image, at the paths described in docs/start/installation.md."""
 
 import compileall
 import os
@@ -37,7 +37,7 @@ def check_image_python_version(version: str) -> None:
     if ".".join(version.split(".")[:2]) != here:
         raise make_image_error(
             f"this Standfast uses Python {here}, but the image has Python {version}; install Standfast with "
-            "the system's python3 (see docs/running.md), and build the image with that"
+            "the system's python3 (see docs/start/installation.md), and build the image with that"
         )
 
 
@@ -112,7 +112,12 @@ def _copy_own_code(packages: Path, home: Path) -> None:
     shutil.copytree(code, packages / "standfast", ignore=_LEFT_OUT, dirs_exist_ok=True)
     checkout = code.parents[1]
     if (checkout / "pyproject.toml").is_file():
-        shutil.copytree(checkout / "docs", home / "share/doc/standfast", dirs_exist_ok=True)
+        shutil.copytree(
+            checkout / "docs",
+            home / "share/doc/standfast",
+            ignore=shutil.ignore_patterns("dev"),
+            dirs_exist_ok=True,
+        )
         for file in (checkout / "systemd").iterdir():
             where = home / "lib/systemd" / ("" if file.name == "logind.conf.d" else "system") / file.name
             where.parent.mkdir(parents=True, exist_ok=True)

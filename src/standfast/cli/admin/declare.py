@@ -38,7 +38,7 @@ from standfast.this_machine.conf_file import read_file
     "standfast config declare",
     Argument("<definition>", "A JSON file, or - for standard input"),
     *EDIT_OPTIONS,
-    description="The keys are settings, links, fence_devices, domains and services; see docs/ansible.md. "
+    description="The keys are settings, links, fence_devices, domains and services; see docs/operate/automation.md. "
     "Each list replaces all existing items of its kind. Omitted keys change nothing.",
 )
 def _declare_config(args: Invocation, *_: object) -> int:
@@ -66,7 +66,7 @@ def _read_definition(args: Invocation) -> Definition:
     except OSError as error:
         raise make_edit_error(f"cannot read {args.definition}: {error.strerror}") from error
     except (UnreadableError, UnicodeError) as error:
-        raise make_edit_error(f"invalid definition: {error}; see docs/ansible.md") from error
+        raise make_edit_error(f"invalid definition: {error}; see docs/operate/automation.md") from error
 
 
 def _normalize_element(element: Element) -> object:

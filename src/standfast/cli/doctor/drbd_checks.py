@@ -21,7 +21,10 @@ from standfast.resources.drbd_config import (
 
 ANSWER_S_MAX = 10.0
 _PACEMAKER_HANDLER = re.compile(r"\b(crm|stonith_admin)-fence-peer(\.9)?\.sh\b")
-_SETUP = f'set fencing resource-and-stonith and fence-peer "/usr/bin/standfast {HANDLER_SUBCOMMAND}" (docs/drbd.md)'
+_SETUP = (
+    f'set fencing resource-and-stonith and fence-peer "/usr/bin/standfast {HANDLER_SUBCOMMAND}" '
+    "(docs/workloads/drbd.md)"
+)
 
 
 def check_drbd(

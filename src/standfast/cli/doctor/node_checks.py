@@ -319,7 +319,7 @@ def check_start_at_boot(facts: NodeFacts) -> Iterator[Finding]:
         yield Finding(Grade.OK, "start at boot", "systemd starts the daemon and restarts it after a crash")
     elif facts.unit_state == "":
         what = "the daemon has no systemd unit and will not start after a reboot or a crash"
-        remedy = "install its unit as docs/running.md says, then: systemctl enable standfastd"
+        remedy = "install its unit as docs/start/installation.md says, then: systemctl enable standfastd"
         yield Finding(Grade.WARNING, "start at boot", what, remedy)
     elif facts.unit_state is not None:
         what = f"the daemon's unit is {facts.unit_state}; this node will not rejoin after a reboot"

@@ -5,7 +5,7 @@ other update, it is activated on all members or on none. An offer is accepted on
 member since the cluster was formed, and only if no operator has changed the configuration since then: joining an
 established cluster must not reconfigure it.
 
-Source: docs/decisions/0025-the-newest-file-wins.md.
+Source: docs/dev/decisions/cold-start-configuration.md.
 """
 
 from msgspec.structs import replace

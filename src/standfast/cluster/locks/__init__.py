@@ -1,1 +1,1 @@
-"""Cluster-wide locks for applications. See docs/decisions/0047-application-locks.md."""
+"""Cluster-wide locks for applications. See docs/dev/decisions/application-locks.md."""

@@ -1,6 +1,6 @@
 """Keeps replication records in the durable store, and decides whether one from the nodes' disks is the newest.
 
-Part of `apply`. Source: docs/decisions/0058-replicated-data.md.
+Part of `apply`. Source: docs/dev/decisions/replicated-data.md.
 """
 
 from collections.abc import Collection

@@ -1,6 +1,6 @@
 """The identifier of an epoch, as used in the replicated state, on disk and in Hellos.
 
-Source: docs/decisions/0006-epochs-are-kept.md.
+Source: docs/dev/decisions/epochs.md.
 """
 
 from msgspec import Struct

@@ -3,7 +3,7 @@
 All members apply the same entries and compare digests of their states. A node of an earlier release drops fields that it
 does not know. While one is a member, the digests leave those fields out and `apply` computes what that release computes
 (`ClusterState.protocol` is never higher than the lowest version among the members).
-How to add a field: docs/development.md.
+How to add a field: docs/dev/development.md.
 """
 
 from functools import cache

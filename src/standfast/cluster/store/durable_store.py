@@ -2,7 +2,7 @@
 
 There is one merge rule, at a cold start and whenever a node joins: for each key, the highest version wins. A record is
 cleared by writing an empty value, never by deleting it, so that an outdated copy cannot bring it back.
-Source: docs/decisions/0038-the-durable-store.md.
+Source: docs/dev/decisions/durable-store.md.
 """
 
 from bisect import bisect_left, bisect_right

@@ -2,7 +2,7 @@
 
 Every field is stored, rebuilt or safe to lose. For `ServiceRecord`, this table determines what stored_fields.py
 writes and restores. The configuration model is not listed: it is parsed again from cluster.conf.
-Source: docs/decisions/0038-the-durable-store.md.
+Source: docs/dev/decisions/durable-store.md.
 """
 
 from collections.abc import Callable, Mapping

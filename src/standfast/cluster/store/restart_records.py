@@ -1,6 +1,6 @@
 """Keeps service fields, members, fencings, handovers and the stop order over a restart of all daemons.
 
-Part of `apply`. Source: docs/decisions/0038-the-durable-store.md.
+Part of `apply`. Source: docs/dev/decisions/durable-store.md.
 """
 
 from collections.abc import Collection

@@ -2,7 +2,7 @@
 
 Changes of the state are recorded after each log entry. Records that come from a node's disk, when the cluster is founded or
 the node joins, are put into effect. Below STORE_SINCE the store only mirrors the state, because older members ignore it.
-Part of `apply`. Source: docs/decisions/0038-the-durable-store.md.
+Part of `apply`. Source: docs/dev/decisions/durable-store.md.
 """
 
 from collections.abc import Collection, Iterable

@@ -1,7 +1,7 @@
 """The cluster's nodes as the durable store remembers them, so that none is forgotten when cluster.conf omits it.
 
 A node is remembered until it is neither configured nor possibly running anything. Its other records end at that moment.
-Part of `apply`. Source: docs/decisions/0038-the-durable-store.md.
+Part of `apply`. Source: docs/dev/decisions/durable-store.md.
 """
 
 from collections.abc import Collection

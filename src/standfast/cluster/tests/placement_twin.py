@@ -1,4 +1,4 @@
-"""A brute-force model of docs/constraints.md, and a generator of small clusters. It imports no product code."""
+"""A brute-force model of docs/operate/placement.md, and a generator of small clusters. It imports no product code."""
 
 from dataclasses import dataclass, field
 from itertools import combinations

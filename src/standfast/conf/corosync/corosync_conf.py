@@ -1,7 +1,7 @@
 """Renders corosync.conf for corosync 3. The transport is always knet with encryption.
 
 Pure and stable to the byte. Source: corosync.conf(5), votequorum(5),
-corosync-qdevice(8); docs/decisions/0010.
+corosync-qdevice(8); docs/dev/decisions/encryption.md.
 """
 
 import re

@@ -1,6 +1,7 @@
 """Checks transport, links, ports, key, timers and text against corosync 3's limits and its differences from cman.
 
-The transport is always knet and always encrypted (docs/decisions/0010). Source: corosync.conf(5); limits of the timers as
+The transport is always knet and always encrypted (docs/dev/decisions/encryption.md).
+Source: corosync.conf(5); limits of the timers as
 corosync 3.1.7 reports them.
 """
 

@@ -1,7 +1,7 @@
 """Settings and timeouts of self-fencing: fence_disk, and fence_watchdog with lease="1".
 
 All timeouts follow from cluster.conf alone, so that a victim and the node that fences it agree on them. See
-docs/decisions/0046-self-fencing.md.
+docs/dev/decisions/self-fencing.md.
 """
 
 import re

@@ -38,7 +38,7 @@ _PLACE = re.compile(r"{(\w+)}")
 
 @pin_released_name("Refusal")
 class ErrorResponse(Struct, frozen=True):
-    """An error response: a `code` from docs/errors.md and a human-readable `text`.
+    """An error response: a `code` from docs/reference/errors.md and a human-readable `text`.
 
     After a concurrent change of cluster.conf, `current` is the active version and `differences` compares it to the edit.
     """

@@ -1,6 +1,6 @@
 """Forms for the cluster-wide settings, including when a change to each takes effect.
 
-Pure. Source: docs/configuration.md; conf/corosync/reload.py judges the real change when it is planned.
+Pure. Source: docs/reference/cluster-conf.md; conf/corosync/reload.py judges the real change when it is planned.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""Of two nodes that do not hear each other: the table of docs/fencing.md."""
+"""Of two nodes that do not hear each other: the table of docs/operate/fencing.md."""
 
 import pytest
 

@@ -1,7 +1,7 @@
 """Gives the daemon locked memory and protection from the OOM killer, and keeps agents from inheriting them.
 
 The daemon does not request real-time scheduling. The engine, which has deadlines, requests that itself, and a bug in
-the daemon must not monopolize a CPU (docs/running.md).
+the daemon must not monopolize a CPU (docs/operate/clusters.md).
 Source: mlockall(2), proc_pid_oom_score_adj(5), sched_setscheduler(2).
 """
 

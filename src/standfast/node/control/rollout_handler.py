@@ -96,7 +96,7 @@ class RolloutHandler:
         if old := [state.name_of(nodeid) for nodeid in sorted(known)]:
             text = (
                 f"an earlier release without rollout support runs on {', '.join(old)}; upgrade it: "
-                "docs/running.md"
+                "docs/migrate/upgrading.md"
             )
             return Failure(code="rollout-release", text=text)
         return None

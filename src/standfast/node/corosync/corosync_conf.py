@@ -1,6 +1,6 @@
 """Checks the prerequisites of corosync, generates this node's corosync.conf from cluster.conf, and installs it.
 
-Source: docs/decisions/0010.
+Source: docs/dev/decisions/encryption.md.
 """
 
 import errno

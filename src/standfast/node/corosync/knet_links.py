@@ -2,7 +2,7 @@
 
 If two nodes cannot reach each other but a third reaches both, corosync keeps forming short-lived rings until the node
 that is missing from the others' ring withdraws.
-Source: cmap_keys(7), stats.knet.*; docs/decisions/0021.
+Source: cmap_keys(7), stats.knet.*; docs/dev/decisions/partial-partitions.md.
 """
 
 import asyncio

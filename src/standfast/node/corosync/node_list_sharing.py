@@ -4,7 +4,7 @@ A corosync with an outdated node list ignores newly added nodes, while the other
 then contain all nodes, and healthy nodes are lost. Each daemon therefore serves its corosync.conf, which contains no
 secret, to any client that has the cluster key (see `NodeListServer`). The reply also lists its current ring, for
 partial_split.py.
-Source: docs/decisions/0015.
+Source: docs/dev/decisions/node-list-at-startup.md.
 """
 
 import hmac

@@ -2,7 +2,7 @@
 
 No corosync ring can contain all three, and no ring is stable while all three are active, so the cluster makes no
 decisions. The node that is missing from the others' ring therefore stays out until it reaches every member.
-Source: docs/decisions/0021; docs/running.md, "Partial network partitions".
+Source: docs/dev/decisions/partial-partitions.md.
 
 A firewall between two nodes may allow TCP but block corosync's UDP. Before corosync starts, UDP is therefore
 tested by listening for the pings that peers also send to offline nodes.

@@ -15,7 +15,7 @@ BACKLOG_BYTES_MAX = 1024 * 1024  # a subscriber with more unread events is disco
 
 
 class ApplicationApi:
-    """Handles the calls that docs/locks.md documents, except for the status, and routes those about attributes."""
+    """Handles the calls of docs/operate/automation.md, except for the status, and routes those about attributes."""
 
     def __init__(self, locks: LockSubsystem, attributes: AttributeSubsystem, history: NodeHistory) -> None:
         self._attributes = attributes

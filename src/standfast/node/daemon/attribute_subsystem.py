@@ -175,7 +175,7 @@ class AttributeSubsystem:
     def _report_call(self, call: RunPacemakerCommand, result: str) -> None:
         caller = call.environment.get("OCF_RESOURCE_INSTANCE", "a program")
         line = collapse_to_line(shlex.join((call.program, *call.arguments)), 120)
-        text = f'{caller} called "{line}": {result}; see docs/pacemaker-commands.md'
+        text = f'{caller} called "{line}": {result}; see docs/workloads/ocf-agents.md'
         self._warn(f"{caller} {call.program}", collapse_to_line(text, 400))
 
     def _warn(self, key: str, text: str) -> None:

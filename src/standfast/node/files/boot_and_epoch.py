@@ -62,7 +62,7 @@ def read_epoch(path: Path) -> Epoch:
 
     The file holds the epoch number and the view in which it began; the original format has only the number. A file
     damaged by a power failure counts as missing. That is safe, because a node without an epoch vouches for nothing
-    (decision 6).
+    (docs/dev/decisions/epochs.md).
     """
     try:
         fields = files.read_file(path).decode(errors="replace").split()

@@ -1,6 +1,6 @@
 """Name resolution that survives a DNS outage by keeping the last known address of each name.
 
-The rules are documented in docs/name-resolution.md.
+The rules are documented in docs/operate/clusters.md.
 """
 
 import _thread

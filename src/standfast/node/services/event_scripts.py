@@ -1,7 +1,8 @@
 """Runs the administrator's event scripts sequentially on the coordinator node.
 
 A script is a Python program that runs in its own process, so its errors do not affect the daemon. It receives the event
-as JSON on standard input. Like an operator, it acts through requests that the cluster may refuse. See docs/events.md.
+as JSON on standard input. Like an operator, it acts through requests that the cluster may refuse.
+See docs/operate/automation.md.
 """
 
 import asyncio

@@ -228,7 +228,7 @@ def test_nodes_are_drained_together(tmp_path: Path) -> None:
 
 
 def test_manual_states_the_permission_of_each_command() -> None:
-    manual = (Path(__file__).parents[5] / "docs/console-api.md").read_text()
+    manual = (Path(__file__).parents[5] / "docs/reference/rest-api.md").read_text()
     rows = re.findall(r"^\| `(\w+)` \| (.*?) \|", manual, re.MULTILINE)
     documented = {name: right for right, names in rows for name in re.findall(r"`(.*?)`", names)}
     documented |= dict.fromkeys(re.findall(r"`(.*?)`", manual.partition("Run these on a node")[2]))
