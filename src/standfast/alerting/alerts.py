@@ -44,6 +44,7 @@ class Alert(Struct, frozen=True, kw_only=True):
     since_ms: int
     seen_ms: int
     is_told: bool = False
+    subject: str = ""  # of an event: the node or service
 
 
 class News(Struct, frozen=True):

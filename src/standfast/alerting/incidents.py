@@ -1,4 +1,7 @@
-"""Groups a cluster's notifications into one email per incident, and decides when to send it.
+"""Groups a cluster's notifications into emails, and decides when to send one.
+
+A new problem is emailed at once, whatever was emailed before. Only a flapping problem is damped, by withholding
+its resolution, so the last email never reports a problem as resolved while it lasts.
 
 Pure.
 """
@@ -9,63 +12,69 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import Key, News
-from standfast.wire.health import Severity
 
 GATHER_MS = 20_000  # notifications this soon after the first are sent in the same email
-QUIET_MS = 10 * 60_000  # minimum interval between emails, unless the severity rises or everything is resolved
+QUIET_MS = 10 * 60_000  # the delay of notifications that are not urgent
+FLAPPING_COUNT = 3  # a problem is flapping once it has occurred this often, with pauses below QUIET_MS
 NEWS_MAX = 5000  # notifications kept for one email; the oldest are dropped
 
 
-class Incident(Struct, frozen=True, kw_only=True):
-    """The notifications collected for one cluster since its last email, starting at `since_ms`.
+class Recurrence(Struct, frozen=True):
+    """How often a problem or event has occurred in a row, and when it last began or ended."""
 
-    `lasting` has the reported problems that are unresolved. `worst` is the highest severity emailed at `mailed_ms`
-    or in the quiet period before it. `is_open` means that this email reported an ongoing problem.
+    count: int
+    changed_ms: int
+
+
+class Incident(Struct, frozen=True, kw_only=True):
+    """The notifications collected for one cluster since its last email, which was sent at `mailed_ms`.
+
+    `since_ms` starts the collection period. `lasting` has the reported problems that are unresolved.
     """
 
     news: tuple[News, ...] = ()
     since_ms: int = 0
     lasting: frozenset[Key] = frozenset()
     mailed_ms: int = 0
-    worst: Severity = Severity.HINT
-    is_open: bool = False
+    recurrences: dict[Key, Recurrence] = {}
 
 
 def add_notifications(incident: Incident, news: Sequence[News], now_ms: int) -> Incident:
     """Return the incident with the new notifications added."""
     lasting = set(incident.lasting)
-    for one in news:
-        (lasting.discard if one.is_over else lasting.add)(one.alert.key)
+    recurrences = {
+        key: one for key, one in incident.recurrences.items() if now_ms < one.changed_ms + QUIET_MS
+    }
     # Only the latest of each kind is kept, so that a flapping problem displaces no other.
-    latest: dict[tuple[Key, bool], News] = {}
-    for one in (*incident.news, *news):
-        latest.pop((one.alert.key, one.is_over), None)
-        latest[one.alert.key, one.is_over] = one
-    found = replace(incident, news=tuple(latest.values())[-NEWS_MAX:], lasting=frozenset(lasting))
-    begins = not incident.news or (
-        _has_escalated_or_resolved(found) and not _has_escalated_or_resolved(incident)
+    pending = {(one.alert.key, one.is_over): one for one in incident.news}
+    for one in news:
+        key, damping_key = one.alert.key, _get_damping_key(one)
+        (lasting.discard if one.is_over else lasting.add)(key)
+        count = recurrences.get(damping_key, Recurrence(0, now_ms)).count
+        recurrences[damping_key] = Recurrence(count + (one.is_event or not one.is_over), now_ms)
+        if not one.is_over and count >= FLAPPING_COUNT and (key, True) in pending:
+            del pending[key, True]  # the recipients were never told that it had ended
+            continue
+        pending.pop((key, one.is_over), None)
+        pending[key, one.is_over] = one
+    found = replace(
+        incident,
+        news=tuple(pending.values())[-NEWS_MAX:],
+        lasting=frozenset(lasting),
+        recurrences=recurrences,
     )
+    begins = not incident.news or (_has_due_news(found, now_ms) and not _has_due_news(incident, now_ms))
     return replace(found, since_ms=now_ms) if begins else found
 
 
 def is_email_due(incident: Incident, now_ms: int) -> bool:
     """Return True if an email should be sent now."""
-    if not incident.news or now_ms < incident.since_ms + GATHER_MS:
-        return False
-    return _has_escalated_or_resolved(incident) or now_ms >= incident.mailed_ms + QUIET_MS
+    return now_ms >= incident.since_ms + GATHER_MS and _has_due_news(incident, now_ms)
 
 
 def mark_emailed(incident: Incident, now_ms: int) -> Incident:
     """Return the incident's state after all its notifications have been emailed."""
-    before = incident.worst if now_ms < incident.mailed_ms + QUIET_MS else Severity.HINT
-    return replace(
-        incident,
-        news=(),
-        since_ms=now_ms,
-        mailed_ms=now_ms,
-        worst=min(before, _find_worst_severity(incident)),
-        is_open=bool(incident.lasting),
-    )
+    return replace(incident, news=(), since_ms=now_ms, mailed_ms=now_ms)
 
 
 def is_incident_expired(incident: Incident, now_ms: int) -> bool:
@@ -73,10 +82,23 @@ def is_incident_expired(incident: Incident, now_ms: int) -> bool:
     return not incident.news and not incident.lasting and now_ms >= incident.mailed_ms + QUIET_MS
 
 
-def _has_escalated_or_resolved(incident: Incident) -> bool:
-    """Return True if the severity rose since the last email, or if all emailed problems are resolved."""
-    return _find_worst_severity(incident) < incident.worst or (incident.is_open and not incident.lasting)
+def _has_due_news(incident: Incident, now_ms: int) -> bool:
+    return any(_compute_due_ms(incident, one) <= now_ms for one in incident.news)
 
 
-def _find_worst_severity(incident: Incident) -> Severity:
-    return min((one.alert.severity for one in incident.news if not one.is_over), default=Severity.HINT)
+def _compute_due_ms(incident: Incident, news: News) -> int:
+    """Return when a notification calls for an email, or 0 if it is urgent. It also joins any earlier email."""
+    if not news.is_over:
+        return 0
+    recurrence = incident.recurrences.get(_get_damping_key(news), Recurrence(0, 0))
+    is_flapping = recurrence.count >= FLAPPING_COUNT
+    if news.is_event:
+        return incident.mailed_ms + QUIET_MS if is_flapping else 0
+    if is_flapping:
+        return recurrence.changed_ms + QUIET_MS
+    return incident.mailed_ms + QUIET_MS if incident.lasting else 0
+
+
+def _get_damping_key(news: News) -> Key:
+    """Return what the recurrences of a problem or event have in common. Each event has a key of its own."""
+    return news.alert.subject or news.alert.key

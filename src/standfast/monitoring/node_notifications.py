@@ -106,7 +106,7 @@ def update_alert_state(
 def extract_event_alerts(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Alert, ...]:
     """Return alerts for fencings since `since_ms` and for finished outages that no operator requested."""
     found = [
-        _make_event_alert(line.id, describe_event(line), line.at_ms - line.took_ms, line.at_ms)
+        _make_event_alert(line.id, line.subject, describe_event(line), line.at_ms - line.took_ms, line.at_ms)
         for line in lines
         if line.at_ms >= since_ms and is_node_fenced_event(line)
     ][-EVENTS_MAX:]
@@ -121,7 +121,9 @@ def extract_event_alerts(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Al
             )
             key = f"{one.service} {one.lines[-1].id}"
             found.append(
-                _make_event_alert(key, f"{text}: {describe_root_cause(causes)}", one.from_ms, until_ms)
+                _make_event_alert(
+                    key, one.service, f"{text}: {describe_root_cause(causes)}", one.from_ms, until_ms
+                )
             )
     return tuple(sorted(found, key=lambda event: event.seen_ms))
 
@@ -145,8 +147,16 @@ def _format_outage_duration(outage: Interruption, until_ms: int) -> str:
     return f"{max(0, ms - outage.less_ms) / 1000:.1f} to {(ms + outage.unsure_ms) / 1000:.1f} s"
 
 
-def _make_event_alert(key: Key, text: str, from_ms: int, until_ms: int) -> Alert:
-    return Alert(cluster="", key=key, severity=Severity.DANGER, text=text, since_ms=from_ms, seen_ms=until_ms)
+def _make_event_alert(key: Key, subject: str, text: str, from_ms: int, until_ms: int) -> Alert:
+    return Alert(
+        cluster="",
+        key=key,
+        severity=Severity.DANGER,
+        text=text,
+        since_ms=from_ms,
+        seen_ms=until_ms,
+        subject=subject,
+    )
 
 
 def _update_local_alerts(

@@ -30,8 +30,9 @@ async def _list_webhooks(visit: RequestContext) -> tuple[Hook, ...]:
 @ENDPOINTS.route("POST", "/hooks", AccessRequirement.ADMINISTRATOR)
 async def _add_webhook(visit: RequestContext, new: NewHook) -> Hook:
     """Add a webhook, which gets a POST in its `format` when a lasting problem begins and when it ends."""
+    visit.audit_action = "add a webhook"
     hook = visit.console.hooks.add(new.url, new.format, new.proxy)
-    visit.audit_action = f"add a webhook for {urlsplit(new.url).hostname}"
+    visit.audit_action += f" for {urlsplit(new.url).hostname}"
     return hook
 
 

@@ -51,8 +51,9 @@ async def add_hook(visit: RequestContext) -> Response:
     """Add a webhook."""
     form = await visit.read_form()
     url = form.get("url", "").strip()
-    visit.audit_action = f"add a webhook for {urlsplit(url).hostname}"
+    visit.audit_action = "add a webhook"
     visit.console.hooks.add(url, form.get("format", HookFormat.AUTO), form.get("proxy", "").strip())
+    visit.audit_action += f" for {urlsplit(url).hostname}"
     return visit.redirect("/alerts")
 
 

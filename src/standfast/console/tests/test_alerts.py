@@ -128,6 +128,12 @@ def test_only_addresses_of_programs_are_taken(tmp_path: Path) -> None:
         hooks.add("file:///etc/passwd")
 
 
+def test_webhook_form_refuses_a_malformed_url(tmp_path: Path) -> None:
+    visitor = Visitor(tmp_path, (), 0)
+    status, page = visitor.send("/alerts/hooks", url="http://[bad")
+    assert (status, "invalid webhook URL" in page, visitor.console.hooks.all()) == (400, True, ())
+
+
 def stop_services(count: int) -> ClusterPicture:
     rows = tuple(service(f"service:app{number}", "stopped", None) for number in range(count))
     status = replace(WELL.status, services=rows)

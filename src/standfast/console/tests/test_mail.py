@@ -8,6 +8,7 @@ from email import message_from_bytes, policy
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.alerting.alerts import Alert, News
 from standfast.alerting.incidents import (
@@ -24,6 +25,7 @@ from standfast.alerting.webhook_formats import format_text
 from standfast.console.http_errors import NodeError, RequestError
 from standfast.console.store.database import Database
 from standfast.console.work.mail import EmailNotifier
+from standfast.decoding import from_json
 from standfast.wire.health import Severity
 
 DOWN, DANGER = Severity.DOWN, Severity.DANGER
@@ -60,15 +62,55 @@ def test_dead_node_with_fifty_services_is_one_mail_and_its_return_another() -> N
     assert mails(*begun, *over, until_s=2000) == [(10 + GATHER_S, 50), (214 + GATHER_S, 50)]
 
 
-def test_what_follows_waits_unless_it_is_worse() -> None:
-    steps = ((0, news("a", DANGER)), (60, news("b", DANGER)), (120, news("c", DOWN)), (180, news("d", DOWN)))
-    first, worse = GATHER_S, 120 + GATHER_S
-    assert mails(*steps, until_s=2000) == [(first, 1), (worse, 2), (worse + QUIET_S, 1)]
+def test_each_new_problem_is_mailed_whatever_was_mailed_before() -> None:
+    steps = ((0, news("a")), (60, news("b", DANGER)), (120, news("c")), (125, news("d")))
+    assert mails(*steps, until_s=2000) == [(GATHER_S, 1), (60 + GATHER_S, 1), (120 + GATHER_S, 2)]
 
 
-def test_node_that_comes_and_goes_for_an_hour_is_a_few_mails() -> None:
-    steps = [(60 * minute, news("vapp1", is_over=minute % 2 == 1)) for minute in range(60)]
-    assert len(mails(*steps, until_s=3600)) <= 3600 // QUIET_S * 2
+@pytest.mark.parametrize("second", ["db", "app"])
+def test_outage_after_an_all_clear_is_a_new_incident(second: str) -> None:
+    steps = (news("db"), news("db", is_over=True), news(second), news(second, is_over=True))
+    times = (0, 60, 120, 180)
+    assert mails(*zip(times, steps, strict=True), until_s=2000) == [(at_s + GATHER_S, 1) for at_s in times]
+
+
+def test_resolution_waits_while_another_problem_lasts() -> None:
+    steps = ((0, news("a")), (0, news("b")), (60, news("a", is_over=True)))
+    assert mails(*steps, until_s=2000) == [(GATHER_S, 2), (GATHER_S + QUIET_S, 1)]
+
+
+FLAPPING = [(60 * minute, news("vapp1", is_over=minute % 2 == 1)) for minute in range(60)]
+
+
+def test_flapping_problem_stays_open_until_it_has_been_absent_for_ten_minutes() -> None:
+    prompt = [(60 * minute + GATHER_S, 1) for minute in range(5)]
+    assert mails(*FLAPPING, until_s=6000) == [*prompt, (59 * 60 + QUIET_S, 1)]
+
+
+def test_flapping_problem_delays_no_other() -> None:
+    assert (1220 + GATHER_S, 1) in mails(*FLAPPING, (1220, news("db")), until_s=2000)
+
+
+def test_flapping_problem_is_mailed_again_if_its_resolution_has_joined_another_email() -> None:
+    found = mails(*FLAPPING, (1265, news("db")), until_s=1400)
+    assert found[-2:] == [(1265 + GATHER_S, 2), (1320 + GATHER_S, 1)]
+
+
+def test_repeated_events_are_damped_by_subject() -> None:
+    def event(subject: str, at_s: int) -> tuple[int, News]:
+        return at_s, News(replace(news(f"{subject} {at_s}").alert, subject=subject), True, is_event=True)
+
+    steps = (*(event("web", 60 * minute) for minute in range(12)), event("db", 900))
+    assert [at_s - GATHER_S for at_s, _ in mails(*steps, until_s=2000)] == [0, 60, 60 + QUIET_S, 900]
+
+
+def test_problem_that_an_earlier_release_was_withholding_is_mailed() -> None:
+    stored = (
+        b'{"news":[{"alert":{"cluster":"shop","cluster_id":"shop","key":"app","severity":0,"text":"app is down",'
+        b'"since_ms":1,"seen_ms":2,"is_told":false},"is_over":false,"count":0,"is_event":false}],'
+        b'"since_ms":70000,"lasting":["app"],"mailed_ms":60000,"worst":0,"is_open":false}'
+    )
+    assert is_email_due(from_json(stored, Incident, bytes_max=len(stored)), 70_000 + GATHER_MS)
 
 
 class MailServer(socketserver.StreamRequestHandler):

@@ -123,7 +123,7 @@ def _list_events(report: _Report) -> Iterator[_Event]:
         if fencing.ended_ms is not None and not fencing.is_cancelled:
             yield _Event(fencing.node, f"{fencing.how} ({fencing.why})", fencing.from_ms, fencing.ended_ms)
     for outage in report.outages:
-        if outage.until_ms is None or not outage.target:
+        if outage.until_ms is None or not outage.target or outage.is_planned:
             continue
         lost_its_node = any(
             one.node == outage.source
@@ -148,4 +148,5 @@ def _build_alert(cluster: ClusterPicture, event: _Event) -> Alert:
         text=event.text,
         since_ms=event.began_ms,
         seen_ms=event.ended_ms,
+        subject=event.subject,
     )
