@@ -6,6 +6,7 @@ import subprocess
 from contextlib import ExitStack
 from email import message_from_bytes, policy
 from functools import partial
+from pathlib import Path
 
 import pytest
 from tests.monitoring.watchers import (
@@ -27,6 +28,7 @@ from standfast.ids import ServiceName
 from standfast.wire.control import OperateService
 from standfast.wire.fencing import CheckFencing
 from standfast.wire.operations import Operation
+from standfast.wire.paths import paths_under
 
 pytestmark = pytest.mark.lab
 
@@ -135,6 +137,18 @@ rhcServiceRunningOnNode."spare" = ""
 
 def alerts_of(node: Node):
     return running(node.root.with_name(f"{node.name}-alerts.log"), STANDFAST, "alerts", env=node.environment)
+
+
+def test_only_a_requested_stop_of_the_daemon_is_marked_as_planned() -> None:
+    with town("vapp1", token_ms=PATIENT_MS) as cluster:
+        start(cluster)
+        node = cluster.owner("web")
+        marker = Path(paths_under(str(node.root)).planned_stop)
+        assert (node.end(), marker.exists()) == (0, True)
+        node.start()
+        cluster.owner("web")
+        node.kill()
+        assert not marker.exists()
 
 
 def test_survivor_tells_of_a_takeover_though_the_chat_is_away_and_it_is_restarted() -> None:

@@ -14,7 +14,7 @@ from standfast.wire.health import Problem, Severity
 LASTING_MS = 10_000  # a problem must be present, or absent, this long before the change is reported
 
 Key = str
-"""Identifies a problem by cluster, location and severity, because its text may change."""
+"""Identifies an alert: one problem of one cluster at one severity, however its text changes."""
 
 
 class MonitoredCluster(Protocol):
@@ -44,7 +44,9 @@ class Alert(Struct, frozen=True, kw_only=True):
     since_ms: int
     seen_ms: int
     is_told: bool = False
-    subject: str = ""  # of an event: the node or service
+    problem: str = ""  # the problem's own key; for an event, what its recurrences have in common
+    subjects: tuple[str, ...] = ()  # the services or nodes that have the problem
+    reported: frozenset[str] = frozenset()  # all subjects and affected services since it was first reported
 
 
 class News(Struct, frozen=True):
@@ -59,43 +61,89 @@ class News(Struct, frozen=True):
 def update_alerts(
     known: Mapping[Key, Alert], clusters: Iterable[MonitoredCluster], now_ms: int
 ) -> tuple[dict[Key, Alert], tuple[News, ...]]:
-    """Return the updated alerts and the notifications to send."""
+    """Return the updated alerts and the notifications to send. Hints and planned work raise no alert.
+
+    An outage is reported again when it spreads to further services. A problem is not resolved while it has only
+    become, or been merged into, an outage.
+    """
     found: dict[Key, Alert] = {}
-    for cluster in clusters:
-        for problem in cluster.problems:
-            if problem.severity is Severity.HINT:
-                continue
-            key = make_alert_key(cluster.id, problem)
-            before = known.get(key)
-            found.setdefault(
-                key,
-                Alert(
-                    cluster=cluster.name,
-                    cluster_id=cluster.id,
-                    key=key,
-                    severity=problem.severity,
-                    text=problem.text,
-                    since_ms=before.since_ms if before else now_ms,
-                    seen_ms=now_ms,
-                    is_told=before is not None and before.is_told,
-                ),
-            )
     news: list[News] = []
-    for key, alert in [*found.items()]:
-        if not alert.is_told and now_ms - alert.since_ms >= LASTING_MS:
-            found[key] = replace(alert, is_told=True)
-            news.append(News(alert, is_over=False))
+    down: set[tuple[str, str]] = set()  # by cluster: the keys and subjects of the outages
+    for cluster in clusters:
+        for key, problem in _assign_keys(known, cluster).items():
+            before = known.get(key)
+            alert = _build_alert(cluster, key, problem, before, now_ms)
+            if problem.severity is Severity.DOWN:
+                down.update((cluster.id, name) for name in (problem.key, *_list_subjects(problem)) if name)
+            is_due = not alert.is_told and now_ms - alert.since_ms >= LASTING_MS
+            found[key] = replace(alert, is_told=True) if is_due else alert
+            if is_due or (before is not None and _has_spread(before, alert)):
+                news.append(News(alert, is_over=False))
     for key, alert in known.items():
         if key in found:
             continue
+        is_superseded = any((alert.cluster_id, name) in down for name in (alert.problem, *alert.subjects))
         if now_ms - alert.seen_ms < LASTING_MS:
             found[key] = alert
+        elif alert.is_told and is_superseded:
+            found[key] = replace(alert, seen_ms=now_ms)
         elif alert.is_told:
             news.append(News(alert, is_over=True))
     return found, tuple(news)
 
 
 def make_alert_key(cluster: str, problem: Problem) -> Key:
-    """Return the key that identifies a problem of the cluster with this ID."""
+    """Return the key for a new alert. Earlier releases stored such keys, and Alertmanager's silences may match them."""
     key = f"{cluster}\n{problem.severity.name}\n{problem.place.page}\n{problem.place.name}"
     return f"{key}\n{problem.about}" if problem.about else key
+
+
+def _assign_keys(known: Mapping[Key, Alert], cluster: MonitoredCluster) -> dict[Key, Problem]:
+    """Return the problems that raise alerts, each under a key of its own that it keeps while it lasts."""
+    assigned = {
+        (alert.problem, alert.severity): key
+        for key, alert in known.items()
+        if alert.problem and alert.cluster_id == cluster.id
+    }
+    taken = set(assigned.values())
+    found: dict[Key, Problem] = {}
+    for problem in cluster.problems:
+        if problem.severity is Severity.HINT or problem.planned:
+            continue
+        key = assigned.get((problem.key, problem.severity))
+        if key is None:
+            key = make_alert_key(cluster.id, problem)
+            if problem.key and (key in taken or key in found):
+                key += f"\n{problem.key}"
+        found.setdefault(key, problem)
+    return found
+
+
+def _build_alert(
+    cluster: MonitoredCluster, key: Key, problem: Problem, before: Alert | None, now_ms: int
+) -> Alert:
+    reported = before.reported if before is not None and before.is_told else frozenset()
+    return Alert(
+        cluster=cluster.name,
+        cluster_id=cluster.id,
+        key=key,
+        severity=problem.severity,
+        text=problem.text,
+        since_ms=before.since_ms if before else now_ms,
+        seen_ms=now_ms,
+        is_told=before is not None and before.is_told,
+        problem=problem.key,
+        subjects=problem.subjects,
+        reported=reported.union(_list_subjects(problem)),
+    )
+
+
+def _list_subjects(problem: Problem) -> tuple[str, ...]:
+    return (*problem.subjects, *problem.affected)
+
+
+def _has_spread(before: Alert, alert: Alert) -> bool:
+    """Return True if a reported outage has further subjects. An alert of an earlier release lists none."""
+    return (
+        before.is_told and alert.severity is Severity.DOWN and 0 < len(before.reported) < len(alert.reported)
+    )

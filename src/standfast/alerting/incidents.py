@@ -49,9 +49,10 @@ def add_notifications(incident: Incident, news: Sequence[News], now_ms: int) -> 
     pending = {(one.alert.key, one.is_over): one for one in incident.news}
     for one in news:
         key, damping_key = one.alert.key, _get_damping_key(one)
+        is_occurrence = one.is_event or not (one.is_over or key in lasting)
         (lasting.discard if one.is_over else lasting.add)(key)
         count = recurrences.get(damping_key, Recurrence(0, now_ms)).count
-        recurrences[damping_key] = Recurrence(count + (one.is_event or not one.is_over), now_ms)
+        recurrences[damping_key] = Recurrence(count + is_occurrence, now_ms)
         if not one.is_over and count >= FLAPPING_COUNT and (key, True) in pending:
             del pending[key, True]  # the recipients were never told that it had ended
             continue
@@ -101,4 +102,4 @@ def _compute_due_ms(incident: Incident, news: News) -> int:
 
 def _get_damping_key(news: News) -> Key:
     """Return what the recurrences of a problem or event have in common. Each event has a key of its own."""
-    return news.alert.subject or news.alert.key
+    return news.alert.problem if news.is_event and news.alert.problem else news.alert.key

@@ -1,11 +1,14 @@
 """standfast alerts: sends email and webhook notifications from a node, without a console or Prometheus."""
 
 import asyncio
+import os
 import sys
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import TextIO
+
+from msgspec.structs import replace
 
 from standfast.alerting.alerts import Alert
 from standfast.alerting.mail_message import build_email
@@ -22,6 +25,7 @@ from standfast.monitoring.service import USAGE_STATUS, run_until_signal
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+from standfast.wire.ricci import Daemon
 
 PROGRAM = "standfast alerts"
 _SETTINGS = Option(
@@ -61,6 +65,7 @@ def main(args: Invocation) -> int:
     look = partial(
         _poll_node,
         make_daemon_client(args.environ),
+        paths.planned_stop,
         LedgerSummaryCache(prefix, EVENTS_BACK_MS, extract_event_alerts),
     )
     run_until_signal(
@@ -70,9 +75,11 @@ def main(args: Invocation) -> int:
 
 
 def _poll_node(
-    ask: DaemonRequestSender, ledger: LedgerSummaryCache[tuple[Alert, ...]]
+    ask: DaemonRequestSender, planned_stop: str, ledger: LedgerSummaryCache[tuple[Alert, ...]]
 ) -> tuple[PollResult, Sequence[Alert]]:
-    return poll_daemon(ask), ledger.get_summary(now_ms()) or ()
+    look = poll_daemon(ask)
+    is_planned = look.daemon is Daemon.DOWN and os.access(planned_stop, os.F_OK)
+    return replace(look, is_planned=is_planned), ledger.get_summary(now_ms()) or ()
 
 
 def _create_queue_directory(path: Path) -> Path:

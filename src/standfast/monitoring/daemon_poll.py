@@ -25,6 +25,7 @@ class PollResult(Struct, frozen=True, kw_only=True):
 
     daemon: Daemon
     because: str = ""
+    is_planned: bool = False  # the daemon was stopped on request
     took_s: float = 0.0  # until the status request succeeded or failed
     status: Status | None = None
     fencing: FenceReport | None = None

@@ -155,7 +155,7 @@ def _make_event_alert(key: Key, subject: str, text: str, from_ms: int, until_ms:
         text=text,
         since_ms=from_ms,
         seen_ms=until_ms,
-        subject=subject,
+        problem=subject,
     )
 
 
@@ -177,6 +177,8 @@ def _update_local_alerts(
 
 def _find_membership_problems(look: PollResult, me: str) -> Iterator[Problem]:
     """Treat the node's absence as one problem regardless of cause, resolved when it is an active member again."""
+    if look.is_planned:
+        return
     if look.status is None:
         yield Problem(severity=Severity.DOWN, text=f"{me}: {look.because}", place=Place("nodes", "own"))
     elif look.status.services is None:

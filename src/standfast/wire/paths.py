@@ -24,6 +24,7 @@ class Paths(Struct, frozen=True, kw_only=True):
     control_socket: str
     versions: str  # the directory of archived cluster.conf versions
     ledger: str  # the event log directory
+    planned_stop: str  # exists from a requested exit of the daemon until its next start, or the next boot
 
     def get_resource_pid_file(self, instance: str) -> str:
         """Return the PID file of a resource (`type:name`), which its agent writes so that the daemon can
@@ -45,6 +46,7 @@ def paths_under(prefix: str) -> Paths:
         control_socket=f"{root}/run/standfast/control.sock",
         versions=f"{root}/var/lib/standfast/versions",
         ledger=f"{root}/var/lib/standfast/ledger",
+        planned_stop=f"{root}/run/standfast/stopped",
     )
 
 

@@ -85,6 +85,51 @@ def test_hints_wake_nobody() -> None:
     assert told((0, hint), (60, hint)) == []
 
 
+def having(*problems: Problem) -> ClusterPicture:
+    return replace(votus(), problems=problems)
+
+
+def outage(key: str, *subjects: str, **more: object) -> Problem:
+    text = f"{' '.join(subjects)} down"
+    found = Problem(severity=Severity.DOWN, text=text, place=Place("services"), key=key, subjects=subjects)
+    return replace(found, **more)
+
+
+def test_planned_work_raises_no_alert() -> None:
+    planned = having(outage("maintenance", "web", severity=Severity.DANGER, planned=True))
+    assert told((0, planned), (60, planned)) == []
+
+
+def test_problems_in_one_place_begin_and_end_separately() -> None:
+    a, b = outage("a", "a"), outage("b", "b")
+    steps = ((0, having(a)), (10, having(b, a)), (20, having(b, a)), (30, having(b)), (60, having(b)))
+    assert told(*steps) == [(10, "a down", False), (20, "b down", False), (30, "a down", True)]
+
+
+def test_outage_is_told_again_when_it_spreads_but_not_when_it_shrinks() -> None:
+    one, both = having(outage("disk", "a")), having(outage("disk", "a", "b"))
+    steps = ((0, one), (10, one), (20, both), (30, one), (40, both))
+    assert told(*steps) == [(10, "a down", False), (20, "a b down", False)]
+
+
+@pytest.mark.parametrize("worse", [outage("a", "a"), outage("node:vapp1", "vapp1", affected=("a",))])
+def test_problem_that_becomes_an_outage_is_resolved_only_with_it(worse: Problem) -> None:
+    risk = having(outage("a", "a", severity=Severity.DANGER))
+    steps = ((0, risk), (10, risk), (20, having(worse)), (30, having(worse)), (40, having()))
+    assert [(at_s, is_over) for at_s, _, is_over in told(*steps)] == [
+        (10, False),
+        (30, False),
+        (40, True),
+        (40, True),
+    ]
+
+
+def test_alert_that_an_earlier_release_has_stored_is_neither_repeated_nor_resolved() -> None:
+    stored = Alert(cluster="votus", severity=Severity.DOWN, text="", since_ms=0, seen_ms=0, is_told=True)
+    known, news = update_alerts({"votus\nDOWN\nservices\n": stored}, [having(outage("a", "a"))], 60_000)
+    assert (news, [one.problem for one in known.values()]) == ((), ["a"])
+
+
 @pytest.fixture
 def received() -> Iterator[tuple[str, list[dict[str, object]]]]:
     """An address on loopback, and what arrives there."""

@@ -98,7 +98,7 @@ def test_flapping_problem_is_mailed_again_if_its_resolution_has_joined_another_e
 
 def test_repeated_events_are_damped_by_subject() -> None:
     def event(subject: str, at_s: int) -> tuple[int, News]:
-        return at_s, News(replace(news(f"{subject} {at_s}").alert, subject=subject), True, is_event=True)
+        return at_s, News(replace(news(f"{subject} {at_s}").alert, problem=subject), True, is_event=True)
 
     steps = (*(event("web", 60 * minute) for minute in range(12)), event("db", 900))
     assert [at_s - GATHER_S for at_s, _ in mails(*steps, until_s=2000)] == [0, 60, 60 + QUIET_S, 900]

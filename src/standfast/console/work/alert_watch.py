@@ -87,7 +87,8 @@ class AlertNotifier:
         for key in before.keys() - known.keys():
             self._told.remove(key)
         for key, alert in known.items():
-            if alert.is_told and (key not in before or not before[key].is_told):
+            old = before.get(key)
+            if alert.is_told and (old is None or not old.is_told or old.reported != alert.reported):
                 self._told.put(key, SentAlert(alert))
 
 

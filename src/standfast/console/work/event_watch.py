@@ -148,5 +148,5 @@ def _build_alert(cluster: ClusterPicture, event: _Event) -> Alert:
         text=event.text,
         since_ms=event.began_ms,
         seen_ms=event.ended_ms,
-        subject=event.subject,
+        problem=event.subject,
     )

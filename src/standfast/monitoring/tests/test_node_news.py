@@ -57,6 +57,10 @@ def test_restart_of_the_daemon_is_no_news() -> None:
     assert told((0, look(STARTED)), (20, DEAD), (25, look(STARTED))) == []
 
 
+def test_daemon_that_was_stopped_on_request_raises_no_alert() -> None:
+    assert told((0, look(STARTED)), (20, replace(DEAD, is_planned=True))) == []
+
+
 def test_every_node_tells_that_it_has_no_quorum() -> None:
     ((_, text),) = told((0, look(me=2, quorate=False)))
     assert text.startswith("vapp2 is not an active cluster member: it has no quorum")

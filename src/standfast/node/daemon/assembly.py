@@ -6,6 +6,7 @@ import os
 import signal
 import socket
 from collections.abc import Mapping
+from contextlib import suppress
 
 from standfast.cluster import participant as core
 from standfast.cluster.explanation.cman_status import Addresses
@@ -17,6 +18,7 @@ from standfast.engine.corosync.corosync import CorosyncEngine
 from standfast.engine.votequorum_info import VoteCount
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
+from standfast.linux.file_replacement import remove_file
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agreed_timers import get_effective_config
@@ -50,6 +52,7 @@ from standfast.node.daemon.exit_reason import (
     Restarting,
     Told,
     describe_exit_reason,
+    is_planned_exit,
 )
 from standfast.node.daemon.exit_sequence import ExitSequence
 from standfast.node.daemon.fence_subsystem import FenceSubsystem
@@ -306,6 +309,7 @@ class Daemon:
         loop.add_signal_handler(signal.SIGHUP, self._handle_sighup)
         if not setup.paths.prefix and RUNTIME_UNIT_DIR.is_dir():
             self._tasks.create_task(self._shutdown.run(self._signals.handle_system_shutdown))
+        remove_file(setup.paths.planned_stop)
         self._runtime.record_event("daemon.started", f"incarnation {setup.me.incarnation}")
         if longest_silence_ms is not None:
             self._stall_detector.start(
@@ -416,6 +420,9 @@ class Daemon:
         await self._attributes.close(exit_reason)
         self._override.close()
         self._last_status.remove()
+        if is_planned_exit(exit_reason):
+            with suppress(OSError):  # at worst, the stop raises an alert
+                self._runtime.setup.paths.planned_stop.touch()
         await self._control.close(ANSWERS_S_MAX)
         self._reserve.close()
         await self._server.close()

@@ -58,6 +58,11 @@ class Stuck(Struct, frozen=True, tag=True):
 ExitReason = Left | Detached | Refused | Restarting | EngineLost | GaveWay | Killed | Told | Stuck
 
 
+def is_planned_exit(exit_reason: ExitReason) -> bool:
+    """Return True if the daemon stops in an orderly way because an operator or the system's shutdown asked for it."""
+    return isinstance(exit_reason, Left | Detached) or exit_reason == Told(at_once=False)
+
+
 def describe_exit_reason(exit_reason: ExitReason) -> str:
     """Return the exit reason as text for the history."""
     match exit_reason:

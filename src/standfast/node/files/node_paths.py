@@ -37,6 +37,11 @@ class NodePaths(Struct, frozen=True, kw_only=True):
         return self.run_dir / "rgmanager.stopped"
 
     @property
+    def planned_stop(self) -> Path:
+        """Exists while the daemon is stopped on request, so that its absence raises no alert."""
+        return Path(paths_under(self.prefix).planned_stop)
+
+    @property
     def grace_period_file(self) -> Path:
         """The file that records since when the node has been unhealthy. It exists only then, and only with a watchdog."""
         return self.run_dir / "disorder"
