@@ -60,7 +60,7 @@ def open_example(name: str) -> Iterator[OcfCluster]:
     """Start the cluster that the manual's examples of this name describe."""
     sql = read_example("mariadb-sql") if name == "mariadb" else ""
     options = read_example(f"{name}-settings")
-    with open_ocf_cluster(read_example(f"{name}-services")) as cluster:
+    with open_ocf_cluster(read_example(f"{name}-services").replace("vapp", "node")) as cluster:
         setup = cluster.directory / "setup.sql"
         setup.write_text(f"{APPLICATION}{sql}SHUTDOWN;\n")
         for number, node in enumerate(cluster.nodes, 1):

@@ -82,7 +82,7 @@ class Database:
 
 @contextmanager
 def open_database(agent: str) -> Iterator[Database]:
-    services = read_example(f"{agent}-clone").replace('"10s"', '"3s"') + read_example(
+    services = read_example(f"{agent}-clone").replace('"10s"', '"3s"').replace("vapp", "node") + read_example(
         "ocf-postgresql-address"
     )
     with open_ocf_cluster(services) as cluster:
@@ -113,7 +113,7 @@ def paf() -> Iterator[Database]:
             ["apt-get", "-qq", "download", "resource-agents-paf"], cwd=cluster.directory, check=True
         )
         for node in cluster.nodes:
-            cluster.run(node, f"cd {cluster.directory}", read_example("paf-install"))
+            cluster.run(node, f"cd {cluster.directory}", read_example("paf-install").replace("vapp", "node"))
         database.start()
         database.verify("node1")
         yield database
