@@ -77,14 +77,17 @@ def await_end(admin, task):
 
 
 def list_effects(dialog):
-    return {row[0].text: row[2].text.strip() for row in dialog.findall('.//table[@class="effects"]/tbody/tr')}
+    return {
+        row[0].text_content(): row[2].text.strip()
+        for row in dialog.findall('.//table[@class="effects"]/tbody/tr')
+    }
 
 
 def test_node_filter_stops_only_that_nodes_copies_and_can_be_cancelled(admin, cluster):
     first, second = cluster.nodes
     await_state(admin, "service:web", "started")
     dialog = open_dialog(admin, "several", selection="yes", node="vapp2", all="yes", do="stop")
-    assert set(list_effects(dialog)) == {*EMPTY, "copy:cache@vapp2", "db", "web"}
+    assert set(list_effects(dialog)) == {*EMPTY, "cache copy", "db", "web"}
     assert "Also interrupted, on other nodes: web on vapp1." in dialog.text_content()
 
     hold = second.root / "service-db.hold-stop"

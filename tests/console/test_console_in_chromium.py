@@ -94,6 +94,21 @@ def page(
         yield browser
 
 
+def test_overview_of_three_nodes_and_seven_services_fits_one_screen(page: Chromium, nodes: StandIns) -> None:
+    """It still does with all services on one node, and a problem above them."""
+    first, before = nodes.nodes["vapp1"], nodes.nodes["vapp1"].report
+    status = status_of("votus", NAMES, "vapp1", down=frozenset({"vapp3"}))
+    services = tuple(replace(status.services[0], name=f"service:app{number}") for number in range(7))
+    page.show(1366, 900)
+    nodes.tell(first, replace(before, status=replace(status, services=services)))
+    page.until(
+        "document.querySelectorAll('.node-card .placed li').length === 7 && document.querySelector('.problem')"
+    )
+    assert page.run("document.documentElement.scrollHeight") <= 900
+    nodes.tell(first, before)
+    page.until("!document.querySelector('.map .unheard')")
+
+
 def test_page_follows_the_cluster_at_once(page: Chromium, nodes: StandIns) -> None:
     first = nodes.nodes["vapp1"]
     page.run("document.querySelector('details.menu').open = true")
@@ -114,6 +129,7 @@ def test_dialog_shows_consequences_and_then_the_output(page: Chromium, nodes: St
     restart = Move(service=WEB, source="vapp1", target="vapp1", because="it is restarted on vapp1")
     first.outputs["clusvcadm -R service:web1 --plan"] = (f"{encode(Moves((restart,))).decode()}\n", 0)
     first.outputs["clusvcadm -R service:web1"] = ("Trying to restart <b>service:web1</b>...Success\n", 0)
+    page.open(page.run("location.origin") + "/clusters/votus/services")
     page.click("a[href$='/do/restart?name=service%3Aweb1']")
     page.until("document.querySelector('dialog[open] .verdict')")
     assert page.run("document.querySelector('dialog .verdict').innerText") == "1 service is interrupted"

@@ -2,6 +2,8 @@
 
 from msgspec import Struct
 
+ROLLING_ORDER = "one copy at a time"  # the `order` of a copy that changes only while the others run
+
 
 class ServicePlan(Struct, frozen=True, kw_only=True):
     """The predicted effect on one service.

@@ -24,7 +24,7 @@ from standfast.services.operator_advice import format_service_command
 from standfast.services.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.sorted_records import find_by_name
 from standfast.services.targets import is_stuck
-from standfast.wire.config_plan import Dependent, Plan, ServicePlan
+from standfast.wire.config_plan import ROLLING_ORDER, Dependent, Plan, ServicePlan
 from standfast.wire.reasons import ReasonCode
 
 NAMES_SHOWN = 5  # the most service names listed in one sentence
@@ -66,7 +66,7 @@ def _describe_order(plan: ServicePlan, after: ClusterState, affected: Collection
         and is_copy(plan.service)
         and (service.clone.ordered or plan.because in (RESOURCES_CHANGED, str(ReasonCode.COPY_CHANGE_DUE())))
     ):
-        return "one copy at a time"
+        return ROLLING_ORDER
     if plan.what not in {"start", "restart", "relocate"}:
         return ""
     earlier = [str(one) for one in iter_dependencies(service) if one.service in affected]

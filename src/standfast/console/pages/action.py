@@ -54,6 +54,7 @@ class Action(Struct, frozen=True, kw_only=True):
     target: str = ""
     oath: str = ""
     is_grave: bool = False  # disruptive or irreversible
+    is_listed: bool = True  # False: no page offers it, but its URL works
 
     @property
     def command(self) -> str:

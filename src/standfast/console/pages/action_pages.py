@@ -43,6 +43,7 @@ async def show_confirmation(visit: RequestContext) -> Response:
     return render_page(
         visit,
         "action.html" if is_previewed and not is_rejected else "action_form.html",
+        cluster=get_requested_cluster(visit),
         operation=action,
         entered=values,
         found=found,

@@ -20,6 +20,7 @@ from standfast.console.pages.badges import find_node_status
 from standfast.console.pages.service_actions import list_service_actions
 from standfast.wire.control import NodeStatus, Status
 from standfast.wire.health import Problem
+from standfast.wire.node_maintenance import list_nodes_in_maintenance
 from standfast.wire.ricci import Daemon
 
 
@@ -59,6 +60,7 @@ def list_cluster_actions(cluster: ClusterPicture, values: Values = NO_VALUES) ->
             arguments=("clusvcadm", "-l"),
             notes=("Running services continue. No service is started or failed over until you unlock.",),
             is_grave=True,
+            is_listed=False,
         )
     if not supports_protocol(cluster, MAINTENANCE_SINCE):
         return check, lock
@@ -76,7 +78,7 @@ def list_cluster_actions(cluster: ClusterPicture, values: Values = NO_VALUES) ->
         ),
         is_grave=True,
     )
-    return check, lock, maintenance, *_iter_cluster_test_action(cluster, values.get("skip", ""))
+    return maintenance, check, lock, *_iter_cluster_test_action(cluster, values.get("skip", ""))
 
 
 def _build_maintenance_exit_action(values: Values) -> Action:
@@ -219,28 +221,37 @@ def _iter_node_actions(
     in_maintenance = cluster.status is not None and cluster.status.maintenance is not None
     drain_plan = () if in_maintenance else build_preview(("standfast", "drain", name))
     if says is not None and says.manager and says.online:
-        if says.drained:
+        if cluster.status and name in list_nodes_in_maintenance(cluster.status):
+            yield Action(
+                key="node-maintenance-off",
+                name=name,
+                verb="End maintenance",
+                title=f"End the maintenance of {name}",
+                arguments=("standfast", "node", "maintenance", "off", name, "--yes"),
+                notes=("Its services are monitored and recovered again.",),
+            )
+        elif says.drained:
             yield Action(
                 key="undrain",
                 name=name,
-                verb="Undrain",
-                title=f"Undrain {name}",
+                verb="End standby",
+                title=f"End the standby of {name}",
                 arguments=("standfast", "undrain", name),
             )
         else:
             yield Action(
                 key="drain",
                 name=name,
-                verb="Drain",
-                title=f"Drain {name} for maintenance",
+                verb="Standby",
+                title=f"Put {name} in standby",
                 arguments=("standfast", "drain", name),
-                notes=(f"{name} remains a voting member, but runs no services until you undrain it.",),
+                notes=(f"{name} keeps its vote, but runs no services until you end the standby.",),
                 is_grave=True,
             )
         yield Action(
             key="shutdown",
             name=name,
-            verb="Leave cluster",
+            verb="Stop",
             title=f"Stop the cluster on {name}",
             arguments=("standfast", "down"),
             forecast=drain_plan,
@@ -280,7 +291,7 @@ def _iter_node_actions(
         yield Action(
             key="startup",
             name=name,
-            verb="Join cluster",
+            verb="Start",
             title=f"Start the cluster on {name}",
             arguments=("standfast", "up"),
             node=name,

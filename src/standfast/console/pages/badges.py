@@ -12,9 +12,11 @@ from standfast.alerting.problem_causes import find_agent_failure
 from standfast.boot.server.boot_overview import NodeBoot
 from standfast.boot.stages import FAILED, JOINED
 from standfast.cli.doctor.findings import Grade
+from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
+from standfast.ids import ServiceName
 from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus
 from standfast.wire.fencing import Proof
 from standfast.wire.health import Severity
@@ -211,6 +213,14 @@ def make_natural_key(text: str) -> list[tuple[int, str]]:
     """Return a sort key that ignores case and orders numbers by value, so that app2 precedes app100."""
     parts = re.split(r"0*([0-9]+)", text.casefold())
     return [(len(part) if index % 2 else 0, part) for index, part in enumerate(parts)]
+
+
+def label_service(name: str) -> str:
+    """Return the name of a service or instance for display, such as "web", "web on vapp1" or "the primary of db"."""
+    label = shorten_service_name(get_configured_name(ServiceName(name)))
+    if node := get_copy_node(name):
+        return f"{label} on {node}"
+    return f"the primary of {label}" if is_primary(name) and ":" in name else label
 
 
 def shorten_service_name(service: str) -> str:

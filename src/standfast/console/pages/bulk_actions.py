@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages import actions
 from standfast.console.pages.action import Action, build_preview, supports_protocol
-from standfast.console.pages.badges import find_node_status, shorten_service_name
+from standfast.console.pages.badges import find_node_status, label_service, shorten_service_name
 from standfast.console.pages.consequences import PredictedEffects
-from standfast.console.pages.service_actions import PERMANENT_NOTE, TEMPORARY_NOTE, list_state_actions
+from standfast.console.pages.service_actions import PERMANENT_NOTE, TEMPORARY_NOTE, WAIT, list_state_actions
 from standfast.console.work.batches import BatchCommand
 from standfast.console.work.service_batches import ServiceBatch
 from standfast.console.work.tasks import format_names
@@ -53,34 +53,34 @@ BULK_NODE_ACTIONS: Mapping[str, BulkActionKind] = {
         is_grave=True,
     ),
     "drain": BulkActionKind(
-        verb="Drain",
-        what="drain",
-        title="Drain",
-        note="The nodes remain voting members, but run no services until you undrain them.",
+        verb="Standby",
+        what="standby",
+        title="Standby for",
+        note="The nodes keep their votes, but run no services until you end the standby.",
         is_grave=True,
     ),
     "undrain": BulkActionKind(
-        verb="Undrain",
-        what="undrain",
-        title="Undrain",
+        verb="End standby",
+        what="end standby",
+        title="End the standby of",
         note="Services that prefer these nodes may fail back to them.",
     ),
     "reboot": BulkActionKind(
         verb="Rolling reboot",
         what="reboot",
         title="Rolling reboot of",
-        note="Each node is drained, reboots, and gets its services back before the next one starts. If a node does not "
-        "return, the rest are not rebooted. If the console runs on one of these nodes, leave that node out.",
+        note="Each node moves its services off, reboots, and gets its services back before the next one starts. "
+        "If a node does not return, the rest are not rebooted. If the console runs on one of these nodes, leave it out.",
         is_grave=True,
     ),
 }
 BULK_SERVICE_ACTIONS: Mapping[str, BulkActionKind] = {
     "start": BulkActionKind(
-        verb="Start", what="start", title="Start", note="The services start one at a time."
+        verb="Enable", what="enable", title="Enable and start", note="The services start one at a time."
     ),
     "stop": BulkActionKind(
-        verb="Stop",
-        what="stop",
+        verb="Disable",
+        what="disable",
         title="Stop and disable",
         note="The services stop one at a time, and so do the services that depend on them.",
         is_grave=True,
@@ -155,7 +155,7 @@ def plan_bulk_node_action(cluster: ClusterPicture, key: str, names: Collection[s
     if key in {"drain", "undrain"}:
         if len(meant) == 1 or supports_protocol(cluster, JOINT_DRAIN_SINCE):
             words = ("standfast", key, *meant)
-            commands = (BatchCommand(arguments=words, about=", ".join(meant), what=key, subjects=meant),)
+            commands = (BatchCommand(arguments=words, about=", ".join(meant), what=way.what, subjects=meant),)
         else:
             impact += ("A node runs an earlier release, so a service may move more than once.",)
     return BulkAction(
@@ -188,7 +188,7 @@ def plan_bulk_service_action(
     eligible = [action for action in offered if not target or target in action.targets]
     if not eligible:
         return None
-    meant = [shorten_service_name(action.name) for action in eligible]
+    meant = [label_service(action.name) for action in eligible]
     notes = [way.note, *(note for note in eligible[0].notes if note in {PERMANENT_NOTE, TEMPORARY_NOTE})]
     included = {action.name for action in eligible}
     notes += (
@@ -199,8 +199,9 @@ def plan_bulk_service_action(
     batch = None
     commands: tuple[BatchCommand, ...] = ()
     if supports_protocol(cluster, BULK_SINCE):
+        options = (*(("-m", target) if target else ()), *((WAIT,) if WAIT in eligible[0].arguments else ()))
         batch = ServiceBatch(
-            arguments=(*eligible[0].arguments[:3], "-", *(("-m", target) if target else ()), "--json"),
+            arguments=(*eligible[0].arguments[:3], "-", *options, "--json"),
             services=tuple(dict.fromkeys(action.arguments[3] for action in eligible)),
             what=way.what,
         )
@@ -212,7 +213,7 @@ def plan_bulk_service_action(
                 "Services on any node that depend on the selected ones are interrupted too."
             )
     if names is not None:
-        notes += _describe_skipped([shorten_service_name(row.name) for row in chosen], meant)
+        notes += _describe_skipped([label_service(row.name) for row in chosen], meant)
     targets = {one for action in offered for one in action.targets} - {node} if key == "move" else set()
     return BulkAction(
         way=way,
@@ -252,13 +253,11 @@ def apply_batch_prediction(
     action: BulkAction, batch: ServiceBatch, found: PredictedEffects, target: str
 ) -> tuple[BulkAction, PredictedEffects]:
     """Drop the services that the dry run of the batch skips, and say why."""
-    skipped = {
-        one.service: f"{shorten_service_name(one.service)} is skipped: {one.text}" for one in found.skipped
-    }
+    skipped = {one.service: f"{label_service(one.service)} is skipped: {one.text}" for one in found.skipped}
     kept = tuple(name for name in batch.services if name not in skipped)
     if not kept:
         return action, PredictedEffects(refusal="; ".join(skipped.values()))
-    title = _format_title(action.way, [shorten_service_name(name) for name in kept], target)
+    title = _format_title(action.way, [label_service(name) for name in kept], target)
     found = replace(found, notes=(*found.notes, *skipped.values()))
     return replace(action, title=title, batch=replace(batch, services=kept)), found
 
@@ -266,7 +265,7 @@ def apply_batch_prediction(
 def describe_other_nodes(found: PredictedEffects, node: str) -> PredictedEffects:
     """Add a note that names every service that is interrupted on a node other than the filter's `node`."""
     others = [
-        f"{one.service} on {one.interrupted_on}"
+        f"{one.label} on {one.interrupted_on}"
         for one in found.effects
         if one.interrupted_on not in ("", node)
     ]

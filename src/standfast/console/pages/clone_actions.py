@@ -29,7 +29,7 @@ def list_clone_actions(
         action = Action(
             key="unclone",
             name=name,
-            verb="Unclone",
+            verb="Run on one node",
             title=f"Run {label} on only one node",
             arguments=(*unclone, "--yes", "--wait"),
             notes=("This activates a new version of cluster.conf.",),
@@ -44,7 +44,7 @@ def list_clone_actions(
     action = Action(
         key="clone",
         name=name,
-        verb="Clone",
+        verb="Run on several nodes",
         title=f"Run {label} on several nodes",
         arguments=(*clone, "--yes", "--wait"),
         fields=(
@@ -60,21 +60,21 @@ def list_clone_actions(
 def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node: str) -> Iterator[Action]:
     """Yield a reseed if the clone has a primary, and otherwise a forced promotion."""
     name, label = replica.service, replica.service.removeprefix("service:")
-    standbys = {copy.node: copy.node for copy in replica.copies if copy.node != replica.primary}
-    if not standbys:
+    secondaries = {copy.node: copy.node for copy in replica.copies if copy.node != replica.primary}
+    if not secondaries:
         return
-    fields = (ActionField(name="node", label="Node", choices=standbys, is_required=True),)
+    fields = (ActionField(name="node", label="Node", choices=secondaries, is_required=True),)
     has_dry_run = supports_protocol(cluster, _DRY_RUN_SINCE)
     if replica.primary:
         yield Action(
             key="reseed",
             name=name,
-            verb="Reseed a standby",
-            title=f"Reseed a standby of {label}",
+            verb="Reseed",
+            title=f"Reseed a secondary of {label}",
             arguments=("standfast", "replica", "reseed", name, node, "--yes"),
             forecast=None if has_dry_run else (),
             fields=fields,
-            notes=(f"The standby's data is replaced with a copy of the primary's on {replica.primary}.",),
+            notes=(f"The secondary's data is replaced with a copy of the primary's on {replica.primary}.",),
             oath=f"I understand that the data of {label} on {node} will be deleted",
             is_grave=True,
         )

@@ -1,7 +1,6 @@
 """The dashboard and the status pages of each cluster."""
 
 from collections.abc import Mapping
-from itertools import islice
 
 from msgspec.structs import replace
 from starlette.responses import Response
@@ -39,8 +38,7 @@ from standfast.wire.storage import DISK_KINDS, StorageKind
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
 _DRAWN_KINDS = DISK_KINDS | {StorageKind.VOLUME_GROUP, StorageKind.GFS2}
-OVERVIEW_SERVICES = 10  # the most urgent ones, on the overview and on a node's page
-OVERVIEW_TASKS = 5
+NODE_SERVICES = 10  # the most urgent ones, on a node's page
 
 
 def show_dashboard(visit: RequestContext, layout: str) -> Response:
@@ -69,7 +67,6 @@ def show_overview(visit: RequestContext, layout: str) -> Response:
     result = get_node_forecast(visit, cluster, failing) if failing else CachedResult()
     failures = result.value.failures if result.value else ()
     forecast = next((one for one in failures if one.kind is FailureKind.NODE), None)
-    tasks = (task for task in visit.console.tasks.all() if task.cluster == cluster.id)
     is_stale = cluster.status is not None and visit.console.clock_ms() - cluster.seen_ms > SILENT_MS
     return _render_cluster_page(
         visit,
@@ -81,8 +78,6 @@ def show_overview(visit: RequestContext, layout: str) -> Response:
         forecast=forecast,
         forecast_result=result,
         forecast_notes=build_plan_effects(result.value).notes if result.value else (),
-        services=select_page(sort_services(list_service_entries(cluster, outline)), "", OVERVIEW_SERVICES),
-        tasks=[*islice(tasks, OVERVIEW_TASKS)],
     )
 
 
@@ -215,7 +210,7 @@ def show_node(visit: RequestContext, layout: str) -> Response:
         node=node,
         attributes={} if status is None else collect_node_attributes(status, node.name),
         capacity="" if status is None else describe_capacity(status.capacity, node.name),
-        services=select_page(sort_services(local), "", OVERVIEW_SERVICES),
+        services=select_page(sort_services(local), "", NODE_SERVICES),
     )
 
 

@@ -3,17 +3,19 @@
 Pure.
 """
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 
 from msgspec import Struct, json
 from msgspec.structs import replace
 
+from standfast.conf.instances import get_configured_name, get_copy_node, is_copy, is_primary
 from standfast.console.pages.badges import Badge, shorten_service_name
 from standfast.decoding import UnreadableError, from_json
+from standfast.ids import ServiceName
 from standfast.wire.bulk import StepOutcome, StepState
-from standfast.wire.config_plan import Plan, ServicePlan
-from standfast.wire.control import Move, Moves
+from standfast.wire.config_plan import ROLLING_ORDER, Plan, ServicePlan
+from standfast.wire.control import Move, Moves, Status
 from standfast.wire.forecast import FailureForecast, Forecasts, ServiceForecast
 
 BYTES_MAX = 8 * 1024 * 1024
@@ -28,6 +30,41 @@ class ServiceEffect(Struct, frozen=True):
     because: str = ""
     moves_to: str = ""  # the new node, if a dry run of an operation moves the service
     interrupted_on: str = ""  # the node on which a dry run of an operation stops or restarts it
+    is_rolling: bool = False  # a copy that is changed only while the other copies run
+
+    @property
+    def label(self) -> str:
+        """The name of the service or, for an instance, of its clone."""
+        return (
+            shorten_service_name(get_configured_name(ServiceName(self.service)))
+            if self.role
+            else self.service
+        )
+
+    @property
+    def role(self) -> str:
+        """For an instance of a clone, "copy" or "primary"; otherwise ""."""
+        return (
+            "copy"
+            if is_copy(self.service)
+            else "primary"
+            if is_primary(self.service) and ":" in self.service
+            else ""
+        )
+
+
+class Interruptions(Struct, frozen=True):
+    """The services that an action interrupts, and a sentence on each affected clone that stays available."""
+
+    services: tuple[str, ...]
+    tone: str
+    notes: tuple[str, ...]
+
+    @property
+    def summary(self) -> str:
+        """The number of interrupted services, as a sentence."""
+        count = len(self.services)
+        return f"{count} services are interrupted" if count > 1 else f"{count or 'No'} service is interrupted"
 
 
 class PredictedEffects(Struct, frozen=True, kw_only=True):
@@ -39,18 +76,6 @@ class PredictedEffects(Struct, frozen=True, kw_only=True):
     unknown: str = ""
     text: str = ""  # the plan as the command prints it, if it has no JSON form
     skipped: tuple[StepOutcome, ...] = ()  # the services of a bulk action that the cluster would refuse
-
-    @property
-    def summary(self) -> str:
-        """A one-line summary of the effects."""
-        if self.refusal:
-            return "This action would be rejected"
-        if self.unknown:
-            return "The effects cannot be predicted"
-        hurt = sum(effect.badge.tone in ("warn", "bad") for effect in self.effects)
-        if not hurt:
-            return "No service is interrupted"
-        return "1 service is interrupted" if hurt == 1 else f"{hurt} services are interrupted"
 
 
 class _ChangeOutput(Struct, frozen=True):
@@ -115,6 +140,38 @@ def build_plan_effects(answer: Moves | Forecasts | Plan) -> PredictedEffects:
             )
 
 
+def summarize_interruptions(
+    effects: Iterable[ServiceEffect], status: Status | None, restarted: Collection[str] = ()
+) -> Interruptions:
+    """Count a clone as one service, and not at all if it stays available.
+
+    `restarted` are the full names of the services that the action restarts. A clone restarts one copy at a time.
+    """
+    by_service: dict[str, list[ServiceEffect]] = {}
+    for effect in effects:
+        if effect.badge.tone in ("warn", "bad"):
+            by_service.setdefault(effect.label, []).append(effect)
+    clones = {shorten_service_name(clone.name): clone for clone in (status.clones if status else ())}
+    interrupted, notes = {}, []
+    for label, own in by_service.items():
+        clone, nodes = clones.get(label), {get_copy_node(one.service) for one in own}
+        if clone is None or None in nodes or not nodes.isdisjoint(clone.primaries):
+            interrupted[label] = own
+        elif (
+            len(own) > 1
+            and len(clone.copies) > 1
+            and (clone.name in restarted or all(one.is_rolling for one in own))
+        ):
+            notes.append(f"{label} stays available; {len(own)} copies restart in turn.")
+        elif others := [node for node in clone.copies if node not in nodes]:
+            notes.append(f"{label} stays available on {', '.join(others)}.")
+        else:
+            interrupted[label] = own
+    tones = {effect.badge.tone for own in interrupted.values() for effect in own}
+    tone = next((one for one in ("bad", "warn") if one in tones), "good")
+    return Interruptions(tuple(interrupted), tone, tuple(notes))
+
+
 def _describe_move(move: Move) -> ServiceEffect:
     name = shorten_service_name(move.service)
     if not move.source:
@@ -177,7 +234,7 @@ def _describe_service_plan(each: ServicePlan) -> ServiceEffect:
         "relocate": ("warn", "moves"),
         "migrate": ("good", "migrates"),
         "release": ("off", "keeps running, unmanaged"),
-        "change": ("warn", "partially changes"),
+        "change": ("warn", "restarts" if each.stops and each.starts else "changes"),
         "tell": ("good", "is reconfigured while running"),
     }
     tone, word = words.get(each.what, ("warn", each.what))
@@ -185,7 +242,11 @@ def _describe_service_plan(each: ServicePlan) -> ServiceEffect:
         tone = "good"
     places = [name for name in dict.fromkeys((each.before, each.after)) if name]
     return ServiceEffect(
-        shorten_service_name(each.service), Badge(tone, word), " → ".join(places), _explain_service_plan(each)
+        shorten_service_name(each.service),
+        Badge(tone, word),
+        " → ".join(places),
+        _explain_service_plan(each),
+        is_rolling=each.order == ROLLING_ORDER,
     )
 
 

@@ -1,4 +1,4 @@
-"""Builds the overview's diagram: partitions of connected nodes, each node with its links, services and fence devices.
+"""Builds the overview's diagram: partitions of connected nodes, each node with its links and services.
 
 With a forecast, the diagram also shows where the services would go. Pure; `drawing.html` renders it.
 """
@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import badges
 from standfast.wire.control import ServiceStatus
-from standfast.wire.fencing import FenceReport, Proof
 from standfast.wire.forecast import FailureForecast, ServiceForecast
 from standfast.wire.health import list_down_links
 from standfast.wire.replica_agent import ReplicaState
@@ -55,11 +54,10 @@ class NodeCard(Struct, frozen=True, kw_only=True):
     links: tuple[CardLink, ...]
     services: ServiceList
     arriving: ServiceList
-    devices: tuple[tuple[str, badges.Badge], ...]
 
 
 class Partition(Struct, frozen=True, kw_only=True):
-    """A partition of connected nodes or, if `is_heard` is false, the unreachable nodes."""
+    """A partition of connected nodes or, if `is_heard` is false, the unreachable nodes. A whole cluster has no label."""
 
     label: str
     tone: str
@@ -106,7 +104,6 @@ def build_diagram(
             links=tuple(links),
             services=_shorten_list(by_node.get(node.name, ()), limit),
             arriving=_shorten_list(by_target.get(node.name, ()), limit),
-            devices=_list_fence_device_badges(cluster.fencing, node),
         )
 
     online = {node.name for node in cluster.status.nodes if node.online} if cluster.status else set()
@@ -118,6 +115,8 @@ def build_diagram(
         nodes = sorted((node for node in cluster.nodes if node.name in names), key=lambda node: node.nodeid)
         is_heard = any(node.hears for node in nodes) or not online.isdisjoint(names)
         label, tone = _label_partition(cluster, names, is_heard=is_heard)
+        if len(groups) == 1 and tone == "good":
+            label = ""
         if is_stale:
             label, tone, is_heard = "Last known state", "unknown", False
         cards = tuple(build_card(node, is_heard=is_heard) for node in nodes)
@@ -252,23 +251,6 @@ def _are_connected(one: str, other: str, ears: dict[str, frozenset[str]], online
         return one in online and other in online
     silent, speaker = (one, other) if ears[other] else (other, one)
     return silent in ears[speaker] and silent in online
-
-
-def _list_fence_device_badges(
-    fencing: FenceReport | None, node: NodePicture
-) -> tuple[tuple[str, badges.Badge], ...]:
-    """Return what can power the node off, each with the worst that a check has shown of it."""
-    if fencing is None:
-        return ()
-    if any(row.name == node.name and not row.has_methods for row in fencing.nodes):
-        return (("no fencing", badges.Badge("bad", "cannot be fenced")),)
-    order = list(badges.PROOFS)
-    found: dict[str, Proof] = {}
-    for report in fencing.paths:
-        if report.victim == node.name:
-            device, proof = report.path.device, report.path.proof
-            found[device] = min(found.get(device, proof), proof, key=order.index)
-    return tuple((device, badges.PROOFS[proof]) for device, proof in found.items())
 
 
 def _label_partition(cluster: ClusterPicture, names: Sequence[str], *, is_heard: bool) -> tuple[str, str]:

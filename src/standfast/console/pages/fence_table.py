@@ -10,7 +10,6 @@ from standfast.console.pages.badges import PROOFS, TONES, Badge
 from standfast.wire.fencing import FenceRecord, FenceReport, PathReport
 
 LATELY_S = 24 * 3600
-LATELY_MAX = 3
 _POWERED_OFF = frozenset({"agent", "external", "override"})  # the others came back by themselves, or had left
 
 
@@ -58,11 +57,10 @@ def summarize_fencing(cluster: ClusterPicture) -> Badge:
 
 
 def list_recent_fencings(cluster: ClusterPicture, now_ms: int) -> list[FenceRecord]:
-    """Return the most recent fencings of the past day, newest first, so that they remain visible after recovery."""
+    """Return the fencings of the past day, newest first, so that they remain visible after recovery."""
     history = cluster.fencing.history if cluster.fencing else ()
     since_s = now_ms // 1000 - LATELY_S
-    found = [one for one in reversed(history) if one.how in _POWERED_OFF and one.ended_s >= since_s]
-    return found[:LATELY_MAX]
+    return [one for one in reversed(history) if one.how in _POWERED_OFF and one.ended_s >= since_s]
 
 
 def _build_device_row(node: str, device: str, paths: list[PathReport]) -> FenceDeviceStatusRow:

@@ -14,11 +14,13 @@ from standfast.console.pages.action import (
     list_eligible_nodes,
     supports_protocol,
 )
+from standfast.console.pages.badges import label_service
 from standfast.wire.bans import list_bans
 from standfast.wire.bulk import BULK_SINCE
 from standfast.wire.control import CloneStatus, ServiceStatus
 from standfast.wire.operations import CONFIRMATION_SINCE, PERMANENT_SINCE
 
+RETRY = "Retry"
 RUNNING = frozenset({"started", "starting"})
 _SERVICE_VERBS = {  # the subcommand of `standfast service` for an action, and the protocol version that has it
     "start": ("enable", PERMANENT_SINCE),
@@ -28,19 +30,22 @@ _SERVICE_VERBS = {  # the subcommand of `standfast service` for an action, and t
     "restart": ("restart", BULK_SINCE),
     "move": ("move", BULK_SINCE),
 }
+WAIT = "--wait"
 PERMANENT_NOTE = "This decision is permanent: it survives a restart of the whole cluster."
 TEMPORARY_NOTE = "A node runs an earlier release, so this decision lasts only until the next cold start."
-_BAN_DURATIONS = {"": "Until cleared", "30m": "30 minutes", "2h": "2 hours", "24h": "24 hours"}
+_BAN_DURATIONS = {"": "Until removed", "30m": "30 minutes", "2h": "2 hours", "24h": "24 hours"}
 
 
 def list_service_actions(
     cluster: ClusterPicture, service: ServiceStatus, values: Values = NO_VALUES
 ) -> tuple[Action, ...]:
     """Return what can be done with a service now, the most likely first."""
-    return (
+    actions = (
         *list_state_actions(cluster, service, values.get("target", "")),
-        *_iter_failure_and_ban_actions(cluster, service, values),
+        *_iter_failure_actions(cluster, service),
+        *_iter_ban_actions(cluster, service, values),
     )
+    return tuple(sorted(actions, key=lambda action: action.verb != RETRY))
 
 
 def list_state_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> tuple[Action, ...]:
@@ -62,7 +67,17 @@ def _use_service_command(cluster: ClusterPicture, action: Action) -> Action:
         return action
     name = action.arguments[2]  # after clusvcadm's option, or after "standfast move"
     node = (*(() if verb == "move" else ("--node",)), action.target) if action.target else ()
-    return replace(action, arguments=("standfast", "service", verb, name, *node), replaces=action.arguments)
+    wait = _list_wait_options(cluster) if verb in ("enable", "restart", "move") else ()
+    arguments = ("standfast", "service", verb, name, *node, *wait)
+    return replace(action, arguments=arguments, replaces=action.arguments)
+
+
+def _list_wait_options(cluster: ClusterPicture) -> tuple[str, ...]:
+    """Return the option that makes a command fail if its service does not keep running.
+
+    It is left out while a node awaits fencing, because the command would wait for that too.
+    """
+    return (WAIT,) if supports_protocol(cluster, BULK_SINCE) and not cluster.lost_nodes else ()
 
 
 def _list_service_targets(cluster: ClusterPicture, service: ServiceStatus) -> tuple[str, ...]:
@@ -79,7 +94,7 @@ def _list_service_targets(cluster: ClusterPicture, service: ServiceStatus) -> tu
 
 def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> Iterator[Action]:
     name = service.name
-    label = name.removeprefix("service:")
+    label = label_service(name)
     members = _list_service_targets(cluster, service)
     is_clone = isinstance(service, CloneStatus)
     if service.frozen:
@@ -87,41 +102,19 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             key="unfreeze",
             name=name,
             verb="Unfreeze",
-            title=f"Unfreeze {service.unfreeze_name.removeprefix('service:')}",
+            title=f"Unfreeze {label_service(service.unfreeze_name)}",
             arguments=("clusvcadm", "-U", service.unfreeze_name),
             notes=("Health checks and failover resume.",),
         )
-    if service.partial:
-        yield Action(
-            key="convalesce",
-            name=name,
-            verb="Start failed resources",
-            title=f"Start the failed resources of {label}",
-            arguments=("clusvcadm", "-c", name),
-        )
     if service.state == "failed":
-        where = f" on {service.last_owner}" if service.last_owner else ""
-        yield Action(
-            key="clear",
-            name=name,
-            verb="Clear failure",
-            title=f"Clear the failure of {label}",
-            arguments=("clusvcadm", "-d", name),
-            notes=(
-                f"The service failed to stop, so resources may still be running{where}. Check this first.",
-                "The cluster will then treat the service as stopped, and you can start it.",
-            ),
-            oath=f"I have verified that no resource of {label} is running{where}",
-            is_grave=True,
-        )
         return
     if service.state not in RUNNING if is_clone else service.owner is None and not service.idle:
         start = ("clusvcadm", "-e", name, *(("-m", target) if target else ("-F",)))
         yield Action(
             key="start",
             name=name,
-            verb="Start",
-            title=f"Start {label}",
+            verb="Enable",
+            title=f"Enable and start {label}",
             arguments=start,
             targets=() if is_clone or service.is_copy else members,
             target=target,
@@ -145,9 +138,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             key="restart",
             name=name,
             verb="Restart",
-            title=f"Restart the copies of {label} one at a time"
-            if is_clone
-            else f"Restart {label} on its current node",
+            title=f"Restart the copies of {label} one at a time" if is_clone else f"Restart {label}",
             arguments=("clusvcadm", "-R", name),
             is_grave=True,
         )
@@ -155,7 +146,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
         yield Action(
             key="stop",
             name=name,
-            verb="Stop",
+            verb="Disable",
             title=f"Stop and disable {label}",
             arguments=("clusvcadm", "-d", name),
             notes=("It stays stopped when nodes fail or join.",),
@@ -176,21 +167,58 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
         )
 
 
-def _iter_failure_and_ban_actions(
-    cluster: ClusterPicture, service: ServiceStatus, values: Values
-) -> Iterator[Action]:
-    if cluster.status is None or not supports_protocol(cluster, CLEANUP_SINCE):
-        return
-    name, label = service.name, service.name.removeprefix("service:")
-    if service.fail_count or service.restarts or service.waits_for == "retry" or service.state == "failed":
-        yield Action(
-            key="cleanup",
-            name=name,
-            verb="Clean up",
-            title=f"Reset the failures of {label}",
-            arguments=("standfast", "service", "cleanup", name),
-            notes=("The failure and restart counts are reset. A failed start or stop is retried now.",),
+def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> Iterator[Action]:
+    """Yield at most one Retry, and the other actions that deal with a service's failures."""
+    name, label = service.name, label_service(service.name)
+    has_cleanup = supports_protocol(cluster, CLEANUP_SINCE)
+    cleanup = Action(
+        key="cleanup",
+        name=name,
+        verb="Reset failure count",
+        title=f"Reset the failure count of {label}",
+        arguments=("standfast", "service", "cleanup", name),
+        notes=("The failure and restart counts are reset.",),
+    )
+    if has_cleanup and (service.state == "failed" or service.waits_for == "retry"):
+        step = "The stop is repeated, and the service starts only if it succeeds."
+        yield replace(
+            cleanup,
+            verb=RETRY,
+            title=f"Retry {label}",
+            arguments=(*cleanup.arguments, *_list_wait_options(cluster)),
+            notes=(step if service.state == "failed" else "The start is retried now.", *cleanup.notes),
         )
+    else:
+        if service.partial:
+            yield Action(
+                key="convalesce",
+                name=name,
+                verb=RETRY,
+                title=f"Start the failed resources of {label}",
+                arguments=("clusvcadm", "-c", name),
+            )
+        if has_cleanup and (service.fail_count or service.restarts):
+            yield cleanup
+    if service.state == "failed":
+        where = f" on {service.last_owner}" if service.last_owner and not service.is_copy else ""
+        disable = Action(
+            key="clear",
+            name=name,
+            verb="Disable",
+            title=f"Stop and disable {label}",
+            arguments=("clusvcadm", "-d", name),
+            notes=(
+                f"The service failed to stop, so resources may still be running{where}. Check this first.",
+            ),
+            oath=f"I have verified that no resource of {label} is running{where}",
+            is_grave=True,
+        )
+        if not has_cleanup:
+            enable = replace(disable, arguments=("clusvcadm", "-e", name, "-F"), forecast=())
+            yield replace(
+                disable, key="retry", verb=RETRY, title=f"Retry {label}", forecast=(), followed_by=(enable,)
+            )
+        yield disable
     if (
         service.unconfirmed_on
         and service.state in ("failed", "disabled")
@@ -210,8 +238,13 @@ def _iter_failure_and_ban_actions(
             oath=f"I have verified that no resource of {label} is active on {where}",
             is_grave=True,
         )
-    if service.service:  # bans apply to the whole clone
+
+
+def _iter_ban_actions(cluster: ClusterPicture, service: ServiceStatus, values: Values) -> Iterator[Action]:
+    """Yield the actions that set and remove bans. An instance has none, because bans apply to the whole clone."""
+    if cluster.status is None or service.service or not supports_protocol(cluster, CLEANUP_SINCE):
         return
+    name, label = service.name, label_service(service.name)
     bans = list_bans(cluster.status.attributes)
     banned = {ban.node for ban in bans if ban.service in (name, f"primary:{label}")}
     allowed = sorted(
@@ -237,7 +270,7 @@ def _iter_failure_and_ban_actions(
         yield Action(
             key="unban",
             name=name,
-            verb="Clear bans",
+            verb="Remove bans",
             title=f"Allow {label} on {', '.join(sorted(banned))} again",
             arguments=("standfast", "service", "clear", name, "--yes"),
         )

@@ -22,7 +22,7 @@ from standfast.console.pages.bulk_actions import (
     BULK_SERVICE_ACTIONS,
 )
 from standfast.console.pages.clone_actions import list_clone_actions
-from standfast.console.pages.consequences import ServiceEffect
+from standfast.console.pages.consequences import summarize_interruptions
 from standfast.console.pages.diagram import format_bytes, truncate_text
 from standfast.console.pages.fence_table import fence_rows, list_recent_fencings, summarize_fencing
 from standfast.console.pages.paging import build_query_url
@@ -135,8 +135,8 @@ def list_service_badges(cluster: ClusterPicture) -> tuple[badges.Badge, ...]:
 
 
 def filter_allowed_actions(offered: Iterable[Action], rights: frozenset[Right]) -> list[Action]:
-    """Return the actions that these permissions allow."""
-    return [action for action in offered if action.allowed(rights)]
+    """Return the actions to offer to a user with these permissions."""
+    return [action for action in offered if action.is_listed and action.allowed(rights)]
 
 
 def summarize_health(clusters: Iterable[ClusterPicture]) -> str:
@@ -195,12 +195,6 @@ def format_remedy(cluster: ClusterPicture, problem: Problem) -> str:
     return rename_commands(command) if supports_protocol(cluster, PRIMARY_NAMES_SINCE) else command
 
 
-def worst_tone(effects: Iterable[ServiceEffect]) -> str:
-    """Return the tone of the worst effect on any service. A temporary outage counts as a warning."""
-    tones = {effect.badge.tone for effect in effects}
-    return next((tone for tone in ("bad", "warn") if tone in tones), "good")
-
-
 TEMPLATE_GLOBALS: Mapping[str, object] = {
     "ago": format_age,
     "get_boot_server_badge": badges.get_boot_server_badge,
@@ -245,7 +239,6 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "path": quote_path_segment,
     "problem_page_url": problem_page_url,
     "problems_max": PROBLEMS_MAX,
-    "powered_off": badges.Badge("warn", "fenced"),
     "program_badges": badges.PROGRAMS,
     "query": urlencode,
     "get_link_label": get_link_label,
@@ -260,6 +253,8 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "severities": badges.SEVERITIES,
     "silent_ms": badges.SILENT_MS,
     "shell": join,
+    "label_service": badges.label_service,
+    "summarize_interruptions": summarize_interruptions,
     "short": badges.shorten_service_name,
     "get_boot_stage_badge": badges.get_boot_stage_badge,
     "tabs": list_tabs,
@@ -267,5 +262,4 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "task_words": json.encode(badges.TASKS).decode(),
     "waiting": badges.Badge("off", "pending"),
     "well": badges.Badge("good", "healthy"),
-    "worst_tone": worst_tone,
 }

@@ -64,7 +64,9 @@ def start_service_batch(
             outcome = TaskOutcome(TaskState.FAILED, str(failure))
         steps = _read_steps("".join(printed), waiting)
         if steps is not None:
-            outcome = replace(summarize_steps(steps), status=outcome.status)
+            # If every step is done, the command still fails when a service does not keep running.
+            if (summary := summarize_steps(steps)).state is not TaskState.DONE:
+                outcome = replace(summary, status=outcome.status)
         elif outcome.state is TaskState.LOST:
             steps = _set_state(waiting, TaskState.LOST)
         # A command that reports no steps has ended before the first one.

@@ -22,7 +22,7 @@ export function enableFilters(main) {
   main.addEventListener("click", (event) => {
     if (event.ctrlKey || event.metaKey || event.shiftKey || event.button) return;
     // A click on a node's card acts like its forecast link.
-    const isOnCard = !event.target.closest("a") && getSelection().isCollapsed;
+    const isOnCard = !event.target.closest("a, .menu") && getSelection().isCollapsed;
     const link = event.target.closest("a[data-view]") ?? (isOnCard && event.target.closest(".node-card")?.querySelector("a[data-view]"));
     if (!link) return;
     event.preventDefault();

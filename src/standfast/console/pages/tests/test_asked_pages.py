@@ -72,7 +72,7 @@ def test_page_of_a_silent_node_says_so_and_stays(visitor: Visitor, path: str) ->
         ),
         ("restart?name=service:web", ("1 service is interrupted", "clusvcadm -R service:web")),
         ("fence?name=vapp2", ("vapp2 loses power immediately", "fence_node -v vapp2", "on vapp1")),
-        ("rollback?name=2", ("partially changes", "standfast config rollback --yes 2")),
+        ("rollback?name=2", ("restarts", "standfast config rollback --yes 2")),
         ("acknowledge?name=vapp3", ("I have physically verified that vapp3 is powered off",)),
         ("clear?name=service:reports", ("resources may still be running on", "clusvcadm -d service:reports")),
         ("shutdown?name=vapp1", ("Quorum will be lost (votes left: 1, required: 2)",)),

@@ -48,7 +48,8 @@ def test_problem_leads_to_where_it_is_mended_and_offers_the_cure(visitor: Visito
     failed = next(one for one in page.xpath("//li[@data-key]") if "reports failed" in one.text_content())
     links = {" ".join(a.text_content().split()): a.get("href") for a in failed.iter("a")}
     assert links == {
-        "Clear failure": "/clusters/votus/do/clear?name=service%3Areports",
+        "Retry": "/clusters/votus/do/retry?name=service%3Areports",
+        "Disable": "/clusters/votus/do/clear?name=service%3Areports",
         "View reports": "/clusters/votus/services/service%3Areports",
     }
     assert texts(failed, "command") == [
@@ -93,8 +94,12 @@ def test_console_without_clusters_says_how_one_comes(tmp_path: Path) -> None:
     assert "standfast node pair" in texts(page, "empty")[0]
 
 
-def test_cluster_that_is_well_says_so(visitor: Visitor) -> None:
-    assert "The cluster is healthy" in texts(look(visitor, f"/clusters/{WELL.id}"), "calm")[0]
+def test_overview_of_a_healthy_cluster_has_only_figures_cards_and_two_menus(visitor: Visitor) -> None:
+    page = look(visitor, f"/clusters/{WELL.id}")
+    assert texts(page, "state")[0] == "Healthy"
+    assert page.xpath("//div[@class='menus']//summary/text()") == ["Add", "Cluster"]
+    assert (len(texts(page, "figure")), len(texts(page, "node-card"))) == (4, 2)
+    assert page.xpath("//main//table") == texts(page, "label") == texts(page, "problem") == []
 
 
 def test_who_comes_later_reads_which_node_was_fenced_lately(tmp_path: Path) -> None:
@@ -111,9 +116,7 @@ def test_who_comes_later_reads_which_node_was_fenced_lately(tmp_path: Path) -> N
     assert WELL.fencing
     cluster = replace(WELL, fencing=replace(WELL.fencing, history=history))
     visitor = Visitor(tmp_path, (cluster,), NOW_MS)
-    assert texts(look(visitor, f"/clusters/{WELL.id}"), "lately") == [
-        "vapp2 was fenced 60 min ago: its machine does not answer"
-    ]
+    assert texts(look(visitor, f"/clusters/{WELL.id}"), "figure")[3].endswith("vapp2 was fenced 60 min ago")
     assert "vapp2 was fenced 60 min ago" in texts(look(visitor, "/"), "foot")
 
 

@@ -132,7 +132,7 @@ def test_bulk_restart_shows_its_effects(visitor: Visitor) -> None:
 
 def test_ticked_nodes_are_asked_about_first(visitor: Visitor) -> None:
     status, text = visitor.get(f"{ONE}/several?do=drain&on:vapp1=yes")
-    assert (status, "Drain vapp1" in text) == (200, True)
+    assert (status, "Standby for vapp1" in text) == (200, True)
     assert "standfast drain vapp1" in text
 
 
