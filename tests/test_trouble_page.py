@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from tests.messages import ROOT, said, says
+from tests.manual.messages import ROOT, said, says
 
 PAGE = ROOT / "docs/operate/troubleshooting.md"
 EXAMPLES = {"(vapp1)", "[Z]", "[P]", "/etc/cluster/cluster.conf:12:5: error: …"}

@@ -1,4 +1,4 @@
-"""The readers of `standfast import pacemaker`."""
+"""The readers of `standfast cluster import pacemaker`."""
 
 from pathlib import Path
 

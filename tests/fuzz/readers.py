@@ -114,7 +114,7 @@ READERS = (
         covers=("wire/control.py:decode_answer",),
     ),
     Reader(
-        name="the daemon's answer to `standfast up` and `down`",
+        name="the daemon's answer to `standfast node start` and `stop`",
         writer="the node's daemon",
         bytes_max=control.LINE_BYTES_MAX,
         time="10 s",
@@ -410,8 +410,8 @@ READERS = (
         covers=("ricci/old/batches.py:BatchRunner.resume",),
     ),
     Reader(
-        name="the input of `standfast adopt --check`",
-        writer="`standfast adopt` on another machine",
+        name="the input of `standfast service adopt --check`",
+        writer="`standfast service adopt` on another machine",
         bytes_max=adoption.BYTES_MAX,
         sound=made(adoption.AdoptionPlan, format=adoption.FORMAT),
         read=plain(adoption.parse_adoption_json),

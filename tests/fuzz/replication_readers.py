@@ -177,7 +177,7 @@ REPLICATION_READERS = (
     ),
     Reader(
         name="whether a node can be spared",
-        writer="`standfast drain` on that node",
+        writer="`standfast node standby` on that node",
         bytes_max=LINE_BYTES_MAX,
         sound=made(Moves),
         read=plain(lambda data: build_start_command(NO_NODES, (), [data.decode(errors="replace")], 60)),
@@ -185,7 +185,7 @@ REPLICATION_READERS = (
     ),
     Reader(
         name="the progress of a rolling reboot",
-        writer="`standfast rollout` on a node",
+        writer="`standfast cluster rollout` on a node",
         bytes_max=LINE_BYTES_MAX,
         sound=made(Rollout),
         read=plain(lambda data: parse_rollout(data.decode(errors="replace"))),

@@ -51,7 +51,7 @@ RICCI_READERS = (
     ),
     Reader(
         name="a pending pairing code",
-        writer="`standfast pair`",
+        writer="`standfast node pair`",
         bytes_max=pairing_code.BYTES_MAX,
         sound=made(ActivePairingCode),
         read=from_file(read_active_code),
@@ -89,7 +89,7 @@ RICCI_READERS = (
     ),
     Reader(
         name="the journal of a takeover",
-        writer="`standfast import pacemaker`",
+        writer="`standfast cluster import pacemaker`",
         bytes_max=takeover_steps.JOURNAL_BYTES_MAX,
         sound=made(takeover_steps.Journal),
         read=plain(lambda data: takeover_steps.decode_journal(data, "journal.json")),

@@ -28,3 +28,13 @@ def read_example(name: str) -> str:
     texts = [text for found, text in list_examples() if found == name]
     assert len(texts) == 1, f"the manual has {len(texts)} code blocks marked <!-- example: {name} -->"
     return texts[0]
+
+
+def read_page(page: Path) -> str:
+    """Return the text of a page."""
+    return page.read_text(encoding="utf-8")
+
+
+def get_page_name(page: Path) -> str:
+    """Return the path of a page within the repository."""
+    return page.relative_to(ROOT).as_posix()

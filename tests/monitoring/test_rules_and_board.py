@@ -13,7 +13,6 @@ from standfast.monitoring.metrics import METRICS
 ROOT = Path(__file__).resolve().parents[2]
 RULES = ROOT / "monitoring/standfast.rules.yml"
 BOARD = ROOT / "monitoring/standfast.grafana.json"
-PAGE = ROOT / "docs/operate/monitoring.md"
 ALERTS = re.findall(r"- alert: Standfast(\w+)", RULES.read_text())
 
 WEB, NODE = 'service="service:web"', 'node="vapp1"'
@@ -156,9 +155,8 @@ def test_fault_raises_its_alert_once_and_not_before_its_time(fault: str, tmp_pat
     promtool("test", "rules", file)
 
 
-def test_every_rule_has_a_fault_here_and_its_row_on_the_page() -> None:
+def test_every_rule_has_a_fault_here() -> None:
     assert {name for *_, alerts in FAULTS.values() for name in alerts} == set(ALERTS)
-    assert [name for name in ALERTS if f"`Standfast{name}`" not in PAGE.read_text()] == []
 
 
 def test_every_rule_says_what_to_run() -> None:
@@ -170,7 +168,3 @@ def test_every_rule_says_what_to_run() -> None:
 
 def test_rules_and_board_ask_only_for_metrics_that_there_are() -> None:
     assert set(re.findall(r"standfast_\w+", RULES.read_text() + BOARD.read_text())) - METRICS.keys() == set()
-
-
-def test_page_names_every_metric_and_no_other() -> None:
-    assert set(re.findall(r"`(standfast_\w+)", PAGE.read_text())) == METRICS.keys()

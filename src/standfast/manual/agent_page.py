@@ -35,7 +35,7 @@ def render_agent_page(agent: AgentMetadata, release: str) -> str:
                 "DESCRIPTION", roff.format_paragraph(f"In cluster.conf, place this element {place}.")
             ),
             roff.format_section("ATTRIBUTES", *(_format_parameter(one) for one in agent.parameters)),
-            roff.format_section("CHILD RESOURCES", *_format_child_order(agent)),
+            roff.format_section("CHILD RESOURCES", *map(roff.format_paragraph, describe_child_order(agent))),
             roff.format_section(
                 "ACTIONS", *(_format_action(one) for one in actions if one.interval_s or one.timeout_s)
             ),
@@ -47,6 +47,11 @@ def render_agent_page(agent: AgentMetadata, release: str) -> str:
 
 
 def _format_parameter(one: Parameter) -> str:
+    return roff.format_list_entry(roff.format_literal_input(one.name), one.shortdesc, describe_values(one))
+
+
+def describe_values(one: Parameter) -> str:
+    """Describe whether an attribute is required, its valid values and its default."""
     facts = []
     if one.required or one.primary:
         facts.append("Required.")
@@ -61,17 +66,16 @@ def _format_parameter(one: Parameter) -> str:
         facts.append(f"Default: {one.default}.")
     if one.unique and not one.primary:
         facts.append("Must be unique among resources of this type.")
-    return roff.format_list_entry(roff.format_literal_input(one.name), one.shortdesc, " ".join(facts))
+    return " ".join(facts)
 
 
-def _format_child_order(agent: AgentMetadata) -> Iterator[str]:
+def describe_child_order(agent: AgentMetadata) -> Iterator[str]:
+    """Yield sentences about the order in which the agent's child resources start and stop, if it has one."""
     starting = sorted((one for one in agent.children if one.start), key=lambda one: one.start)
     if starting:
-        yield roff.format_paragraph(
-            f"Children of these types start first, in this order: {', '.join(one.type for one in starting)}."
-        )
+        yield f"Children of these types start first, in this order: {', '.join(one.type for one in starting)}."
         stopping = sorted((one for one in agent.children if one.stop), key=lambda one: one.stop)
-        yield roff.format_paragraph(f"They stop in this order: {', '.join(one.type for one in stopping)}.")
+        yield f"They stop in this order: {', '.join(one.type for one in stopping)}."
 
 
 def _format_action(one: Action) -> str:

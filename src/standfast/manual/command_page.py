@@ -18,7 +18,7 @@ from standfast.manual.commands import walk_commands
 SECTION = 8
 EXAMPLES_MAX = 8  # per page
 _SHELL_BLOCK = re.compile(r"^```(?:bash|sh|console)\n(.*?)^```", re.DOTALL | re.MULTILINE)
-_COMMENTED_LINE = re.compile(r"^(?:[#$] )?(\S.*?) +# (\S.*)$", re.MULTILINE)
+_COMMENTED_LINE = re.compile(r"^(?:[#$] )?(\S.*?) +# (?!exit \d)(\S.*)$", re.MULTILINE)
 
 
 def read_examples(pages: Iterable[str]) -> dict[str, str]:

@@ -46,25 +46,36 @@ def render_conf_page(agents: Iterable[str], release: str) -> str:
     )
 
 
-def _format_element(path: str, explained: ElementDescription) -> str:
-    rules = SHAPES[path].attributes
+def describe_element(path: str) -> tuple[str, str]:
+    """Return the name of the element with this path in the grammar, and its place and purpose."""
     parent, _, name = path.partition(" ")[0].rpartition("/")
     place = f"In <{parent}>. " if parent else "In <cluster>. " if name else ""
+    return name or "cluster", f"{place}{ELEMENTS[path].about}"
+
+
+def list_ignored_settings() -> list[tuple[str, str]]:
+    """Return the path of each setting that is accepted but has no effect, with the reason."""
+    return sorted({**dict.fromkeys(LEGACY_NETWORK_SETTINGS, _NETWORKS), **UNIMPLEMENTED, **OBSOLETE}.items())
+
+
+def _format_element(path: str, explained: ElementDescription) -> str:
+    rules = SHAPES[path].attributes
+    name, about_element = describe_element(path)
     return roff.format_subsection(
-        f"<{name or 'cluster'}>",
-        roff.format_paragraph(f"{place}{explained.about}"),
+        f"<{name}>",
+        roff.format_paragraph(about_element),
         *(
             roff.format_list_entry(
                 roff.format_literal_input(attribute),
                 f"{about}.",
-                _describe_values(attribute, rules.get(attribute, AttributeSchema()), default),
+                describe_values(attribute, rules.get(attribute, AttributeSchema()), default),
             )
             for attribute, (about, default) in explained.attributes.items()
         ),
     )
 
 
-def _describe_values(name: str, rule: AttributeSchema, default: str) -> str:
+def describe_values(name: str, rule: AttributeSchema, default: str) -> str:
     """Describe an attribute's valid values and its default."""
     facts = []
     if rule.kind is AttributeType.FLAG:
@@ -97,8 +108,7 @@ def _format_services(agents: Iterable[str]) -> Iterator[str]:
 
 def _format_ignored_settings() -> Iterator[str]:
     yield roff.format_paragraph("These RHCS settings are accepted but have no effect:")
-    known = {**dict.fromkeys(LEGACY_NETWORK_SETTINGS, _NETWORKS), **UNIMPLEMENTED, **OBSOLETE}
-    for path, why in sorted(known.items()):
+    for path, why in list_ignored_settings():
         yield roff.format_list_entry(
             roff.format_literal_input(path.replace("/@", " ")), f"{why[:1].upper()}{why[1:]}."
         )

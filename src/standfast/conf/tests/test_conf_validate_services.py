@@ -4,6 +4,7 @@ import pytest
 
 from standfast.conf.load import load
 from standfast.conf.tests.conf_texts import POLICIES, lines, rm, service
+from standfast.resources.builtin import BUILTIN_AGENTS
 
 
 @pytest.mark.parametrize(
@@ -174,3 +175,10 @@ def test_script_may_be_referred_to_by_its_file() -> None:
         )
         == []
     )
+
+
+def test_every_attribute_of_the_vm_agent_is_known_outside_a_service() -> None:
+    given = " ".join(f'{parameter.name}="1"' for parameter in BUILTIN_AGENTS["vm"].parameters)
+    text = f'<cluster name="c" config_version="1"><clusternodes/><rm><vm {given}/></rm></cluster>'
+    findings = load("f", text.encode()).findings
+    assert [finding.text for finding in findings if "unknown attribute" in finding.text] == []

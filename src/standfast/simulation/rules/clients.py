@@ -1,6 +1,6 @@
 """Checks that the node which clients can reach survives, and that two nodes never power each other off.
 
-Pure. Source: docs/operate/fencing.md, "Split-brain in two-node clusters".
+Pure. Source: docs/operate/fencing.md.
 """
 
 from collections.abc import Sequence

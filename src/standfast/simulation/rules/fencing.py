@@ -1,6 +1,6 @@
 """Checks that a fenced node was really off, and that another node tries if one cannot reach a fence device.
 
-Pure. Source: docs/operate/fencing.md, "Guarantees and limits".
+Pure. Source: docs/reference/guarantees.md.
 """
 
 from collections.abc import Iterator, Sequence

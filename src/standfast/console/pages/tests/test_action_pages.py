@@ -1,6 +1,5 @@
 """The actions for maintenance mode, storage, clones, replicas and the cluster test, with their forms and permissions."""
 
-import re
 from pathlib import Path
 
 import pytest
@@ -225,12 +224,3 @@ def test_nodes_are_drained_together(tmp_path: Path) -> None:
     text = Visitor(tmp_path, (make_cluster(),), NOW_MS).get(f"{ONE}/several?do=drain&on:a=yes&on:b=yes")[1]
     assert "standfast drain a b\n" in text
     assert 'class="effects"' in text
-
-
-def test_manual_states_the_permission_of_each_command() -> None:
-    manual = (Path(__file__).parents[5] / "docs/reference/rest-api.md").read_text()
-    rows = re.findall(r"^\| `(\w+)` \| (.*?) \|", manual, re.MULTILINE)
-    documented = {name: right for right, names in rows for name in re.findall(r"`(.*?)`", names)}
-    documented |= dict.fromkeys(re.findall(r"`(.*?)`", manual.partition("Run these on a node")[2]))
-    assert len(documented) > 60
-    assert documented == {name: get_required_permission(["standfast", *name.split()]) for name in documented}

@@ -7,9 +7,10 @@ import ast
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from functools import cache
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 FINDING = re.compile(r"I\d\d+")  # what is wrong in a cluster.conf, such as I42
 
 
@@ -32,6 +33,7 @@ def texts_in(expression: ast.expr) -> Iterator[str]:
         yield re.sub(r"\{\w+\}", "…", expression.value)
 
 
+@cache
 def said() -> str:
     """Every text in our sources, one a line."""
     kinds = (ast.JoinedStr, ast.Constant)
@@ -60,6 +62,7 @@ def messages_in(tree: ast.Module) -> Iterator[tuple[str, str]]:
                 yield from ((code, text) for text in ("", *texts) if text not in codes)
 
 
+@cache
 def messages() -> Mapping[str, frozenset[str]]:
     """The texts of all our codes."""
     found: defaultdict[str, set[str]] = defaultdict(set)

@@ -1,0 +1,69 @@
+# The manual as a site: ./run docs. See docs/dev/decisions/manual.md.
+site_name: Standfast
+site_dir: build/site
+use_directory_urls: false
+theme:
+  name: readthedocs
+  highlightjs: false # it would be loaded from another site
+  navigation_depth: 2
+markdown_extensions:
+  - pymdownx.superfences # code blocks in lists
+  - toc:
+      permalink: true
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}} # the same anchors as on a Git host
+validation:
+  omitted_files: warn
+  anchors: warn
+not_in_nav: |
+  /dev/decisions/
+nav:
+  - index.md
+  - Start:
+      - start/installation.md
+      - start/first-cluster.md
+      - start/concepts.md
+  - Operate:
+      - operate/clusters.md
+      - operate/services.md
+      - operate/placement.md
+      - operate/clones.md
+      - operate/fencing.md
+      - operate/quorum.md
+      - operate/configuration.md
+      - operate/maintenance.md
+      - operate/monitoring.md
+      - operate/troubleshooting.md
+      - operate/console.md
+      - operate/automation.md
+  - Workloads:
+      - workloads/virtual-ip.md
+      - workloads/servers.md
+      - workloads/postgresql.md
+      - workloads/ocf-agents.md
+      - workloads/shared-disks.md
+      - workloads/drbd.md
+      - workloads/diskless.md
+  - Migrate:
+      - migrate/pacemaker.md
+      - migrate/pcs.md
+      - migrate/upgrading.md
+      - migrate/rhcs.md
+  - Reference:
+      - reference/guarantees.md
+      - reference/platforms.md
+      - reference/commands.md
+      - reference/cluster-conf.md
+      - reference/agents.md
+      - reference/errors.md
+      - reference/metrics.md
+      - reference/rest-api.md
+  - Development:
+      - dev/development.md
+      - dev/architecture.md
+      - dev/decisions/index.md
+      - dev/simulation.md
+      - dev/torture.md
+      - dev/storage-lab.md
+      - dev/input-limits.md
+      - dev/external-programs.md
+      - dev/benchmarks.md
