@@ -58,7 +58,7 @@ def test_cluster_is_added_by_one_node_and_followed(admin: Browser, nodes: StandI
     with admin.events("/api/events") as events:
         for _ in events:
             problems = admin.get("/api/clusters/votus").json["problems"]
-            if any(problem["text"] == "vapp3 is down" for problem in problems):
+            if any(problem["text"].startswith("vapp3 is down") for problem in problems):
                 break
     assert admin.call("/api/clusters/votus/forget").json == {"untold": []}
     assert (first.is_paired, admin.get("/api/clusters/votus").status) == (False, 404)

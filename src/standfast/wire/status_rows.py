@@ -1,6 +1,6 @@
 """Selects and orders the rows of a status, so that all views treat clones and attributes alike."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from standfast.wire.attributes import AttributeKind
 from standfast.wire.bans import BAN_PREFIX
@@ -27,6 +27,25 @@ def list_notable_rows(status: Status) -> list[ServiceStatus]:
         return row.idle or row.state == clone.state == "disabled" or (clone.frozen and row.state == "started")
 
     return [row for row in list_all_rows(status) if not is_covered(row)]
+
+
+def group_instances(rows: Iterable[ServiceStatus]) -> dict[str, list[ServiceStatus]]:
+    """Return the copies and primaries of each clone."""
+    instances: dict[str, list[ServiceStatus]] = {}
+    for row in rows:
+        if row.service:
+            instances.setdefault(row.service, []).append(row)
+    return instances
+
+
+def describe_running_copies(copies: Sequence[str], wanted: int, primaries: Sequence[str] | None) -> str:
+    """Describe on which nodes a clone runs. `primaries` is None for a clone without roles."""
+    text = f"{len(copies)} of {wanted} copies running"
+    if copies:
+        text += f" ({', '.join(copies)})"
+    if primaries is None:
+        return text
+    return f"{text}; primary on {', '.join(primaries)}" if primaries else f"{text}; no primary"
 
 
 def sort_by_service(rows: Iterable[ServiceStatus]) -> list[ServiceStatus]:

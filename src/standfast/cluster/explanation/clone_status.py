@@ -9,6 +9,7 @@ from standfast.conf.policy_model import Clone, Role
 from standfast.ids import ServiceName
 from standfast.services.placement import PlacementContext, Score, evaluate_nodes, get_counts
 from standfast.wire.control import CloneStatus, ServiceStatus
+from standfast.wire.status_rows import describe_running_copies
 
 _STATES = ("started", "failed", "starting", "recovering", "recoverable", "stopping", "stopped")
 """A clone is in the first of these states that one of its copies is in; otherwise it is disabled."""
@@ -71,9 +72,7 @@ def _summarize_clone(
     typical = min(copies, key=lambda copy: (copy.state != state, copy.idle))
     text = f"no copy is running ({typical.name}: {typical.because})"
     if running:
-        text = f"{len(running)} of {wanted} copies running ({', '.join(running)})"
-        if primaries:
-            text += f"; primary on {', '.join(promoted)}" if promoted else "; no primary"
+        text = describe_running_copies(running, wanted, promoted if primaries else None)
     is_frozen = all(copy.frozen for copy in copies)
     return CloneStatus(
         name=name,

@@ -1,6 +1,11 @@
 """Builds the report for fence_tool and `standfast fence` from one node's view of the cluster."""
 
-from standfast.cluster.explanation.status_warnings import list_failed_device_warnings
+from msgspec.structs import replace
+
+from standfast.cluster.explanation.status_warnings import (
+    list_device_problems,
+    list_unresolved_device_failures,
+)
 from standfast.cluster.explanation.victim_text import describe_victim
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
@@ -11,11 +16,18 @@ from standfast.fencing.device_checks import (
     filter_current_reports,
     has_only_bmc_fencing,
     is_report_complete,
-    list_device_warnings,
 )
 from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
-from standfast.wire.fencing import FenceRecord, FenceReport, FenceRow, PathReport, VictimReport
+from standfast.wire.fencing import (
+    FencePath,
+    FenceRecord,
+    FenceReport,
+    FenceRow,
+    PathReport,
+    Proof,
+    VictimReport,
+)
 
 NO_NODE = NodeId(0)
 
@@ -70,10 +82,7 @@ def build_fence_report(node: Participant, history: tuple[FenceRecord, ...], time
         history=history,
         paths=_build_device_check_reports(state, reports, history),
         missing=tuple(state.name_of(n) for n in members if n not in checked),
-        alarms=(
-            *list_device_warnings(state.config.nodes, reports),
-            *list_failed_device_warnings(state, reports, time_s),
-        ),
+        alarms=tuple(one.text for one in list_device_problems(state, reports, time_s)),
     )
 
 
@@ -145,13 +154,22 @@ def _build_device_check_reports(
         for run in r.runs
         if run.result == "success" and run.action not in GIVES_BACK
     }
+    failures = {(one.nodeid, one.device): one for one in list_unresolved_device_failures(state, reports)}
+
+    def apply_failure(path: FencePath) -> FencePath:
+        """Let a failed fencing override a check, which only shows that the device responds."""
+        failure = failures.get((path.victim, path.device))
+        if failure is None or path.proof is Proof.FAILED:
+            return path
+        return replace(path, proof=Proof.FAILED, text=f"the last fencing failed: {failure.said}")
+
     sharing = {node.nodeid for node in state.config.nodes if has_only_bmc_fencing(node)}
     return tuple(
         PathReport(
             by=state.name_of(report.by),
             victim=state.name_of(path.victim),
             at_s=report.at_s,
-            path=path,
+            path=apply_failure(path),
             cut_s=last_success_s.get((state.name_of(path.victim), path.device, path.agent), 0),
             shares_power=path.victim in sharing,
         )

@@ -16,9 +16,8 @@ def list_replica_statuses(state: ClusterState) -> tuple[ReplicaStatus, ...]:
     return tuple(_build_status(state, CloneView(state, name)) for name in names)
 
 
-def list_replica_warnings(state: ClusterState) -> list[str]:
+def list_replica_warnings(clones: tuple[ReplicaStatus, ...]) -> list[str]:
     """Return a warning for each primary that no standby could replace."""
-    clones = list_replica_statuses(state) if state.replicas and state.maintenance is None else ()
     return [f"{c.service}: {c.text}" for c in clones if c.primary and c.failover is FailoverRisk.UNAVAILABLE]
 
 

@@ -1,5 +1,8 @@
 """Builds the status that clustat shows from one node's view of the cluster."""
 
+from collections.abc import Callable
+
+from standfast.alerting.status_problems import complete_status
 from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.explanation.clone_status import add_clone_status
 from standfast.cluster.explanation.cman_status import (
@@ -8,7 +11,9 @@ from standfast.cluster.explanation.cman_status import (
     build_quorum_status,
     compute_cluster_id,
 )
-from standfast.cluster.explanation.replica_status import list_replica_statuses
+from standfast.cluster.explanation.fence_status import build_fence_report
+from standfast.cluster.explanation.replica_status import list_replica_statuses, list_replica_warnings
+from standfast.cluster.explanation.service_cause import find_preferred_node, find_service_cause, is_planned
 from standfast.cluster.explanation.service_reason import (
     explain_service_state,
     find_awaited_event,
@@ -16,12 +21,12 @@ from standfast.cluster.explanation.service_reason import (
 )
 from standfast.cluster.explanation.status_warnings import (
     get_node_releases,
-    list_failed_device_warnings,
+    list_device_problems,
     list_health_warnings,
     list_status_warnings,
     list_storage_reports,
 )
-from standfast.cluster.explanation.victim_text import describe_victim
+from standfast.cluster.explanation.victim_text import build_fencing_progress, describe_victim
 from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.feature_level import Requirement, find_required_feature_level
@@ -36,7 +41,7 @@ from standfast.cluster.store.stored_services import (
     list_autostart_defaults,
 )
 from standfast.conf.model import Cluster
-from standfast.fencing.device_checks import filter_current_reports, list_device_warnings
+from standfast.fencing.device_checks import filter_current_reports
 from standfast.ids import NodeId
 from standfast.services.claims import NO_USAGE
 from standfast.services.handover import may_run_removed_resources
@@ -46,10 +51,21 @@ from standfast.services.recovery import list_counted_restarts
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.wire.capacity import CapacityUsage
 from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
+from standfast.wire.health import Problem
 
 
-def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses, clients: int) -> Status:
-    """Return this node's answer to GetStatus; `time_s` is Unix time, `clients` are connections to the control socket."""
+def build_cluster_status(
+    node: Participant,
+    time_s: int,
+    *,
+    addresses: Addresses,
+    clients: int,
+    add_local_facts: Callable[[Status], Status] = lambda status: status,
+) -> Status:
+    """Return this node's answer to GetStatus; `time_s` is Unix time, `clients` are connections to the control socket.
+
+    `add_local_facts` adds what only the daemon knows, before the problems are derived.
+    """
     session = node.session
     state = session.state
     config = session.config if state is None else state.config
@@ -88,7 +104,11 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         services, clones = add_clone_status(services, context.placement)
     required = Requirement(0) if state is None else find_required_feature_level(state)
     health = list_health_warnings(node)
-    return Status(
+    devices = [] if state is None else _list_fence_alarms(state, time_s)
+    warnings = list_status_warnings(session, time_s)
+    replicas = list_replica_statuses(state) if state is not None and state.replicas else ()
+    replica_warnings = list_replica_warnings(replicas) if get_maintenance(session) is None else ()
+    status = Status(
         cluster=config.name,
         cluster_id=compute_cluster_id(config),
         config_version=config.config_version,
@@ -100,11 +120,11 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         services=services,
         capacity=capacity,
         clones=clones,
-        replicas=list_replica_statuses(state) if state is not None and clones else (),
+        replicas=replicas if clones else (),
         unavailable=unavailable,
         fencing=fencing,
-        alarms=() if state is None else _list_fence_alarms(state, time_s),
-        worries=(*(warning.line for warning in health), *list_status_warnings(session, time_s)),
+        alarms=tuple(one.text for one in devices),
+        worries=(*(warning.line for warning in health), *(one.text for one in warnings), *replica_warnings),
         health=health,
         attributes=() if state is None else list_attributes(state),
         storage=list_storage_reports(node),
@@ -115,6 +135,10 @@ def build_cluster_status(node: Participant, time_s: int, *, addresses: Addresses
         protocol=0 if state is None else state.protocol,
         protocol_min=required.level,
         protocol_reason=required.reason,
+        unknown_services=tuple(one.name for one in config.rm.services) if services is None else (),
+    )
+    return complete_status(
+        add_local_facts(status), (*devices, *warnings), build_fence_report(node, (), time_s)
     )
 
 
@@ -145,6 +169,8 @@ def _build_node_statuses(
         get_node_releases(session),
         get_coordinator(session) if has_epoch_begun(session) else None,
     )
+    is_decided = session.quorate is True and has_epoch_begun(session)
+    rollout = None if state is None else state.rollout
     lines: list[NodeStatus] = []
     for nodeid, name in sorted(named, key=lambda pair: (pair[0] not in configured, pair[0])):
         member = None if state is None else state.member(nodeid)
@@ -170,6 +196,14 @@ def _build_node_statuses(
                 note=_describe_node(node, nodeid, time_s, drained=drained),
                 membership=build_cman_node_row(node, nodeid, addresses),
                 silent_s=0 if victim is None else victim.since_s,
+                fencing=build_fencing_progress(victim, state, is_decided=is_decided)
+                if state and victim
+                else None,
+                was_fenced=state is not None
+                and not victim
+                and not _is_online(node, nodeid)
+                and bool(describe_fenced_node(state, nodeid)),
+                in_rollout=rollout is not None and rollout.is_running and rollout.node == name,
             )
         )
     return tuple(lines)
@@ -209,12 +243,10 @@ def _is_online(node: Participant, nodeid: NodeId) -> bool:
     return state.member(nodeid) is not None or state.fence.victim(nodeid) is not None
 
 
-def _list_fence_alarms(state: ClusterState, time_s: int) -> tuple[str, ...]:
+def _list_fence_alarms(state: ClusterState, time_s: int) -> list[Problem]:
     members = {member.nodeid for member in state.members}
     reports = filter_current_reports(state.config.nodes, members, state.fence.reports)
-    return *list_device_warnings(state.config.nodes, reports), *list_failed_device_warnings(
-        state, reports, time_s
-    )
+    return list_device_problems(state, reports, time_s)
 
 
 def _build_service_status(
@@ -232,6 +264,7 @@ def _build_service_status(
     """
     owner = get_migration_target(record) or record.owner
     service = context.placement.services.get(record.name)
+    because = explain_service_state(record, state, context)
     return ServiceStatus(
         name=record.name,
         state=record.state.value,
@@ -244,7 +277,7 @@ def _build_service_status(
         transition_s=record.transition_s if transition_s is None else transition_s,
         frozen=record.frozen,
         partial=record.is_partial,
-        because=explain_service_state(record, state, context),
+        because=because,
         has_remedy=has_suggested_command(record, context),
         under_way=record.intent is not None,
         waits_for=find_awaited_event(record),
@@ -252,4 +285,7 @@ def _build_service_status(
         freeze_lifetime=find_freeze_or_drain_lifetime(state, FREEZE, record.name) if record.frozen else "",
         unconfirmed_on=tuple(state.name_of(nodeid) for nodeid in record.may_run_on if nodeid != owner),
         has_old_resources=may_run_removed_resources(record),
+        planned=is_planned(record, state),
+        cause=find_service_cause(record, state, context, because),
+        preferred_node=find_preferred_node(record, context),
     )

@@ -2,7 +2,12 @@
 
 from collections.abc import Iterator
 
-from standfast.cluster.explanation.replica_status import list_replica_warnings
+from msgspec.structs import replace
+
+from standfast.alerting.node_problems import build_device_problem
+from standfast.alerting.problem_builder import build_warning
+from standfast.alerting.service_problems import build_unstable_service_problem
+from standfast.cluster.explanation.service_cause import convert_reason_to_cause
 from standfast.cluster.explanation.service_reason import describe_handover_wait
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant import Participant
@@ -10,16 +15,17 @@ from standfast.cluster.replication.replica import Session
 from standfast.cluster.rollout_state import list_rollout_warnings
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
+from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.conf.resource_conflicts import find_resource_conflicts
 from standfast.conf.resource_identity import describe_exclusive_identifier
-from standfast.fencing.device_checks import CheckReport
-from standfast.fencing.device_failures import find_unresolved_failures
+from standfast.fencing.device_checks import CheckReport, describe_failing_devices
+from standfast.fencing.device_failures import DeviceFailure, find_unresolved_failures
 from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.record import ServiceState
 from standfast.services.repeated_failures import FAIL_COUNT_EXPIRY_S, FailCount
-from standfast.wire.health import Check, HealthWarning
+from standfast.wire.health import Check, HealthWarning, Problem, ProblemKind, Severity
 from standfast.wire.storage import NodeStorage
 from standfast.wire.storage_overview import group_storage_items, list_disk_mismatches
 
@@ -69,7 +75,7 @@ def list_storage_reports(node: Participant) -> tuple[NodeStorage, ...]:
     return tuple(NodeStorage(node=name, items=items) for name, items in reports.items() if items)
 
 
-def list_status_warnings(session: Session, time_s: int) -> tuple[str, ...]:
+def list_status_warnings(session: Session, time_s: int) -> tuple[Problem, ...]:
     """Return the warnings about services, the durable store, mixed releases and rollouts. `time_s` is Unix time."""
     state = session.state
     if state is None:
@@ -78,13 +84,18 @@ def list_status_warnings(session: Session, time_s: int) -> tuple[str, ...]:
     remarks = _list_store_and_peer_warnings(state, session.me.nodeid)
     return (
         *_list_repeated_failures(state, time_s),
-        *list_replica_warnings(state),
         *_list_handover_wait_warnings(state),
         *_list_conflict_warnings(state.config),
         *remarks,
-        *list_disk_mismatches(group_storage_items(reports)),
+        *(
+            build_warning("", text, topic="disks", page="storage", kind=ProblemKind.STORAGE)
+            for text in list_disk_mismatches(group_storage_items(reports))
+        ),
         *_list_mixed_release_warnings(session, state),
-        *list_rollout_warnings(state.rollout),
+        *(
+            build_warning("", text, topic="rollout", kind=ProblemKind.ROLLOUT)
+            for text in list_rollout_warnings(state.rollout)
+        ),
     )
 
 
@@ -93,24 +104,26 @@ def get_node_releases(session: Session) -> dict[NodeId, str]:
     return {hello.nodeid: hello.release for hello in session.hellos}
 
 
-def list_failed_device_warnings(
-    state: ClusterState, reports: tuple[CheckReport, ...], time_s: int
-) -> Iterator[str]:
-    """Yield a warning for each fence device that failed during real fencing, even if it responds to checks.
+def list_device_problems(state: ClusterState, reports: tuple[CheckReport, ...], time_s: int) -> list[Problem]:
+    """Return a problem for each fence device that has failed its check or a real fencing."""
+    checks = describe_failing_devices(state.config.nodes, reports).items()
+    return [
+        *(
+            build_device_problem(node, device, "check failed", said, text)
+            for (node, _, device, said), text in checks
+        ),
+        *_list_failed_fencings(state, reports, time_s),
+    ]
 
-    Failures for current victims are reported with the victim instead. Manual fencing is skipped, since there is no
-    device to repair.
-    """
+
+def list_unresolved_device_failures(
+    state: ClusterState, reports: tuple[CheckReport, ...]
+) -> list[DeviceFailure]:
+    """Return the failures during real fencing that still stand. Manual fencing has no device to repair."""
     steps = (step for node in state.config.nodes for method in node.methods for step in method.steps)
     manual_devices = {step.device for step in steps if agent_name(step.agent) in MANUAL}
-    for failure in find_unresolved_failures(state.fence.device_failures, state.config.nodes, reports):
-        if state.fence.victim(failure.nodeid) is None and failure.device not in manual_devices:
-            times = "once" if failure.times == 1 else f"{failure.times} times in a row"
-            yield (
-                f'device "{failure.device}" failed to fence {state.name_of(failure.nodeid)} {times}, most '
-                f"recently {format_time_ago(time_s - failure.at_s)}, from {state.name_of(failure.by)}: "
-                f"{failure.said}; fix it, then run: standfast fence check"
-            )
+    failures = find_unresolved_failures(state.fence.device_failures, state.config.nodes, reports)
+    return [failure for failure in failures if failure.device not in manual_devices]
 
 
 def format_time_ago(seconds: int) -> str:
@@ -126,31 +139,60 @@ def format_rough_duration(seconds: int) -> str:
     return f"{max(1, seconds)} s"
 
 
+def _list_failed_fencings(
+    state: ClusterState, reports: tuple[CheckReport, ...], time_s: int
+) -> Iterator[Problem]:
+    """Yield the devices that failed during real fencing. Failures for current victims are reported with the victim."""
+    for failure in list_unresolved_device_failures(state, reports):
+        if state.fence.victim(failure.nodeid) is None:
+            name = state.name_of(failure.nodeid)
+            times = "once" if failure.times == 1 else f"{failure.times} times in a row"
+            text = (
+                f'device "{failure.device}" failed to fence {name} {times}, most '
+                f"recently {format_time_ago(time_s - failure.at_s)}, from {state.name_of(failure.by)}: "
+                f"{failure.said}; fix it, then run: standfast fence check"
+            )
+            problem = build_device_problem(
+                name, failure.device, f"failed to fence {name}", failure.said, text
+            )
+            yield replace(problem, since_s=failure.at_s)
+
+
 @cache_by_identity
-def _list_conflict_warnings(config: Cluster) -> tuple[str, ...]:
+def _list_conflict_warnings(config: Cluster) -> tuple[Problem, ...]:
     return tuple(
-        f"{' and '.join(holder.service for holder in holders)} have the same "
-        f"{describe_exclusive_identifier(identifier)}, so only one of them runs; "
-        "remove it from the others with: standfast resource remove"
+        build_warning(
+            "",
+            f"{' and '.join(holder.service for holder in holders)} have the same "
+            f"{describe_exclusive_identifier(identifier)}, so only one of them runs; "
+            "remove it from the others with: standfast resource remove",
+            topic=f"conflict:{holders[0].service}",
+            page="services",
+        )
         for identifier, holders in find_resource_conflicts(config.rm).items()
     )
 
 
-def _list_handover_wait_warnings(state: ClusterState) -> Iterator[str]:
+def _list_handover_wait_warnings(state: ClusterState) -> Iterator[Problem]:
     """Yield a warning for each service that appears started and is waiting for a handover."""
     for record in state.services:
         is_marked = record.state is ServiceState.STARTED and (record.added_in or record.takes_from)
         if is_marked and (wait := describe_handover_wait(record, state)):
-            yield f"{record.name}: it cannot change or fail over yet: it {wait}"
+            text = f"it cannot change or fail over yet: it {wait}"
+            yield build_warning(record.name, text, topic="handover", page="services")
 
 
-def _list_repeated_failures(state: ClusterState, time_s: int) -> Iterator[str]:
+def _list_repeated_failures(state: ClusterState, time_s: int) -> Iterator[Problem]:
     for fail_count in state.fail_counts:
         record = state.service(fail_count.service)
         if record is None or record.state in INACTIVE_STATES or fail_count.times < REPEATED_FAILURES_MIN:
             continue
         if time_s - fail_count.last_s <= FAIL_COUNT_EXPIRY_S:
-            yield f"{fail_count.service}: {_describe_repeated_failure(fail_count, state, time_s)}"
+            text = f"{fail_count.service}: {_describe_repeated_failure(fail_count, state, time_s)}"
+            node = "" if fail_count.nodeid is None else state.name_of(fail_count.nodeid)
+            cause, name = convert_reason_to_cause(fail_count.text, node), get_configured_name(record.name)
+            problem = build_unstable_service_problem(name, fail_count.times, cause, text)
+            yield replace(problem, since_s=fail_count.since_s)
 
 
 def _describe_repeated_failure(fail_count: FailCount, state: ClusterState, time_s: int) -> str:
@@ -161,17 +203,18 @@ def _describe_repeated_failure(fail_count: FailCount, state: ClusterState, time_
     )
 
 
-def _list_store_and_peer_warnings(state: ClusterState, me: NodeId) -> Iterator[str]:
+def _list_store_and_peer_warnings(state: ClusterState, me: NodeId) -> Iterator[Problem]:
     """Yield store errors and warnings about other nodes' services. Local services carry theirs in `ServiceStatus`."""
     for member in state.members:
         if member.store_error:
-            yield f"{state.name_of(member.nodeid)}: operators' decisions cannot be stored: {member.store_error}"
+            text = f"operators' decisions cannot be stored: {member.store_error}"
+            yield build_warning(state.name_of(member.nodeid), text, topic="store")
         for remark in member.remarks:
             if remark.service and member.nodeid != me:
-                yield f"{remark.service}: {remark.text}"
+                yield build_warning(remark.service, remark.text, topic="remark", page="services")
 
 
-def _list_mixed_release_warnings(session: Session, state: ClusterState) -> Iterator[str]:
+def _list_mixed_release_warnings(session: Session, state: ClusterState) -> Iterator[Problem]:
     found: dict[str, list[str]] = {}
     for nodeid, release in sorted(get_node_releases(session).items()):
         found.setdefault(release, []).append(state.name_of(nodeid))
@@ -179,4 +222,8 @@ def _list_mixed_release_warnings(session: Session, state: ClusterState) -> Itera
         parts = (
             f"{release or 'an earlier one'} on {', '.join(names)}" for release, names in sorted(found.items())
         )
-        yield f"the nodes run different releases: {'; '.join(parts)}"
+        state_text, releases = "the nodes run different releases", "; ".join(parts)
+        problem = build_warning("", f"{state_text}: {releases}", topic=state_text)
+        problem = replace(problem, state=state_text, cause=releases, advice="")
+        is_planned = state.rollout is not None and state.rollout.is_running
+        yield replace(problem, severity=Severity.HINT, planned=True) if is_planned else problem

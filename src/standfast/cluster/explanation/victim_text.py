@@ -6,6 +6,7 @@ from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import Victim
 from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import NodeId
+from standfast.wire.health import FencingPhase, FencingProgress
 from standfast.wire.maintenance import NOT_FENCED, describe_omitted_node
 from standfast.wire.remedy_names import rename_commands
 
@@ -27,7 +28,7 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
     if cut is not None:
         return f"{name} is being fenced manually from {state.name_of(cut.by)}: {why}"
     if victim.last_failure:
-        failures = max(1, victim.attempts - (victim.attempt is not None))
+        failures = _count_failures(victim)
         counted = "1 attempt" if failures == 1 else f"{failures} attempts"
         return f"{name} could not be fenced in {counted}: {victim.last_failure}{waits}; {describe_fencing_remedy(name)}"
     if victim.attempt is not None:
@@ -45,12 +46,44 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
     return f"{name} will be fenced {when}: {why}"
 
 
+def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: bool) -> FencingProgress:
+    """Return as fields what `describe_victim` says."""
+    phase, cause = FencingPhase.PENDING, str(victim.reason)
+    if state.node(victim.nodeid) is None and victim.incarnation is None:
+        phase, cause = (
+            FencingPhase.MANUAL,
+            "it is no longer in cluster.conf, but may still be running services",
+        )
+    elif state.maintenance is not None:
+        phase = FencingPhase.SUSPENDED
+    elif not is_decided:
+        phase = FencingPhase.PENDING
+    elif victim.last_failure:
+        own = (one for one in state.fence.device_failures if one.nodeid == victim.nodeid)
+        last = max((one for one in own if one.at_s >= victim.since_s), key=lambda one: one.at_s, default=None)
+        return FencingProgress(
+            phase=FencingPhase.FAILED.value,
+            cause=victim.last_failure if last is None else last.said,
+            failures=_count_failures(victim),
+            device="" if last is None else last.device,
+        )
+    elif victim.attempt or find_running_fence_request(state.fence.cuts, victim.nodeid, victim.incarnation):
+        phase = FencingPhase.RUNNING
+    elif victim.hold_until_ms is None:
+        phase = FencingPhase.MANUAL
+    return FencingProgress(phase=phase.value, cause=cause)
+
+
 def describe_fencing_remedy(name: str) -> str:
     """Return the remedy for a victim that cannot be fenced."""
     return (
         f"fix the cause (fencing is retried automatically), or power {name} off manually, then run: "
         f"standfast fence confirm {name}"
     )
+
+
+def _count_failures(victim: Victim) -> int:
+    return max(1, victim.attempts - (victim.attempt is not None))
 
 
 def _describe_waiting_services(state: ClusterState, victim: NodeId) -> str:

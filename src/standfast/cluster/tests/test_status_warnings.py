@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.status_warnings import (
     format_rough_duration,
-    list_failed_device_warnings,
+    list_device_problems,
     list_status_warnings,
 )
 from standfast.cluster.health_entries import Remark
@@ -31,7 +31,7 @@ def session_after(*commands: str) -> Session:
 
 def told(session: Session, later_s: int = 0) -> tuple[str, ...]:
     assert session.state is not None
-    return list_status_warnings(session, session.state.wall_s + later_s)
+    return tuple(one.text for one in list_status_warnings(session, session.state.wall_s + later_s))
 
 
 def test_service_that_fails_again_and_again_is_named_for_an_hour() -> None:
@@ -74,13 +74,13 @@ def test_device_that_failed_when_it_was_needed_is_named_though_it_answers() -> N
     state = with_device(state, "fence_apc")
     failure = DeviceFailure(nodeid=TWO, device="pdu2", times=3, by=ONE, at_s=0, round=0, said="timed out")
     state = replace(state, fence=replace(state.fence, device_failures=(failure,)))
-    (text,) = list_failed_device_warnings(state, (), 7300)
-    assert text == (
+    (problem,) = list_device_problems(state, (), 7300)
+    assert problem.text == (
         'device "pdu2" failed to fence node2 3 times in a row, most recently 2 h ago, from node1: timed out; '
         "fix it, then run: "
         "standfast fence check"
     )
-    assert list(list_failed_device_warnings(with_device(state, "fence_manual"), (), 7300)) == []
+    assert list(list_device_problems(with_device(state, "fence_manual"), (), 7300)) == []
 
 
 @pytest.mark.parametrize(

@@ -45,7 +45,7 @@ def group_problems(clusters: Iterable[ClusterPicture]) -> list[ProblemGroup]:
         for parsed in map(_parse_problem, cluster.problems):
             by_cause.setdefault(_make_group_key(parsed), []).append(parsed)
         groups += [_build_group(cluster, key, members) for key, members in by_cause.items()]
-    return sorted(groups, key=lambda group: (group.problems[0].severity, -len(group.problems)))
+    return sorted(groups, key=lambda group: (group.problems[0].severity, -len(group.subjects)))
 
 
 def _parse_problem(problem: Problem) -> _ParsedProblem:
@@ -78,6 +78,15 @@ def _build_group(cluster: ClusterPicture, key: str, members: list[_ParsedProblem
             f"{len(members)} services {_pluralize_predicate(first.effect)}"
             if len(members) > 1
             else f"{shorten_service_name(first.subject)} {first.effect}"
+        )
+    if len((merged := first.problem).subjects) > 1 and merged.place.page == "services":
+        return ProblemGroup(
+            cluster=cluster,
+            id=sha256(key.encode(errors="replace")).hexdigest()[:12],
+            headline=merged.cause or merged.headline,
+            effect=merged.headline,
+            subjects=tuple(map(shorten_service_name, merged.subjects)),
+            problems=(merged,),
         )
     return ProblemGroup(
         cluster=cluster,

@@ -95,7 +95,13 @@ def filter_services(
     """Return the entries that match. Each search word must occur in the name, an address or the failover domain."""
     words = wanted.q.casefold().split()[:WORDS_MAX]
     groups = group_problems([cluster]) if wanted.cause else ()
-    affected = {one.place.name for group in groups if group.id == wanted.cause for one in group.problems}
+    affected = {
+        name
+        for group in groups
+        if group.id == wanted.cause
+        for one in group.problems
+        for name in one.subjects
+    }
 
     def matches(entry: ServiceEntry) -> bool:
         name, config = entry.service.name, entry.config

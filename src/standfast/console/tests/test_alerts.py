@@ -180,7 +180,9 @@ def test_webhook_form_refuses_a_malformed_url(tmp_path: Path) -> None:
 
 
 def stop_services(count: int) -> ClusterPicture:
-    rows = tuple(service(f"service:app{number}", "stopped", None) for number in range(count))
+    rows = tuple(
+        service(f"service:app{number}", "stopped", None, f"cause {number}") for number in range(count)
+    )
     status = replace(WELL.status, services=rows)
     return replace(
         WELL, status=status, problems=sort_problems_by_severity(find_status_problems(status, None))

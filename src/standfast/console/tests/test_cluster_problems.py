@@ -128,11 +128,10 @@ def test_last_vote_before_the_loss_of_quorum_is_told() -> None:
     assert said.election is not None
     said = replace(said, election=replace(said.election, total_votes=2))
     found = shown(heard("a", said), heard("b", said)).problems
-    assert [problem.text.split(",")[0] for problem in found] == [
-        "one more node failure would lose quorum and stop all services; start more nodes",
-        "c is down",
+    assert [problem.text for problem in found] == [
+        "c is down; one more node failure would lose quorum and stop all services"
     ]
-    assert (found[1].cure, found[1].cure_node) == (("standfast", "up"), "c")
+    assert (found[0].cure, found[0].cure_node) == (("standfast", "up"), "c")
 
 
 def test_cluster_without_daemons_says_how_to_start_them() -> None:

@@ -243,9 +243,15 @@ class CallHandler:
     def build_status(self) -> control.Status:
         """Return the current cluster status as this node sees it."""
         addresses, clients = self._daemon.get_addresses(), self._daemon.count_clients()
-        found = build_cluster_status(
-            self._get_participant(), int(time.time()), addresses=addresses, clients=clients
+        return build_cluster_status(
+            self._get_participant(),
+            int(time.time()),
+            addresses=addresses,
+            clients=clients,
+            add_local_facts=self._add_local_facts,
         )
+
+    def _add_local_facts(self, found: control.Status) -> control.Status:
         if (self._leaves_alone or self.requests.is_closed) and found.election is not None:
             found = replace(found, election=replace(found.election, leaving=True))
         found = replace(found, locks=self._daemon.summarize_locks())

@@ -85,7 +85,7 @@ def test_problems_are_grouped_by_cause_with_true_counts(visitor):
     page = look(visitor, ONE)
     assert texts(page, "state")[0] == "Degraded: 700 of 1000 running"
     assert texts(page, "cause") == [MISSING, "the licence has expired"]
-    assert "299 services are not running: app701, app702, app703, app704, app705 and 294 more" in texts(
+    assert "299 services: cannot start: app701, app702, app703, app704, app705 and 294 more" in texts(
         page, "soft"
     )
     (link,) = page.xpath("//a[. = 'View 299 services']/@href")

@@ -1,0 +1,267 @@
+"""Finds the problems of quorum, nodes and fencing. An absent node is one problem, with everything that it affects.
+
+Pure.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from standfast.alerting.problem_builder import add_effects, format_names
+from standfast.alerting.service_problems import NodeEffect
+from standfast.wire.control import NodeStatus, Status
+from standfast.wire.fencing import FenceReport, Proof
+from standfast.wire.health import (
+    FencingPhase,
+    FencingProgress,
+    NodeCondition,
+    Place,
+    Problem,
+    ProblemKind,
+    Remedy,
+    RemedyOperation,
+    Severity,
+)
+
+_QUORUM_RISK = "one more node failure would lose quorum and stop all services"
+
+
+def find_node_problems(status: Status, effects: Sequence[NodeEffect]) -> Iterator[Problem]:
+    """Yield the problems of quorum and nodes in a status that has conditions."""
+    absent = [node for node in status.nodes if not node.online and (node.victim or not node.estranged)]
+    risk = _QUORUM_RISK if _is_quorum_at_risk(status) else ""
+    if not status.quorate:
+        yield _describe_lost_quorum(status, absent)
+    elif risk and (not absent or _lacks_device_vote(status)):
+        yield Problem(
+            severity=Severity.DANGER,
+            text=f"{risk}; {_advise_on_quorum(status)}",
+            place=Place("nodes"),
+            key="quorum",
+            kind=ProblemKind.QUORUM_AT_RISK.value,
+            state=risk,
+            advice=_advise_on_quorum(status),
+        )
+        risk = ""
+    for node in status.nodes:
+        if (node in absent and not status.quorate) or (problem := _assess_node(node, status)) is None:
+            continue
+        own = [effect for effect in effects if effect.node == node.name]
+        risks = [effect.risk for effect in own if effect.risk]
+        if risk and node in absent:
+            risks, risk = [*risks, risk], ""
+        if not problem.planned and status.maintenance is None:
+            problem = replace(problem, severity=min((problem.severity, *(one.severity for one in own))))
+        yield add_effects(problem, (effect.service for effect in own), risks)
+
+
+def build_device_problem(node: str, device: str, state: str, cause: str, text: str) -> Problem:
+    """Return the problem of a device that cannot fence a node."""
+    return Problem(
+        severity=Severity.DANGER,
+        text=text,
+        place=Place("fencing"),
+        about=device,
+        key=f"fence-device:{device}",
+        kind=ProblemKind.FENCE_DEVICE_FAILED.value,
+        subject=f'fence device "{device}"',
+        state=state,
+        cause=cause,
+        node=node,
+        advice="fix the device",
+        cure=("standfast", "fence", "check"),
+        remedy=Remedy(RemedyOperation.CHECK_FENCING.value),
+    )
+
+
+def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
+    """Yield a problem for each member whose fencing is not configured or not known to work."""
+    proven = {path.victim for path in fencing.paths if path.path.proof is not Proof.UNPROVEN}
+    checked = {path.victim for path in fencing.paths}
+    for node in fencing.nodes if len(fencing.nodes) > 1 else ():
+        if node.victim:
+            continue
+        base = Problem(
+            severity=Severity.HINT,
+            text="",
+            place=Place("fencing", node.name),
+            key=f"fencing:{node.name}",
+            kind=ProblemKind.FENCE_DEVICE_UNTESTED.value,
+            subject=node.name,
+            subjects=(node.name,),
+            node=node.name,
+        )
+        if not node.has_methods:
+            yield replace(
+                base,
+                severity=Severity.DANGER,
+                text=f"{node.name} has no fence device: if the node fails, failover waits for manual fencing",
+                kind=ProblemKind.FENCE_DEVICE_MISSING.value,
+                state="no fence device",
+                risk="after a node failure, failover waits for manual fencing",
+                advice="add one with: standfast fence device add",
+            )
+        elif node.name not in checked and not fencing.missing and fencing.wait_state == "none":
+            yield replace(
+                base,
+                text=f"the fence device of {node.name} was never checked",
+                state="fence device never checked",
+                cure=("standfast", "fence", "check"),
+                remedy=Remedy(RemedyOperation.CHECK_FENCING.value),
+            )
+        elif node.name in checked - proven and node.how == "none":
+            yield replace(
+                base,
+                text=f"the fence device of {node.name} has not been verified to power off the correct node",
+                state="fence device not verified to power off this node",
+                cure=("standfast", "fence", "drill", node.name, "--yes"),
+                remedy=Remedy(RemedyOperation.DRILL_FENCING.value, (node.name,)),
+            )
+
+
+def _lacks_device_vote(status: Status) -> bool:
+    return (
+        status.election is not None and status.election.device_votes < status.election.device_votes_expected
+    )
+
+
+def _advise_on_quorum(status: Status) -> str:
+    if _lacks_device_vote(status):
+        return "restore the quorum device's vote, and start any node that is down"
+    return "start more nodes"
+
+
+def _is_quorum_at_risk(status: Status) -> bool:
+    votes = status.election
+    if not status.quorate or status.maintenance is not None or not votes or votes.two_node:
+        return False
+    largest = max((node.membership.votes for node in status.nodes if node.online), default=0)
+    return len(status.nodes) > 1 and votes.total_votes - largest < votes.quorum
+
+
+def _describe_lost_quorum(status: Status, absent: Sequence[NodeStatus]) -> Problem:
+    votes, advice = status.election, _advise_on_quorum(status)
+    count = f" ({votes.total_votes} of {votes.quorum} required votes)" if votes else ""
+    names = tuple(node.name for node in absent)
+    cause = f"{format_names(names)} {'is' if len(names) == 1 else 'are'} unreachable" if names else ""
+    problem = Problem(
+        severity=Severity.DOWN,
+        text=f"no quorum{count}, so services cannot run; {advice}",
+        place=Place("nodes"),
+        key="quorum",
+        kind=ProblemKind.NO_QUORUM.value,
+        subjects=names,
+        state=f"no quorum{count}",
+        cause=cause,
+        affected=status.unknown_services,
+        advice=advice if _lacks_device_vote(status) or not names else "",
+    )
+    if status.maintenance is not None:
+        text = f"no quorum during maintenance; {advice}"
+        problem = replace(problem, severity=Severity.DANGER, text=text, affected=())
+    return _add_start_remedy(problem, names[0]) if names else problem
+
+
+def _add_start_remedy(problem: Problem, node: str) -> Problem:
+    remedy = Remedy(RemedyOperation.START_NODE.value, node=node)
+    return replace(problem, remedy=remedy, cure=("standfast", "up"), cure_node=node)
+
+
+def _assess_node(node: NodeStatus, status: Status) -> Problem | None:
+    base = Problem(
+        severity=Severity.HINT,
+        text="",
+        place=Place("nodes", node.name),
+        key=f"node:{node.name}",
+        subject=node.name,
+        subjects=(node.name,),
+        node=node.name,
+    )
+    if node.fencing is not None:
+        return _describe_victim(node, node.fencing, replace(base, text=node.note, since_s=node.silent_s))
+    if node.in_rollout and not node.was_fenced:
+        text = f"{node.name} is being updated by a rollout"
+        return replace(base, text=text, kind=ProblemKind.ROLLOUT.value, state="being updated", planned=True)
+    match node.condition:
+        case NodeCondition.OFFLINE if not node.estranged:
+            is_planned = not node.was_fenced and (node.drained or status.maintenance is not None)
+            problem = replace(
+                base,
+                severity=Severity.HINT if is_planned else Severity.DANGER,
+                text=f"{node.name} is down{node.note and f': {node.note}'}",
+                kind=ProblemKind.NODE_OFFLINE.value,
+                state="offline, in standby" if node.drained else "offline",
+                cause="it was fenced and has not rejoined" if node.was_fenced else "",
+                since_s=node.membership.fenced_s if node.was_fenced else 0,
+                planned=is_planned,
+            )
+            return _add_start_remedy(problem, node.name)
+        case NodeCondition.MAINTENANCE:
+            return replace(
+                base,
+                text=f"{node.name} is in maintenance, and its services are not managed",
+                kind=ProblemKind.NODE_MAINTENANCE.value,
+                state="in maintenance",
+                risk="its services are not monitored or recovered",
+                planned=True,
+                remedy=Remedy(RemedyOperation.END_NODE_MAINTENANCE.value, (node.name,)),
+            )
+        case NodeCondition.STANDBY:
+            return replace(
+                base,
+                text=f"{node.name} is drained and accepts no services",
+                kind=ProblemKind.NODE_STANDBY.value,
+                state="in standby",
+                planned=True,
+                cure=("standfast", "undrain", node.name),
+                remedy=Remedy(RemedyOperation.UNSTANDBY.value, (node.name,)),
+            )
+        case _:
+            return None
+
+
+def _describe_victim(node: NodeStatus, fencing: FencingProgress, base: Problem) -> Problem:
+    lost = replace(
+        base,
+        severity=Severity.DOWN,
+        place=Place("fencing", node.name),
+        kind=ProblemKind.NODE_LOST.value,
+        state="lost, being fenced",
+        cause=fencing.cause,
+    )
+    confirmable = replace(
+        lost,
+        cure=("fence_ack_manual", node.name),
+        remedy=Remedy(RemedyOperation.CONFIRM_FENCING.value, (node.name,)),
+    )
+    match fencing.phase:
+        case FencingPhase.FAILED:
+            times = "once" if fencing.failures == 1 else f"{fencing.failures} times"
+            return replace(
+                confirmable,
+                kind=ProblemKind.FENCING_FAILED.value,
+                state=f"lost, fencing failed {times}",
+                cause=f'device "{fencing.device}": {fencing.cause}' if fencing.device else fencing.cause,
+                advice=f"fix the cause (fencing is retried), or power {node.name} off and confirm that",
+            )
+        case FencingPhase.MANUAL:
+            advice = f"power {node.name} off and confirm that"
+            return replace(confirmable, state="lost, not fenced automatically", advice=advice)
+        case FencingPhase.SUSPENDED:
+            absent = replace(
+                base,
+                kind=ProblemKind.NODE_OFFLINE.value,
+                state="absent during maintenance",
+                risk="it may still be running services",
+                planned=True,
+            )
+            return _add_start_remedy(absent, node.name)
+        case FencingPhase.PENDING if node.online:
+            state = "its daemon is down"
+            risk = "the node is fenced unless the daemon returns"
+            waiting = replace(lost, severity=Severity.DANGER, state=state, cause="", risk=risk)
+            return replace(waiting, severity=Severity.HINT, planned=True) if node.in_rollout else waiting
+        case FencingPhase.PENDING:
+            return replace(lost, state="lost, waiting to be fenced")
+        case _:
+            return lost

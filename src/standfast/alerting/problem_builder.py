@@ -1,0 +1,114 @@
+"""Builds problem records, and merges those that have the same cause.
+
+Pure.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
+
+from standfast.wire.health import Place, Problem, ProblemKind, Remedy, Severity, split_remedy
+
+NAMES_SHOWN = 4  # further names are counted
+
+
+def shorten_service_name(name: str) -> str:
+    """Return a service's name as people say it: without "service:", but with "vm:"."""
+    return name.removeprefix("service:")
+
+
+def format_names(names: Sequence[str]) -> str:
+    """Return the first few names of services or nodes, and the number of the others."""
+    shown = names if len(names) <= NAMES_SHOWN + 1 else names[:NAMES_SHOWN]
+    text = ", ".join(map(shorten_service_name, shown))
+    return text if len(shown) == len(names) else f"{text} and {len(names) - len(shown)} more"
+
+
+def build_warning(
+    subject: str,
+    text: str,
+    *,
+    topic: str,
+    page: str = "nodes",
+    kind: ProblemKind = ProblemKind.WARNING,
+    severity: Severity = Severity.DANGER,
+) -> Problem:
+    """Return the problem for a text in the layout of `join_remedy`. `topic` tells a subject's warnings apart."""
+    state, advice = split_remedy(text)
+    is_service = page == "services" and bool(subject)
+    return Problem(
+        severity=severity,
+        text=f"{subject}: {text}" if subject else text,
+        place=Place(page, subject if is_service else ""),
+        about=subject or topic,
+        key=f"{topic}:{subject}" if subject else topic,
+        kind=kind.value,
+        subject=shorten_service_name(subject),
+        subjects=(subject,) if subject else (),
+        state=state,
+        advice=advice,
+    )
+
+
+def add_effects(problem: Problem, affected: Iterable[str], risks: Iterable[str] = ()) -> Problem:
+    """Return a problem with further services that it affects, and further risks that follow from it."""
+    new = tuple(sorted(set(affected).difference(problem.subjects, problem.affected)))
+    risks = tuple(risks)
+    unnamed = [name for name in new if name not in problem.text]
+    clauses = (problem.text, *([f"this affects {format_names(unnamed)}"] if unnamed else ()), *risks)
+    return replace(
+        problem,
+        text="; ".join(clauses),
+        affected=(*problem.affected, *new),
+        risk="; ".join(filter(None, (problem.risk, *risks))),
+    )
+
+
+def merge_equal_problems(problems: Iterable[Problem]) -> list[Problem]:
+    """Return one problem for those that differ only in their subject. It has the key of the oldest."""
+    groups: dict[object, list[Problem]] = {}
+    for one in problems:
+        # A link is reported by the node at each end, and some remedies take a single target.
+        is_separate = one.kind == ProblemKind.LINK or not one.subjects or not _has_shared_remedy(one)
+        likeness = (one.kind, one.severity, one.place.page, one.state, one.cause, one.advice, one.planned)
+        groups.setdefault((likeness, one.key if is_separate else None), []).append(one)
+    return [group[0] if len(group) == 1 else _merge_group(group) for group in groups.values()]
+
+
+def make_keys_unique(problems: Iterable[Problem]) -> list[Problem]:
+    """Return the problems with a number appended to each key that an earlier one has."""
+    seen: Counter[str] = Counter()
+    unique = []
+    for one in problems:
+        seen[one.key] += 1
+        unique.append(one if seen[one.key] == 1 else replace(one, key=f"{one.key}#{seen[one.key]}"))
+    return unique
+
+
+def _has_shared_remedy(problem: Problem) -> bool:
+    remedy = problem.remedy
+    return remedy is None or problem.place.page == "services" or not (remedy.targets or remedy.node)
+
+
+def _merge_group(group: Sequence[Problem]) -> Problem:
+    first = min(group, key=lambda one: one.since_s)
+    subjects = tuple(dict.fromkeys(name for one in group for name in one.subjects))
+    others = [name for name in subjects if name not in first.subjects]
+    if not others:
+        return first
+    remedy = first.remedy
+    if remedy is not None:
+        targets = (target for one in group if one.remedy for target in one.remedy.targets)
+        remedy = Remedy(remedy.operation, tuple(dict.fromkeys(targets)))
+    is_service = first.place.page == "services"
+    return replace(
+        first,
+        text=f"{first.text}; the same applies to {format_names(others)}",
+        place=Place(first.place.page),
+        subject=f"{len(subjects)} services" if is_service else format_names(subjects),
+        subjects=subjects,
+        node=first.node if all(one.node == first.node for one in group) else "",
+        affected=tuple(sorted({name for one in group for name in one.affected}.difference(subjects))),
+        remedy=remedy,
+    )

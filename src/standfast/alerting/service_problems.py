@@ -1,0 +1,328 @@
+"""Finds the problems of services. Each service or clone that does not run as it should has one.
+
+Pure.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.alerting.conditions import is_caused_by
+from standfast.alerting.problem_builder import add_effects, build_warning, shorten_service_name
+from standfast.wire.control import CloneStatus, ServiceStatus, Status
+from standfast.wire.health import (
+    Cause,
+    CauseKind,
+    NodeCondition,
+    Place,
+    Problem,
+    ProblemKind,
+    Remedy,
+    RemedyOperation,
+    ServiceCondition,
+    Severity,
+)
+from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.replicas import FailoverRisk, ReplicaStatus
+from standfast.wire.status_rows import group_instances, list_all_rows
+
+_NO_CAUSE = Cause(kind=CauseKind.OTHER.value, text="")
+_CLUSVCADM_OPTIONS = {
+    RemedyOperation.DISABLE: "-d",
+    RemedyOperation.ENABLE: "-e",
+    RemedyOperation.REPAIR: "-c",
+    RemedyOperation.UNFREEZE: "-U",
+}
+_SEEDING = frozenset({ReplicaState.EMPTY, ReplicaState.SEEDING})
+
+
+class NodeEffect(Struct, frozen=True):
+    """What the absence of a node does to a service. `severity` is what the service's own problem would have."""
+
+    node: str
+    service: str
+    severity: Severity
+    risk: str = ""
+
+
+class ServiceProblems(Struct, frozen=True):
+    """The problems of services, and the effects that belong to the problem of a node instead."""
+
+    problems: list[Problem]
+    effects: list[NodeEffect]
+
+
+def find_service_problems(status: Status) -> ServiceProblems:
+    """Return the problems of the services in a status that has conditions."""
+    found = ServiceProblems([], [])
+    instances = group_instances(status.services or ())
+    fenced = {node.name for node in status.nodes if node.was_fenced}
+    own: dict[str, Problem] = {}
+    waiting: dict[str, ServiceStatus] = {}  # for a dependency
+    for service in list_all_rows(status):
+        if service.service:
+            continue
+        rows = [service] if not isinstance(service, CloneStatus) else instances.get(service.name, [])
+        if isinstance(service, CloneStatus) and not service.copies:  # which explains a vacant primary role
+            rows = [row for row in rows if row.is_copy or row.state != "stopped"]
+        severity = Severity.DANGER if service.condition == ServiceCondition.RUNNING else Severity.DOWN
+        nodes = {row.name: node for row in rows if (node := _find_causing_node(row, fenced))}
+        found.effects.extend(NodeEffect(node, service.name, severity) for node in set(nodes.values()))
+        troubled = [
+            (row, one) for row in rows if row.name not in nodes and (one := _assess_row(row, service))
+        ]
+        if troubled:
+            row, own[service.name] = min(troubled, key=lambda pair: _rank_within_clone(*pair))
+            if row.condition == ServiceCondition.WAITING and is_caused_by(row, CauseKind.DEPENDENCY):
+                waiting[service.name] = row
+        elif isinstance(service, CloneStatus) and not nodes and status.maintenance is None:
+            _assess_missing_copies(service, rows, status, found)
+    _attribute_to_dependencies(status, own, waiting, found)
+    found.problems.extend(own.values())
+    _assess_replication(status, found)
+    found.problems.extend(_find_freezes_and_remarks(status))
+    return found
+
+
+def build_unstable_service_problem(service: str, failures: int, cause: Cause, text: str) -> Problem:
+    """Return the problem of a service that fails repeatedly. `cause` is that of the latest failure."""
+    return Problem(
+        severity=Severity.DANGER,
+        text=text,
+        place=Place("services", service),
+        about=service,
+        key=service,
+        kind=ProblemKind.SERVICE_UNSTABLE.value,
+        subject=shorten_service_name(service),
+        subjects=(service,),
+        state=f"failed {failures} times{cause.node and f', most recently on {cause.node}'}",
+        cause=cause.text,
+        node=cause.node,
+        remedy=Remedy(RemedyOperation.CLEANUP.value, (service,)),
+    )
+
+
+def _find_causing_node(row: ServiceStatus, fenced: set[str]) -> str:
+    """Return the lost or fenced node because of which a row is not running, or ""."""
+    if row.cause is not None and row.cause.kind == CauseKind.FENCING:
+        return row.cause.node
+    is_homeless = row.condition == ServiceCondition.STOPPED or row.state == "recovering"
+    if not is_homeless or row.idle or row.planned or is_caused_by(row, CauseKind.FAILURE):
+        return ""
+    return row.last_owner if row.last_owner in fenced else ""
+
+
+def _rank_within_clone(row: ServiceStatus, problem: Problem) -> tuple[bool, Severity, bool, bool]:
+    """Return a sort key that puts first the instance whose problem causes those of the others."""
+    is_failed = row.condition == ServiceCondition.FAILED
+    return not is_failed, problem.severity, not is_caused_by(row, CauseKind.FAILURE), not row.is_copy
+
+
+def _assess_row(row: ServiceStatus, service: ServiceStatus) -> Problem | None:
+    """Return the problem of an instance of `service`, if it has one."""
+    cause = row.cause or _NO_CAUSE
+    has_failed = cause.kind == CauseKind.FAILURE
+    match row.condition:
+        case ServiceCondition.RUNNING if row.partial:
+            state = f'{cause.resource_type} "{cause.resource}" is stopped' if cause.resource else ""
+            found = _build_problem(row, ProblemKind.SERVICE_DEGRADED, "is only partially running", state)
+            return _add_remedy(replace(found, severity=Severity.DANGER), RemedyOperation.REPAIR, row.name)
+        case ServiceCondition.FAILED:
+            found = _describe_failed_row(row, cause)
+        case ServiceCondition.DISABLED:
+            return _describe_disabled_row(row, service)
+        case ServiceCondition.STARTING | ServiceCondition.STOPPING if row.state.startswith("recover") or (
+            has_failed and not row.planned
+        ):
+            state = f"recovering from a failure{cause.node and f' on {cause.node}'}"
+            found = _build_problem(
+                row, ProblemKind.SERVICE_RECOVERING, "failed and is being recovered", state
+            )
+        case ServiceCondition.WAITING if cause.kind == CauseKind.PROBE:
+            found = _build_problem(row, ProblemKind.SERVICE_WAITING, "has not started yet", "not started yet")
+            return replace(
+                found, severity=Severity.HINT, planned=True, cause="the first probe is not complete"
+            )
+        case ServiceCondition.WAITING:
+            found = _build_problem(row, ProblemKind.SERVICE_WAITING, "is not running", "waiting")
+        case ServiceCondition.STOPPED if row.waits_for == "operator":
+            found = _build_problem(
+                row, ProblemKind.SERVICE_STOPPED, "is not running", "stopped by an operator"
+            )
+            found = replace(found, severity=Severity.HINT, planned=True, cause="")
+            return _add_remedy(found, RemedyOperation.ENABLE, row.name)
+        case ServiceCondition.STOPPED if not row.idle and not row.planned:
+            state = "cannot start" if cause.action == "start" else "stopped"
+            if row.service and not row.is_copy:
+                state = "no primary"
+            found = _build_problem(row, ProblemKind.SERVICE_STOPPED, "is not running", state)
+            if has_failed:
+                found = _add_remedy(found, RemedyOperation.CLEANUP, service.name)
+        case _:
+            return None
+    if service.condition != ServiceCondition.RUNNING:
+        return found
+    if row.is_copy and row.condition in (ServiceCondition.STOPPED, ServiceCondition.WAITING):
+        found = replace(found, state=f"the copy on {row.name.rpartition('@')[2]} is not running")
+    return replace(found, severity=Severity.DANGER)
+
+
+def _describe_failed_row(row: ServiceStatus, cause: Cause) -> Problem:
+    node = cause.node or row.last_owner or ""
+    predicate = "could not be stopped" if row.is_copy else "could not be stopped and cannot start on any node"
+    state = "blocked after a failure" if cause.action not in ("", "stop") else "stop failed"
+    found = _build_problem(row, ProblemKind.SERVICE_FAILED, predicate, f"{state}{node and f' on {node}'}")
+    found = replace(found, node=node, cure=("clusvcadm", "-d", row.name))
+    if row.state != "failed" or row.waits_for == "removal":  # it is not meant to start again
+        return _add_remedy(found, RemedyOperation.DISABLE, row.name)
+    return _add_remedy(found, RemedyOperation.CLEANUP, row.service or row.name)
+
+
+def _describe_disabled_row(row: ServiceStatus, service: ServiceStatus) -> Problem:
+    if service.state == "disabled" and row.waits_for != "repair":
+        row = service
+    if row.waits_for == "repair":
+        found = _build_problem(row, ProblemKind.SERVICE_DISABLED, "is disabled", "disabled after a failure")
+        if service.condition == ServiceCondition.RUNNING:
+            found = replace(found, severity=Severity.DANGER)
+    else:
+        part = f"the copy on {row.name.rpartition('@')[2]} is " if row.is_copy else "the primary is "
+        state = f"{part if row.service else ''}disabled"
+        found = _build_problem(row, ProblemKind.SERVICE_DISABLED, "is disabled", state)
+        found = replace(found, severity=Severity.HINT, planned=True, cause="")
+    return _add_remedy(found, RemedyOperation.ENABLE, row.name)
+
+
+def _build_problem(row: ServiceStatus, kind: ProblemKind, predicate: str, state: str) -> Problem:
+    """Return an outage of the service that a row belongs to. `predicate` follows the row's name in the text."""
+    name, cause = row.service or row.name, row.cause or _NO_CAUSE
+    return Problem(
+        severity=Severity.DOWN,
+        text=f"{row.name} {predicate}{row.because and f': {row.because}'}",
+        place=Place("services", name),
+        key=name,
+        kind=kind.value,
+        subject=shorten_service_name(name),
+        subjects=(name,),
+        state=state or predicate.removeprefix("is "),
+        cause=cause.text,
+        node=cause.node,
+        since_s=row.transition_s,
+    )
+
+
+def _add_remedy(problem: Problem, operation: RemedyOperation, target: str) -> Problem:
+    option = _CLUSVCADM_OPTIONS.get(operation)
+    cure = ("clusvcadm", option, target) if option else problem.cure
+    return replace(problem, remedy=Remedy(operation.value, (target,)), cure=cure)
+
+
+def _assess_missing_copies(
+    clone: CloneStatus, rows: Sequence[ServiceStatus], status: Status, found: ServiceProblems
+) -> None:
+    """Add the problem of a clone that lacks copies because too few nodes can run one."""
+    is_changing = any(row.condition in (ServiceCondition.STARTING, ServiceCondition.STOPPING) for row in rows)
+    if len(clone.copies) >= clone.copies_wanted or clone.under_way or is_changing:
+        return
+    if not clone.copies:
+        found.problems.append(_build_problem(clone, ProblemKind.SERVICE_STOPPED, "is not running", "stopped"))
+        return
+    hosts = {row.name.rpartition("@")[2] for row in rows if row.is_copy}.difference(clone.copies)
+    absent = [node for node in status.nodes if node.name in hosts and node.condition != NodeCondition.ONLINE]
+    found.effects.extend(NodeEffect(node.name, clone.name, Severity.DANGER) for node in absent)
+    if not absent:
+        state = f"{len(clone.copies)} of {clone.copies_wanted} copies running"
+        problem = _build_problem(clone, ProblemKind.SERVICE_DEGRADED, "has too few copies", state)
+        cause = next((row.cause.text for row in rows if row.idle and row.cause), "")
+        found.problems.append(replace(problem, severity=Severity.DANGER, cause=cause))
+
+
+def _attribute_to_dependencies(
+    status: Status, own: dict[str, Problem], waiting: Mapping[str, ServiceStatus], found: ServiceProblems
+) -> None:
+    """Replace the problem of each service that waits for another by an effect of whatever keeps that one down."""
+    nodes = {effect.service: effect.node for effect in found.effects if effect.severity is Severity.DOWN}
+    rows = {str(row.name): row for row in list_all_rows(status)} if waiting else {}
+    affected: dict[str, list[str]] = {}
+    for name in waiting:
+        root, seen = name, set()
+        while root in waiting and root not in seen:
+            seen.add(root)
+            root = (waiting[root].cause or _NO_CAUSE).service
+        if root in seen or root not in rows:
+            continue
+        if root in nodes:
+            found.effects.append(NodeEffect(nodes[root], name, own.pop(name).severity))
+        elif root in own and own[root].planned and own[root].kind != ProblemKind.SERVICE_WAITING:
+            # The operator has stopped only the dependency, perhaps unaware of this service.
+            own[name] = replace(own[name], remedy=own[root].remedy, cure=own[root].cure)
+        elif root in own:
+            affected.setdefault(root, []).append(name)
+            del own[name]
+        elif rows[root].planned or not waiting[name].last_owner:
+            own[name] = replace(own[name], severity=Severity.HINT, planned=True)
+    for root, names in affected.items():
+        own[root] = add_effects(own[root], names)
+
+
+def _assess_replication(status: Status, found: ServiceProblems) -> None:
+    """Add a problem or an effect for each primary that no secondary could replace."""
+    clones = {str(clone.name): clone for clone in status.clones}
+    absent = {node.name for node in status.nodes if node.condition != NodeCondition.ONLINE}
+    for replica in status.replicas if status.maintenance is None else ():
+        clone = clones.get(replica.service)
+        if not replica.primary or replica.failover is not FailoverRisk.UNAVAILABLE or clone is None:
+            continue
+        if replica.primary not in clone.primaries:  # its node is lost
+            continue
+        label = shorten_service_name(replica.service)
+        lacking = [copy.node for copy in replica.copies if not copy.is_primary and not copy.is_synchronous]
+        if lacking and absent.issuperset(lacking):
+            risk = f"{label}: {replica.text}"
+            found.effects.append(NodeEffect(lacking[0], replica.service, Severity.DANGER, risk))
+            continue
+        problem = build_warning(
+            replica.service, replica.text, topic="replication", page="services", kind=ProblemKind.REPLICATION
+        )
+        is_seeding = _is_first_seed(replica)
+        state = "the first secondary is being seeded" if is_seeding else "no failover is possible"
+        problem = replace(problem, state=state, cause=replica.text, advice="", node=replica.primary)
+        is_planned = is_seeding or clone.planned
+        found.problems.append(
+            replace(problem, severity=Severity.HINT, planned=True) if is_planned else problem
+        )
+
+
+def _is_first_seed(replica: ReplicaStatus) -> bool:
+    """Return True if the database has never had another primary, and a secondary is still receiving its data."""
+    reports = [copy.report for copy in replica.copies if copy.report and not copy.is_primary]
+    return replica.term <= 1 and any(one.state in _SEEDING and not one.problem for one in reports)
+
+
+def _find_freezes_and_remarks(status: Status) -> Iterator[Problem]:
+    in_maintenance = {node.name for node in status.nodes if node.condition == NodeCondition.MAINTENANCE}
+    rows = status.services or ()
+    covered = {row.unfreeze_name for row in rows if (row.owner or row.last_owner) in in_maintenance}
+    frozen_clones = {clone.name for clone in status.clones if clone.frozen}
+    frozen: dict[str, Problem] = {}
+    for row in rows:
+        name = row.service or row.name
+        if row.frozen and row.unfreeze_name not in covered and name not in covered:
+            target = name if name in frozen_clones else row.unfreeze_name
+            problem = Problem(
+                severity=Severity.DANGER,
+                text=f"{target} is frozen and will not be recovered if it fails",
+                place=Place("services", name),
+                about="frozen",
+                key=f"frozen:{target}",
+                kind=ProblemKind.SERVICE_FROZEN.value,
+                subject=shorten_service_name(name),
+                subjects=(name,),
+                state="frozen" if target == name else f"the copy on {target.rpartition('@')[2]} is frozen",
+                risk="it is not recovered if it fails",
+            )
+            frozen[target] = _add_remedy(problem, RemedyOperation.UNFREEZE, target)
+        if row.remark:
+            yield build_warning(name, row.remark, topic="remark", page="services")
+    yield from frozen.values()

@@ -1,0 +1,110 @@
+"""The fields of a service's status that say why it is not running, and whether an operator intends that."""
+
+from standfast.alerting.problem_causes import find_failure_cause
+from standfast.cluster.state import ClusterState
+from standfast.conf.instances import is_copy, is_primary
+from standfast.services.placement import find_unmet_dependency
+from standfast.services.primaries import find_promotion_obstacle
+from standfast.services.record import Goal, ServiceRecord, ServiceState
+from standfast.services.scheduler_context import SchedulerContext
+from standfast.wire.health import Cause, CauseKind
+from standfast.wire.reasons import Reason, ReasonCode
+
+_PLANNED_GOALS = frozenset({Goal.FAILBACK, Goal.RECONFIGURE, Goal.REMOVE})
+_FAILED_ACTIONS = {
+    ReasonCode.START_FAILED: "start",
+    ReasonCode.ALL_STARTS_FAILED_WITH: "start",
+    ReasonCode.CHECK_FAILED: "status",
+    ReasonCode.ON_FAIL_BLOCK: "status",
+    ReasonCode.ON_FAIL_FENCE: "status",
+    ReasonCode.STOP_FAILED: "stop",
+    ReasonCode.PART_NOT_STOPPED: "stop",
+}
+
+
+def is_planned(record: ServiceRecord, state: ClusterState) -> bool:
+    """Return True if the operation in progress follows from a request, a change or a standby, and has not failed."""
+    intent = record.intent
+    if intent is None:
+        return record.interrupted
+    if intent.tried or intent.goal is Goal.RECOVER:
+        return False
+    if intent.request is not None or intent.goal in _PLANNED_GOALS:
+        return True
+    origin = intent.origin or record.owner
+    member = None if origin is None else state.member(origin)
+    return (member is not None and member.leaving) or any(one.nodeid == origin for one in state.drained)
+
+
+def find_service_cause(
+    record: ServiceRecord, state: ClusterState, context: SchedulerContext, because: str
+) -> Cause | None:
+    """Return what keeps a service from running now, or None if it runs. `because` is from `explain_service_state`."""
+    if record.state is ServiceState.STARTED and not record.is_partial:
+        return None
+    is_vacant = record.state in (ServiceState.STOPPED, ServiceState.RECOVERING) and not record.parked
+    if is_vacant and (wait := _find_wait(record, state, context)):
+        return wait
+    nodeid = (
+        record.last_owner if record.owner is None or record.state is ServiceState.STARTING else record.owner
+    )
+    cause = convert_reason_to_cause(record.because, "" if nodeid is None else state.name_of(nodeid))
+    if cause.kind == CauseKind.FAILURE:
+        return cause
+    # The explanation begins with how the service came to stop, and ends with the present obstacle.
+    return Cause(kind=CauseKind.OTHER.value, text=because.removeprefix(f"{record.because}; "))
+
+
+def convert_reason_to_cause(reason: Reason, node: str) -> Cause:
+    """Return the failure on `node` that a reason contains, or else the reason's text."""
+    inner: Reason | str | None = reason
+    while isinstance(inner, Reason):
+        text = str(inner.arguments.get("text", ""))
+        # Every release must replicate the same reason, so the agent's result stays a sentence within it.
+        if cause := find_failure_cause(text, node):
+            return cause
+        if action := _FAILED_ACTIONS.get(inner.code):
+            return Cause(kind=CauseKind.FAILURE.value, text=text, node=node, action=action)
+        inner = inner.arguments.get("reason")
+    return Cause(kind=CauseKind.OTHER.value, text=str(reason))
+
+
+def find_preferred_node(record: ServiceRecord, context: SchedulerContext) -> str:
+    """Return the node with the best priority in a running service's failover domain, unless it runs on such a node."""
+    service = context.placement.services.get(record.name)
+    if record.owner is None or service is None or service.domain is None or is_copy(record.name):
+        return ""
+    domain = context.placement.domains.get(service.domain)
+    if domain is None or not domain.members:
+        return ""
+    priorities = {one.name: (one.priority or 0) if domain.ordered else 0 for one in domain.members}
+    best = min(priorities, key=priorities.__getitem__)
+    return "" if priorities.get(context.placement.names.get(record.owner, "")) == priorities[best] else best
+
+
+def _find_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> Cause | None:
+    if is_primary(record.name):
+        obstacle = find_promotion_obstacle(record, context)
+        if obstacle.code is ReasonCode.PROMOTION_AWAITS_FENCING:
+            return Cause(
+                kind=CauseKind.FENCING.value, text=str(obstacle), node=str(obstacle.arguments["node"])
+            )
+    if (
+        record.may_run_on
+        and record.intent is None
+        and not record.delays
+        and set(record.may_run_on) <= set(context.reachable)
+    ):
+        nodes = ", ".join(map(state.name_of, record.may_run_on))
+        return Cause(kind=CauseKind.PROBE.value, text=str(ReasonCode.NOT_PROBED(nodes=nodes)))
+    service = context.placement.services.get(record.name)
+    if service is None or (service.depend is None and not service.rules):
+        return None
+    dependency = find_unmet_dependency(service, context.placement)
+    if dependency is None:
+        return None
+    return Cause(
+        kind=CauseKind.DEPENDENCY.value,
+        text=f"{str(dependency).replace('service:', '', 1)} is not running",
+        service=dependency.service,
+    )
