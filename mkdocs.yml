@@ -64,6 +64,8 @@ nav:
       - dev/simulation.md
       - dev/torture.md
       - dev/storage-lab.md
+      - dev/test-coverage.md
       - dev/input-limits.md
       - dev/external-programs.md
       - dev/benchmarks.md
+      - dev/everyday-tasks.md

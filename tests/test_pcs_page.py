@@ -5,18 +5,16 @@ import re
 from pathlib import Path
 
 import pytest
+from tests.manual.rules import check_command
 from tests.pacemaker_tools import provide_tools
 
-from standfast.command_line.table import list_subcommands
-
-PAGE = (Path(__file__).parents[1] / "docs/migrate/pcs.md").read_text().partition("\n## All commands")[2]
+PAGE = (Path(__file__).parents[1] / "docs/migrate/pcs.md").read_text()
 
 
-def read_column(number: int, text: str = PAGE) -> set[tuple[str, ...]]:
-    """Return the commands in a column, without their arguments. Links and options are not commands."""
+def read_column(number: int, text: str = PAGE) -> set[str]:
+    """Return the commands in a column. Links and options are not commands."""
     cells = (line.split("|")[number + 1] for line in text.splitlines() if line.startswith("| "))
-    found = (re.findall(r"(?<!\[)`([a-z][^`]*)`", re.sub(r"\[.*?\]", "", cell)) for cell in cells)
-    return {read_words(command) for commands in found for command in commands}
+    return {span for cell in cells for span in re.findall(r"`([a-z][^`]*)`", re.sub(r"\[.*?\]", "", cell))}
 
 
 def read_words(command: str) -> tuple[str, ...]:
@@ -50,7 +48,7 @@ def begins_with(words: tuple[str, ...], prefix: tuple[str, ...]) -> bool:
 
 @pytest.mark.parametrize(("column", "read_manual"), [(0, read_pcs_manual), (1, read_crm_manual)])
 def test_page_lists_exactly_the_commands_of_the_manual(column, read_manual):
-    listed, real = read_column(column), read_manual()
+    listed, real = set(map(read_words, read_column(column))), read_manual()
     synonyms = {tuple(word.replace("delete", "remove") for word in words) for words in listed}
     assert len(real) > 100
     assert {one for one in real if not any(begins_with(one, words) for words in listed | synonyms)} == set()
@@ -61,10 +59,8 @@ def test_page_lists_exactly_the_commands_of_the_manual(column, read_manual):
     } == set()
 
 
-@pytest.mark.parametrize("words", sorted(read_column(2, PAGE.partition("### Without")[0])), ids=" ".join)
-def test_standfast_command_exists(words):
-    name = "standfast"
-    for word in words:
-        if subcommands := list_subcommands(name):
-            assert word in subcommands or words == ("replay",)
-            name += f" {word}"
+def test_standfast_commands_parse_and_have_their_primary_names():
+    commands = read_column(2, PAGE.partition("## Without")[0])
+    faults = {command: check_command(command.split(), is_complete=False) for command in commands}
+    assert len(faults) > 80
+    assert {command: fault for command, fault in faults.items() if fault} == {}

@@ -1,4 +1,4 @@
-"""The 30 tasks of docs/migrate/pcs.md, performed with `standfast` on one node of a cluster with the Debian package.
+"""The 30 tasks of docs/dev/everyday-tasks.md, performed with `standfast` on one node of a cluster with the Debian package.
 
 vapp1 to vapp3 are the nodes; vapp4 is the client, the quorum server and the webhook receiver.
 The stages share one cluster, and are ordered so that it needs few reboots.
@@ -27,7 +27,7 @@ from tests.corosync.booted import ROOT, BootedMachine, eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(2400)]
 
-ROWS = re.findall(r"(?m)^\| (\d+) \|.*\|(.*)\|(.*)\|$", (ROOT / "docs/migrate/pcs.md").read_text())
+ROWS = re.findall(r"(?m)^\| (\d+) \|.*\|(.*)\|(.*)\|$", (ROOT / "docs/dev/everyday-tasks.md").read_text())
 PCS_COUNTS = Counter({int(task): pcs.count("`") // 2 for task, pcs, _ in ROWS})
 DOCUMENTED = {int(task): commands for task, _, commands in ROWS}
 ADDRESS = "10.77.0.100"

@@ -44,18 +44,17 @@ def check_pages(pages: list[Path]) -> int:
     return int(bool(found))
 
 
-def run_examples(pages: list[Path]) -> int:
+def print_examples(pages: list[Path]) -> int:
     """Run the marked examples of each page, and print their real output."""
-    from tests.manual.lab_examples import read_steps, run_steps
+    from tests.manual.lab_examples import read_steps, run_examples
 
     faults = 0
     for page in pages:
-        steps = list(read_steps(read_page(page)))
-        if not steps:
+        if not any(read_steps(read_page(page))):
             print(f"{get_page_name(page)}: no example is marked <!-- lab -->", file=sys.stderr)
             return 1
         with tempfile.TemporaryDirectory(prefix="manual-") as directory:
-            for step, output, fault in run_steps(steps, Path(directory)):
+            for step, output, fault in run_examples(read_page(page), Path(directory)):
                 print(f"$ {step.command}\n{output}{fault and f'FAILED: {fault}'}", flush=True)
                 faults += bool(fault)
     print(f"{faults} examples failed")
@@ -89,7 +88,7 @@ def main() -> int:
         return generate_reference()
     if args.check is not None:
         return check_pages(args.check or list_pages())
-    return run_examples(args.lab) if args.lab else build_site()
+    return print_examples(args.lab) if args.lab else build_site()
 
 
 if __name__ == "__main__":

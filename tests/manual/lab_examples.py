@@ -1,6 +1,7 @@
 """Runs the examples of a page in a lab, and compares their output with what the page shows.
 
 `<!-- lab -->` marks a `console` block to run, and `<!-- lab: COMMAND -->` is a step that the page does not show.
+The cluster is "shop" with three nodes, unless the page says `<!-- lab-cluster: NAME NODES -->`.
 """
 
 import os
@@ -86,17 +87,19 @@ def _run_on_terminal(node: Node, command: str, directory: Path) -> tuple[int, st
             raise AssertionError(f"the command hangs:\n$ {command}\n{text}") from None
 
 
-def run_steps(steps: list[Step], directory: Path) -> Iterator[tuple[Step, str, str]]:
-    """Run the steps on the first node of a new three-node cluster. Yield each with its output and its fault, or ""."""
+def run_examples(text: str, directory: Path) -> Iterator[tuple[Step, str, str]]:
+    """Run a page's steps on the first node of a new cluster. Yield each with its output and its fault, or ""."""
+    found = re.search(r"<!-- lab-cluster: (\w+) (\d) -->", text)
+    name, count = (found[1], int(found[2])) if found else ("shop", 3)
     paths = layout.LabPaths(directory=directory / "lab")
-    nodes = layout.build_node_layouts(layout.generate_node_names_and_ids(3))
+    nodes = layout.build_node_layouts(layout.generate_node_names_and_ids(count))
     config = directory / "cluster.conf"
-    config.write_text(layout.default_cluster_conf(nodes, paths).replace(layout.CLUSTER_NAME, "shop"))
+    config.write_text(layout.default_cluster_conf(nodes, paths).replace(layout.CLUSTER_NAME, name))
     work = directory / "work"
     work.mkdir()
     with Lab.up(LabOptions(directory=paths.directory, config=config)) as lab:
         assert wait_until_ready(lab) == ""
-        for step in steps:
+        for step in read_steps(text):
             status, output = _run_on_terminal(lab.node("vapp1"), step.command, work)
             unmatched = find_unmatched_line(step.shown, output)
             if status != step.status:

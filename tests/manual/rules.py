@@ -29,7 +29,9 @@ ERRORS = DOCS / "reference/errors.md"
 
 def _find_lines(text: str, pattern: re.Pattern[str]) -> Iterator[str]:
     for number, line in enumerate(text.splitlines(), 1):
-        if found := pattern.search(line):
+        if (found := pattern.search(line)) and not line.startswith(
+            "ln -s"
+        ):  # an installation links every program
             yield f'line {number}: "{found[0]}"'
 
 
@@ -80,7 +82,7 @@ def find_invalid_commands(page: Path, text: str) -> Iterator[str]:
         return
     for line, is_complete in _list_command_lines(_GENERATED.sub("", text)):
         for words in _split_commands(line):
-            if fault := _check_command(words, is_complete=is_complete, needs_primary=page != UPGRADING):
+            if fault := check_command(words, is_complete=is_complete, needs_primary=page != UPGRADING):
                 yield f"{line.strip()}: {fault}"
 
 
@@ -115,7 +117,8 @@ def _split_commands(line: str) -> Iterator[list[str]]:
             yield rest[: end - 1 if rest[end][0] == ">" and rest[end - 1] == "2" else end]
 
 
-def _check_command(words: list[str], *, is_complete: bool, needs_primary: bool) -> str:
+def check_command(words: list[str], *, is_complete: bool, needs_primary: bool = True) -> str:
+    """Return what is wrong with the arguments of `standfast`, or ""."""
     omitted = [index for index, word in enumerate(words) if re.search(r"^\[|^\.\.\.|…|^COMMAND$", word)]
     words, is_complete = words[: min(omitted, default=len(words))], is_complete and not omitted
     args = Invocation(load_command(MAIN_PROGRAM), sys.stdout, sys.stderr, None, {})

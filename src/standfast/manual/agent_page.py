@@ -64,6 +64,8 @@ def describe_values(one: Parameter) -> str:
         facts.append(f"Default: {name} of the enclosing {kind or 'element'}.")
     elif one.default:
         facts.append(f"Default: {one.default}.")
+    if one.reconfig:
+        facts.append("A change needs no restart.")
     if one.unique and not one.primary:
         facts.append("Must be unique among resources of this type.")
     return " ".join(facts)
