@@ -6,6 +6,7 @@ theme:
   name: readthedocs
   highlightjs: false # it would be loaded from another site
   navigation_depth: 2
+extra_css: [dev/site.css]
 markdown_extensions:
   - pymdownx.superfences # code blocks in lists
   - toc:

@@ -86,7 +86,8 @@ def _render_command(name: str) -> Iterator[str]:
     parent = name.rpartition(" ")[0]
     inherited = load_command(parent).list_options() if " " in parent else command.implicit_options
     own = [one for one in (*command.arguments, *command.list_options()) if one.text and one not in inherited]
-    yield format_table(("Parameter", "Meaning"), ((f"`{one.syntax}`", format_text(one.text)) for one in own))
+    # Not a table: renderers disagree about an escaped "|" in code.
+    yield "\n".join(f"- `{one.syntax}`: {format_text(one.text)}" for one in own)
     yield command.exit_status and format_text(f"Exit status: {command.exit_status}")
 
 
