@@ -41,7 +41,8 @@ PATHS = (
     "/clusters/votus/do/drain?name=vapp1",
     TREE,
     "/clusters/votus/compose/part?at=rm%3A%2Fservice%3Ashop",
-    "/clusters/votus/compose/fencing",
+    "/clusters/votus/fencing",
+    "/audit",
     "/users",
     "/account",
     "/alerts",
@@ -215,7 +216,7 @@ def test_resource_is_moved_by_its_buttons_and_by_dragging_it(page: Chromium) -> 
       fire(dragged.querySelector(".grip"), "dragstart"), fire(row, "dragover"), fire(row, "drop");
     })()""")
     page.until(f"{tree} === 'script a,ip 10.1.4.9,script b'")
-    assert page.run("document.querySelector('.draft summary b').textContent") == "3 changes"
+    assert "has 3 changes" in page.run("document.querySelector('.pending-draft summary').textContent")
 
 
 def test_no_script_has_failed_and_the_policy_has_refused_nothing(page: Chromium) -> None:

@@ -175,7 +175,7 @@ def test_failed_start_is_reported_and_rolled_back_and_a_stale_editor_merges(
     result = submit(admin, review, "apply", comment="ticket <42>").headers["location"]
     assert "/usr/bin/pyhton3" in ended(admin, result.rpartition("/")[2])
     assert f"Version {version + 1} is active, but not all services started" in admin.get(result).text
-    assert "pending-draft" not in admin.get("/tasks").text
+    assert "pending-draft" not in admin.get("/audit").text
     row = html.fromstring(admin.get(CONFIGURATION).text).find(f'.//tr[@data-key="{version + 1}"]')
     assert (row.find_class("author")[0].text, row.find_class("comment")[0].text_content()) == (
         "admin",
@@ -195,7 +195,7 @@ def test_failed_start_is_reported_and_rolled_back_and_a_stale_editor_merges(
 
 
 def test_fence_devices_of_a_node_are_checked_from_the_forms(admin: Browser) -> None:
-    admin.get("/clusters/town/compose/fencing")
+    admin.get("/clusters/town/fencing")
     answer = admin.send("/clusters/town/compose/check", node="vapp2")
     assert "checking the fence devices from every node" in ended(
         admin, answer.headers["location"].removeprefix("/tasks/")

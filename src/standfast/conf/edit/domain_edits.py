@@ -119,7 +119,7 @@ def write_location(document: Document, service: LocatedElement, location: Locati
     if not location.preferred and not location.required:
         document = named.update_element(document, service.place, {"domain": ""})
         return remove_unused_private_domain(document, service.element)
-    name = _make_private_name(service.element)
+    name = make_private_domain_name(service.element)
     document, place = named.ensure_element(document, "", _PATH, name)
     document = named.update_element(document, service.place, {"domain": name})
     if len(find_references(document, locate_element(document, place))) > 1:
@@ -139,7 +139,7 @@ def write_location(document: Document, service: LocatedElement, location: Locati
 
 def remove_unused_private_domain(document: Document, service: Element) -> Document:
     """Remove the private domain of a service if nothing refers to it."""
-    found = named.find_named(list_domains(document), _make_private_name(service))
+    found = named.find_named(list_domains(document), make_private_domain_name(service))
     return (
         remove_element(document, found.place) if found and not find_references(document, found) else document
     )
@@ -149,16 +149,17 @@ def rename_private_domain(document: Document, service: Element, new: str) -> Doc
     """Name a service's private domain after the service's new name, unless that domain name is taken."""
     domains, name = (
         list_domains(document),
-        _make_private_name(Element(name=service.name, attributes=(("name", new),))),
+        make_private_domain_name(Element(name=service.name, attributes=(("name", new),))),
     )
-    found = named.find_named(domains, _make_private_name(service))
+    found = named.find_named(domains, make_private_domain_name(service))
     if found is None or named.find_named(domains, name):
         return document
     users = [use.element for use in find_references(document, found)]
     return named.update_element(document, found.place, {"name": name}) if users == [service] else document
 
 
-def _make_private_name(service: Element) -> str:
+def make_private_domain_name(service: Element) -> str:
+    """Return the name of the failover domain that holds the node constraints of one service."""
     return f"{service.name}-{get_display_name(service)}-nodes".removeprefix("service-")
 
 

@@ -13,8 +13,11 @@ from standfast.conf.document import Document, Element
 from standfast.conf.edit.element_edits import add_element, set_attributes
 from standfast.conf.edit.element_paths import get_display_name, iter_located_children, locate_element
 from standfast.conf.edit.fence_edits import add_unfencing
+from standfast.conf.edit.named_edits import list_located
 from standfast.conf.edit.references import describe_element
+from standfast.conf.edit.resource_edits import set_resource
 from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
+from standfast.conf.values import parse_duration_s
 from standfast.console.composer.domains import (
     KIND as DOMAIN,
 )
@@ -45,7 +48,11 @@ from standfast.console.composer.fields import (
     validate_fields,
 )
 from standfast.console.composer.other_parts import build_element_form, explain_element
-from standfast.console.composer.resource_forms import build_reference_form, build_resource_form
+from standfast.console.composer.resource_forms import (
+    CHECK_INTERVAL,
+    build_reference_form,
+    build_resource_form,
+)
 from standfast.console.composer.settings import Section, build_settings_form, find_section, set_settings
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.builtin import BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS
@@ -205,6 +212,10 @@ def validate_submission(form: Form, typed: FormSubmission) -> Iterator[FieldMess
                 "", f'"{name}" is not a valid name in cluster.conf; use letters, digits, _ and -'
             )
     yield from validate_fields(form.fields, typed)
+    if (interval := typed.get(CHECK_INTERVAL).strip()) and parse_duration_s(interval) is None:
+        yield FieldMessage(
+            CHECK_INTERVAL, f'Check interval cannot be "{interval}"; enter a duration such as 30 or 5m'
+        )
     chosen = read_submitted_members(form.members, typed.members)
     yield from validate_members(chosen, ordered=_add_implied_values(form, typed).get("ordered") == "1")
     if chosen and not form.subject.place and not any(one.is_in for one in chosen):
@@ -227,10 +238,20 @@ def apply_submission(
     subject, values = form.subject, _add_implied_values(form, typed)
     if (settings := _find_settings_section(subject)) is not None:
         return set_settings(document, settings, values)
+    attributes = {name: value for name, value in values.items() if name != CHECK_INTERVAL}
     if subject.place:
-        edited = set_attributes(document, subject.place, values, typed.forgotten)
+        edited = set_attributes(document, subject.place, attributes, typed.forgotten)
     else:
-        edited = add_element(document, subject.into, _get_section_path(subject), subject.kind, values)
+        edited = add_element(document, subject.into, _get_section_path(subject), subject.kind, attributes)
+    if any(
+        one.name == CHECK_INTERVAL and one.value != values.get(one.name, one.value) for one in form.fields
+    ):
+        resource = (
+            locate_element(edited, _find_path_after_rename(document, edited, subject.place))
+            if subject.place
+            else list_located(edited, subject.into, *_get_section_path(subject), subject.kind)[-1]
+        )
+        edited = set_resource(edited, resource, {CHECK_INTERVAL: values[CHECK_INTERVAL].strip()})
     if form.members:
         place = (
             _find_path_after_rename(document, edited, subject.place)

@@ -24,6 +24,8 @@ class GuidedForm(Struct, frozen=True, kw_only=True):
     about: str
     requirements: tuple[str, ...] = ()
     alternative: tuple[str, str] | None = None  # the label and page of an action that prepares the nodes too
+    verb: str = "Add"
+    subject: str = ""  # identifies what the form edits or copies
     step: str
     build_fields: Callable[[Document], tuple[Field, ...]]
     validate: Callable[[Document, FormSubmission], Iterable[FieldMessage]]

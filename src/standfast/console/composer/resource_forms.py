@@ -3,7 +3,7 @@
 Pure.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
@@ -19,6 +19,7 @@ from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.special_attributes import RUN_ACTIONS
 
 ACTION = "action"
+CHECK_INTERVAL = "monitor.interval"  # a field that is stored as an <action> inside the resource
 _COMMON = ("ip", "fs", "systemd", "script")
 NUMBERS = frozenset({"integer", "second"})
 
@@ -105,7 +106,31 @@ def build_resource_form(
     )
     places = () if is_shared or kind in GROUPS else _FAILURES
     fields = populate_fields((*own, *places), element, kind)
-    return tuple(field for field in fields if field.value or field.is_kept or field.about != NO_EFFECT)
+    return (
+        *(field for field in fields if field.value or field.is_kept or field.about != NO_EFFECT),
+        *(() if kind == "service" else (_build_check_interval_field(agent, element),)),
+    )
+
+
+def _build_check_interval_field(agent: AgentMetadata | None, element: Element | None) -> Field:
+    checks = sorted(
+        (one.depth, one.interval_s) for one in (agent.actions if agent else ()) if one.name == "status"
+    )
+    written = [
+        interval
+        for one in (element.elements(ACTION) if element else ())
+        if one.get("name") in {"status", "monitor"}
+        and one.get("depth") in {None, "*", "0"}
+        and not one.get("role")
+        if (interval := one.get("interval"))
+    ]
+    return Field(
+        name=CHECK_INTERVAL,
+        label="Check interval",
+        about="Time between health checks, such as 30 or 5m; 0 disables them",
+        value=written[-1] if written else "",
+        default=str(checks[0][1]) if checks else "",
+    )
 
 
 def build_reference_form(document: Document, kind: str) -> tuple[Field, ...]:
@@ -171,7 +196,10 @@ def _list_reference_choices(document: Document, kind: str, name: str) -> tuple[C
     return None
 
 
-def list_builtin_resource_types() -> tuple[tuple[str, str], ...]:
-    """Return the types of resources that our own agents cover, and what each is; those that most services have first."""
+def list_resource_types(installed: Iterable[str]) -> tuple[tuple[str, str], ...]:
+    """Return the resource types with their descriptions: the most common first, and the installed OCF agents last."""
     others = (kind for kind in BUILTIN_AGENTS if kind not in {"service", ACTION, *_COMMON})
-    return tuple((kind, BUILTIN_AGENTS[kind].shortdesc) for kind in (*_COMMON, *others))
+    return (
+        *((kind, BUILTIN_AGENTS[kind].shortdesc) for kind in (*_COMMON, *others)),
+        *((kind, "OCF agent") for kind in installed if kind not in BUILTIN_AGENTS),
+    )

@@ -66,7 +66,8 @@ def _build_placement_fields(document: Document) -> tuple[Field, ...]:
     return (domain, _RECOVERY) if domains else (_RECOVERY,)
 
 
-def _validate_name(document: Document, name: str, prefix: str = "") -> Iterator[FieldMessage]:
+def validate_service_name(document: Document, name: str, prefix: str = "") -> Iterator[FieldMessage]:
+    """Yield an error if a new service cannot have this name. `prefix` is "vm:" for a virtual machine."""
     if ":" in name or "=" in name:
         yield FieldMessage("name", 'The name cannot contain ":" or "="')
     elif prefix + name in list_services(document):
@@ -92,7 +93,7 @@ def _validate_parameters(kind: str, typed: FormSubmission, *names: str) -> Itera
 
 
 def _validate_ip_service(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
-    yield from _validate_name(document, typed.get("name"))
+    yield from validate_service_name(document, typed.get("name"))
     yield from _validate_addresses(typed)
     yield from _validate_parameters("fs", typed, "device", "mountpoint")
     yield from _validate_parameters("process", typed, "command", "user", "directory", "environment")
@@ -135,7 +136,7 @@ def _validate_nfs_service(document: Document, typed: FormSubmission) -> Iterator
 def _validate_database(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
     name = typed.get("name")
     for service in (name, *postgresql_edits.name_address_services(name, *_get_database_addresses(typed))):
-        yield from _validate_name(document, service)
+        yield from validate_service_name(document, service)
     yield from _validate_addresses(typed)
     yield from _validate_parameters(postgresql_edits.AGENT, typed, *_DATABASE_PARAMETERS)
     if len(typed.ticks.get("nodes", ())) < 2:
@@ -161,7 +162,7 @@ def _add_gfs2_mount(document: Document, typed: FormSubmission) -> Document:
 
 
 def _validate_virtual_machine(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
-    yield from _validate_name(document, typed.get("name"), "vm:")
+    yield from validate_service_name(document, typed.get("name"), "vm:")
     yield from _validate_parameters("vm", typed, "name", "xmlfile")
 
 

@@ -88,10 +88,10 @@ class DraftStore:
         kept = self._records.get(_build_record_key(cluster, account))
         return None if kept is None or self._is_expired(kept) else kept.draft
 
-    def list_pending(self, account: str, clusters: Iterable[str]) -> list[tuple[str, int]]:
-        """Return each of the clusters for which the user's draft has changes, with their number."""
+    def list_pending(self, account: str, clusters: Iterable[str]) -> list[tuple[str, Draft]]:
+        """Return each of the clusters for which the user's draft has changes, with that draft."""
         drafts = ((cluster, self.get(cluster, account)) for cluster in clusters)
-        return [(cluster, len(draft.steps)) for cluster, draft in drafts if draft and draft.steps]
+        return [(cluster, draft) for cluster, draft in drafts if draft and draft.steps]
 
     def put(self, cluster: str, account: str, draft: Draft) -> None:
         """Keep a draft in place of the last one; raises StoreError."""

@@ -1,4 +1,4 @@
-"""Pages for users and permissions, the current user's password and tokens, and the audit log."""
+"""Pages for users and permissions, and for the current user's password and tokens."""
 
 from collections.abc import Mapping
 
@@ -8,7 +8,6 @@ from standfast.console.http_errors import RequestError
 from standfast.console.pages.page_rendering import WHOLE, list_visible_clusters, render_page
 from standfast.console.pages.template_functions import quote_path_segment
 from standfast.console.permissions import ROLES, Grants, find_role
-from standfast.console.store.audit import PAGE
 from standfast.console.web import operations
 from standfast.console.web.request_context import RequestContext
 from standfast.wire.ricci import Right
@@ -88,19 +87,6 @@ async def add_token(visit: RequestContext) -> Response:
     grants = None if "unlimited" in fields else read_form_grants(fields, _map_cluster_names(visit))
     secret, token = operations.create_token(visit, name, int(days), grants)
     return _render_account_page(visit, secret, token.name)
-
-
-async def show_audit_log(visit: RequestContext) -> Response:
-    """Show the audit log, newest first."""
-    lines = visit.console.audit.list_entries(None, operations.parse_audit_cursor(visit))
-    return render_page(
-        visit,
-        "audit.html",
-        here="audit",
-        lines=lines,
-        has_more=len(lines) == PAGE,
-        names=_map_cluster_names(visit),
-    )
 
 
 def read_form_grants(fields: Mapping[str, str], clusters: Mapping[str, str]) -> Grants:

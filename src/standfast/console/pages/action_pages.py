@@ -9,11 +9,12 @@ from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
 from standfast.console.pages import actions, bulk_actions
 from standfast.console.pages.action import Action, Values, build_preview
+from standfast.console.pages.ban_actions import map_ban_actions
 from standfast.console.pages.clone_actions import list_clone_actions
 from standfast.console.pages.cluster_pages import resolve_selected_services
 from standfast.console.pages.consequences import PredictedEffects
 from standfast.console.pages.node_queries import predict_consequences, run_read_only_command
-from standfast.console.pages.page_rendering import get_requested_cluster, list_visible_clusters, render_page
+from standfast.console.pages.page_rendering import get_requested_cluster, render_page
 from standfast.console.pages.service_actions import list_service_actions
 from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.console.pages.template_functions import cluster_url, node_url, service_url
@@ -26,7 +27,6 @@ from standfast.console.work.task import TaskState
 PLAN_S = 12.0
 PLANS_AT_ONCE = 4
 CHECKS_S = 50.0  # for dry runs that probe all nodes; below the 60 s timeout of reverse proxies
-TASKS_MAX = 200  # on the page
 TICK = "on:"  # prefix of the selection checkboxes
 
 
@@ -96,6 +96,7 @@ def _find_action(cluster: ClusterPicture, key: str, name: str, values: Values) -
     found = [
         *actions.list_cluster_actions(cluster, values),
         *actions.list_fencing_actions(cluster),
+        *map_ban_actions(cluster).values(),
         *list_storage_actions(cluster, values),
     ]
     for service in cluster.rows:
@@ -144,14 +145,9 @@ def _build_return_url(visit: RequestContext, action: Action) -> str:
         return node_url(cluster.id, action.name)
     if any(one.key == action.key for one in list_storage_actions(cluster)):
         return cluster_url(cluster.id, "storage")
-    return cluster_url(cluster.id, "configuration" if action.key == "rollback" else "")
-
-
-async def show_tasks(visit: RequestContext) -> Response:
-    """All tasks that this user may see, the newest first."""
-    found = [task for task in visit.console.tasks.all() if visit.can_view_task(task)][:TASKS_MAX]
-    names = {cluster.id: cluster.name for cluster in list_visible_clusters(visit)}
-    return render_page(visit, "tasks.html", here="tasks", tasks=found, names=names)
+    return cluster_url(
+        cluster.id, {"rollback": "configuration", "remove-ban": "constraints"}.get(action.key, "")
+    )
 
 
 async def show_task(visit: RequestContext) -> Response:

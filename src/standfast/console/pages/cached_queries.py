@@ -2,6 +2,8 @@
 
 import asyncio
 
+from msgspec.structs import replace
+
 from standfast.conf.findings import Finding
 from standfast.conf.parse import parse_or_report
 from standfast.conf.redact import HIDDEN
@@ -35,9 +37,9 @@ def _parse_config_outline(text: str) -> ConfigOutline:
     # The node has masked the passwords, and the validator rejects the mask.
     document = parse_or_report(text.replace(HIDDEN, "masked").encode())
     config = None if isinstance(document, Finding) else validate(document).cluster
-    if config is None:
+    if config is None or isinstance(document, Finding):
         raise QueryError("cannot read cluster.conf; install the same release on node and console")
-    return build_config_outline(config)
+    return replace(build_config_outline(config), document=document)
 
 
 def get_node_forecast(visit: RequestContext, cluster: ClusterPicture, node: str) -> CachedResult[Forecasts]:

@@ -12,7 +12,6 @@ from standfast.console.pages.badges import SILENT_MS, count_badges
 from standfast.console.pages.cached_queries import get_config_outline, get_node_forecast
 from standfast.console.pages.config_outline import ConfigOutline
 from standfast.console.pages.consequences import build_plan_effects
-from standfast.console.pages.constraint_graph import GRAPHS_PER_PAGE, group_related_services, lay_out_graph
 from standfast.console.pages.diagram import build_diagram
 from standfast.console.pages.page_rendering import get_requested_cluster, list_visible_clusters, render_page
 from standfast.console.pages.paging import select_page
@@ -114,33 +113,9 @@ def _list_services(visit: RequestContext, cluster: ClusterPicture) -> list[Servi
     return list_service_entries(cluster, get_config_outline(visit, cluster).value or ConfigOutline())
 
 
-def show_constraints(visit: RequestContext, layout: str) -> Response:
-    """Show the constraints as one graph for each group of related services."""
-    cluster, query = get_requested_cluster(visit), visit.request.query_params
-    result = get_config_outline(visit, cluster)
-    outline, search = result.value or ConfigOutline(), query.get("q", "")
-    page = select_page(group_related_services(outline, search), query.get("page", ""), GRAPHS_PER_PAGE)
-    return _render_cluster_page(
-        visit,
-        "constraints.html",
-        layout,
-        "Constraints",
-        result=result,
-        search=search,
-        page=page,
-        graphs=[lay_out_graph(outline, names) for names in page.items],
-        entries={entry.service.name: entry for entry in list_service_entries(cluster, outline)},
-    )
-
-
 def show_nodes(visit: RequestContext, layout: str) -> Response:
     """Show the table of nodes."""
     return _render_cluster_page(visit, "nodes.html", layout, "Nodes")
-
-
-def show_fencing(visit: RequestContext, layout: str) -> Response:
-    """Show each node's fence devices and the fencing history."""
-    return _render_cluster_page(visit, "fencing.html", layout, "Fencing")
 
 
 def show_storage(visit: RequestContext, layout: str) -> Response:

@@ -1,10 +1,12 @@
 """Shows and validates the forms for cluster.conf elements, and applies them to the draft."""
 
 from collections.abc import Mapping, Sequence
+from urllib.parse import urlencode
 
 from starlette.responses import Response
 
 from standfast.conf.document import Document, Element
+from standfast.conf.edit.constraint_edits import KINDS as CONSTRAINT_KINDS
 from standfast.conf.edit.element_edits import inline_shared_resource, may_be_shared, share_resource
 from standfast.conf.edit.element_paths import get_display_name, locate_element
 from standfast.conf.edit.references import describe_element
@@ -15,8 +17,11 @@ from standfast.console.composer.fence_agent_descriptions import describe_fence_a
 from standfast.console.composer.fields import FieldMessage, FormSubmission
 from standfast.console.composer.tree import list_resource_groups
 from standfast.console.config.drafts import Draft, parse_draft_text
-from standfast.console.pages.composer_pages import DOMAINS, FENCING, build_editor_url, build_element_url
+from standfast.console.pages.composer_pages import build_element_url
 from standfast.console.pages.editing import (
+    CONSTRAINTS,
+    FENCING,
+    build_editor_url,
     editor_url,
     fetch_agent_metadata,
     list_fence_agents,
@@ -35,6 +40,12 @@ async def show_element_form(visit: RequestContext) -> Response:
     """Show the form for an existing or new element."""
     draft = await load_draft(visit)
     subject = forms.resolve_form_target(draft.document, _parse_form_target(visit.request.query_params))
+    if subject.kind in CONSTRAINT_KINDS:
+        service = get_display_name(locate_element(draft.document, subject.into).element)
+        query = {"at": subject.place} if subject.place else {"service": service}
+        return visit.redirect(
+            f"{editor_url(visit, 'compose/new')}?{urlencode({'form': 'constraint', **query})}"
+        )
     if subject.kind == "fencedevice" and not subject.agent:
         agents, error = await list_fence_agents(visit)
         back = build_editor_url(visit, FENCING)
@@ -116,7 +127,7 @@ def _build_return_url(
     if subject.kind in {"fencedevice", "device", "method"}:
         return build_editor_url(visit, FENCING)
     if subject.kind == DOMAIN:
-        return build_editor_url(visit, DOMAINS)
+        return build_editor_url(visit, CONSTRAINTS)
     if subject.kind in GROUPS or (subject.kind == CLONE and not subject.place):
         name = typed.get("name", "")
         own = next(

@@ -1,13 +1,13 @@
-"""The form-based editor for a cluster.conf draft: services, fencing, failover domains and settings."""
+"""The pages that edit a service and the settings in a cluster.conf draft, and the edits that need no form."""
 
 from asyncio import to_thread
 from collections.abc import Callable
-from shlex import join
 from urllib.parse import urlencode
 
 from starlette.responses import Response
 
 from standfast.conf.document import Document
+from standfast.conf.edit.domain_edits import remove_unused_private_domain
 from standfast.conf.edit.element_edits import MoveDirection, move_element, move_element_to, remove_element
 from standfast.conf.edit.element_paths import (
     get_display_name,
@@ -15,57 +15,51 @@ from standfast.conf.edit.element_paths import (
     iter_descendants,
     locate_element,
 )
-from standfast.conf.edit.references import describe_element
-from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
+from standfast.conf.edit.references import describe_element, find_references
+from standfast.conf.edit.service_edits import list_services, require_service
+from standfast.conf.service_elements import CLONE, GROUPS
 from standfast.console.composer import tree
-from standfast.console.composer.domains import list_member_choices
-from standfast.console.composer.fencing_overview import list_fence_devices, list_node_fence_configs
+from standfast.console.composer.constraint_list import delete_constraint, find_constraint, list_constraints
 from standfast.console.composer.other_parts import list_other_elements
-from standfast.console.composer.resource_forms import list_builtin_resource_types, list_shared_resource_names
+from standfast.console.composer.resource_forms import list_resource_types, list_shared_resource_names
 from standfast.console.composer.settings import SECTIONS, build_settings_form
 from standfast.console.composer.validation import find_new_errors
 from standfast.console.config.drafts import parse_draft_text
-from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
+from standfast.console.http_errors import ConflictError, RequestError
 from standfast.console.pages.editing import (
+    CONSTRAINTS,
+    FENCING,
+    SERVICES,
+    SETTINGS,
+    build_editor_url,
     editor_url,
-    is_offline,
+    list_resource_agents,
     load_draft,
     render_editor_page,
     save_draft,
     save_edit,
     set_audit_action,
 )
-from standfast.console.pages.fence_table import fence_rows
-from standfast.console.pages.page_rendering import get_requested_cluster
+from standfast.console.pages.form_submission import redirect_after_edit
 from standfast.console.web.request_context import RequestContext
 
-SERVICES, FENCING, DOMAINS, SETTINGS, OTHER = "services", "fencing", "domains", "settings", "other"
-TEXT = "text"
-_PAGES = frozenset({SERVICES, FENCING, DOMAINS, SETTINGS, OTHER})
 
-
-async def show_services(visit: RequestContext) -> Response:
-    """Show all services, and what they share."""
+async def show_offline_services(visit: RequestContext) -> Response:
+    """Show the services of the offline file."""
     draft = await load_draft(visit)
-    document = draft.document
-    return render_editor_page(
-        visit,
-        "composer/services.html",
-        SERVICES,
-        draft,
-        groups=tree.list_resource_groups(document),
-        shared=tree.shared_resources(document),
-        kinds=list_builtin_resource_types(),
-    )
+    groups = tree.list_resource_groups(draft.document)
+    return render_editor_page(visit, "composer/services.html", SERVICES, draft, groups=groups)
 
 
 async def show_service(visit: RequestContext) -> Response:
     """Show one service with the tree of its resources."""
     draft = await load_draft(visit)
     document = draft.document
-    place = get_service_path(visit.request.query_params.get("at", ""))
-    if all(one.place != place for one in tree.list_resource_groups(document)):  # this user has removed it
-        return await show_services(visit)
+    query, services = visit.request.query_params, list_services(document)
+    named = services.get(query.get("service", "").removeprefix("service:"))
+    place = named.place if named else get_service_path(query.get("at", ""))
+    if all(one.place != place for one in services.values()):  # this user has removed it
+        return visit.redirect(build_editor_url(visit, SERVICES))
     root = tree.build_resource_tree(document, place)
     return render_editor_page(
         visit,
@@ -73,93 +67,48 @@ async def show_service(visit: RequestContext) -> Response:
         SERVICES,
         draft,
         root=root,
-        rule_kinds=RULE_ELEMENTS,
+        shown=place,
+        rule_texts={row.key: row.text for row in list_constraints(document)},
         order=await to_thread(tree.list_start_order, document, f"{root.kind}:{root.label}"),
         moved=visit.request.query_params.get("moved", ""),
     )
 
 
 async def show_resource_types(visit: RequestContext) -> Response:
-    """Ask what is to be added within a service or a resource."""
-    draft = await load_draft(visit)
-    document = draft.document
-    into = visit.request.query_params.get("in", "")
+    """Ask for the type of a new resource within a service or a resource, or of a new shared resource."""
+    draft, query = await load_draft(visit), visit.request.query_params
+    document, into, is_shared = draft.document, query.get("in", ""), query.get("section") == "resources"
+    parent = locate_element(document, into).element
+    installed, error = await list_resource_agents(visit)
     offered = [
-        (kind, about, list_shared_resource_names(document, kind))
-        for kind, about in list_builtin_resource_types()
-        if kind != "vm"
+        (kind, about, () if is_shared else list_shared_resource_names(document, kind))
+        for kind, about in list_resource_types(installed)
+        if is_shared or kind != "vm"
     ]
     return render_editor_page(
         visit,
         "composer/kinds.html",
         SERVICES,
         draft,
-        into=into,
-        around=describe_element(locate_element(document, into).element),
-        is_resource=locate_element(document, into).element.name not in GROUPS,
-        back=build_element_url(visit, document, into),
+        target={"section": "resources"} if is_shared else {"in": into},
+        title="Add a shared resource" if is_shared else f"Add to {describe_element(parent)}",
+        is_resource=not is_shared and parent.name not in GROUPS,
+        back=build_editor_url(visit, SERVICES) if is_shared else build_element_url(visit, document, into),
         offered=offered,
+        error=error,
     )
-
-
-async def show_fencing(visit: RequestContext) -> Response:
-    """Show all fence devices, and by which of them each node is fenced."""
-    draft = await load_draft(visit)
-    document = draft.document
-    report = None if is_offline(visit) else get_requested_cluster(visit).fencing
-    badges = {row.device: row.badge for row in reversed(fence_rows(report))} if report else {}
-    return render_editor_page(
-        visit,
-        "composer/fencing.html",
-        FENCING,
-        draft,
-        devices=list_fence_devices(document),
-        nodes=list_node_fence_configs(document),
-        badges=badges,
-        moved=visit.request.query_params.get("moved", ""),
-    )
-
-
-async def check_node_fencing(visit: RequestContext) -> Response:
-    """Check one node's fence devices from all nodes, using the active configuration and without fencing it."""
-    name = (await visit.read_form()).get("node", "")
-    if all(node.name != name for node in get_requested_cluster(visit).nodes):
-        raise NotFoundError(f'node "{name}" does not exist', code="node-gone")
-    command = ("standfast", "fence", "check", name)
-    visit.audit_action = join(command)
-    return visit.redirect(
-        f"/tasks/{visit.console.commands.start_task(visit.cluster, command, visit.requester).id}"
-    )
-
-
-async def show_domains(visit: RequestContext) -> Response:
-    """Show the failover domains with their nodes."""
-    draft = await load_draft(visit)
-    document = draft.document
-    found = [one for one in iter_descendants(document.root) if one.element.name == "failoverdomain"]
-    shown = [
-        (one.place, get_display_name(one.element), one.element, list_member_choices(document, one.element))
-        for one in found
-    ]
-    return render_editor_page(visit, "composer/domains.html", DOMAINS, draft, domains=shown)
 
 
 async def show_settings(visit: RequestContext) -> Response:
-    """Show the settings of the cluster as a whole."""
+    """Show the settings of the cluster as a whole, and all elements that no other page shows."""
     draft = await load_draft(visit)
     document = draft.document
     shown = [
         (section, [one for one in build_settings_form(document, section) if one.value])
         for section in SECTIONS
     ]
-    return render_editor_page(visit, "composer/settings.html", SETTINGS, draft, sections=shown)
-
-
-async def show_other_elements(visit: RequestContext) -> Response:
-    """Show all parts that have no page of their own."""
-    draft = await load_draft(visit)
     return render_editor_page(
-        visit, "composer/other.html", OTHER, draft, parts=list_other_elements(draft.document)
+        visit, "composer/settings.html", SETTINGS, draft, sections=shown, parts=list_other_elements(document)
     )
 
 
@@ -178,10 +127,37 @@ async def move_part(visit: RequestContext) -> Response:
     return await _apply_edit(visit, place, "moved", change)
 
 
+async def confirm_service_removal(visit: RequestContext) -> Response:
+    """Ask whether to remove a service, or name the services that prevent its removal."""
+    draft = await load_draft(visit)
+    service = require_service(draft.document, visit.request.query_params.get("service", ""))
+    return render_editor_page(
+        visit,
+        "composer/remove.html",
+        SERVICES,
+        draft,
+        place=service.place,
+        name=get_display_name(service.element),
+        users=[*dict.fromkeys(use.by for use in find_references(draft.document, service))],
+    )
+
+
 async def remove_part(visit: RequestContext) -> Response:
-    """Remove a part with all that it holds."""
-    place = (await visit.read_form()).get("at", "")
-    return await _apply_edit(visit, place, "removed", lambda document: remove_element(document, place).text)
+    """Remove an element with all that it holds, or a constraint."""
+    fields = await visit.read_form()
+    if key := fields.get("constraint", ""):
+        draft = await load_draft(visit)
+        row = find_constraint(draft.document, key)
+        step = f'constraint "{row.spec.service} {row.text}" removed'
+        save_edit(visit, draft, delete_constraint(draft.document, row).text, step)
+        return visit.redirect(build_editor_url(visit, CONSTRAINTS))
+    place = fields.get("at", "")
+
+    def remove(document: Document) -> str:
+        element, edited = locate_element(document, place).element, remove_element(document, place)
+        return (remove_unused_private_domain(edited, element) if element.name in GROUPS else edited).text
+
+    return await _apply_edit(visit, place, "removed", remove)
 
 
 async def undo(visit: RequestContext) -> Response:
@@ -191,10 +167,7 @@ async def undo(visit: RequestContext) -> Response:
     save_draft(visit, before, "last change undone")
     if place := fields.get("at", ""):
         return visit.redirect(build_element_url(visit, before.document, place))
-    page = fields.get("page", "")
-    return visit.redirect(
-        editor_url(visit, "configuration/text") if page == TEXT else build_editor_url(visit, page)
-    )
+    return visit.redirect(build_editor_url(visit, fields.get("page", "")))
 
 
 async def _apply_edit(
@@ -219,12 +192,8 @@ async def _apply_edit(
         for one in iter_descendants(edited.root)
         if (one.element.name, one.element.attributes) == (element.name, element.attributes)
     ]
-    return visit.redirect(build_element_url(visit, edited, place, moved=same[0] if len(same) == 1 else ""))
-
-
-def build_editor_url(visit: RequestContext, page: str) -> str:
-    """Return the URL of an editor page."""
-    return editor_url(visit, f"compose/{page if page in _PAGES else SERVICES}")
+    moved = same[0] if len(same) == 1 and action == "moved" else ""
+    return await redirect_after_edit(visit, build_element_url(visit, edited, place, moved=moved))
 
 
 def build_element_url(visit: RequestContext, document: Document, place: str, *, moved: str = "") -> str:
@@ -233,16 +202,12 @@ def build_element_url(visit: RequestContext, document: Document, place: str, *, 
     steps = [step.partition(":")[0] for step in place.split("/")]
     match steps:
         case ["fencedevices", *_] | ["clusternodes", "clusternode", "fence" | "unfence", *_]:
-            return (
-                f"{build_editor_url(visit, FENCING)}?{urlencode(more)}"
-                if more
-                else build_editor_url(visit, FENCING)
-            )
+            return f"{build_editor_url(visit, FENCING)}?{urlencode(more)}".removesuffix("?")
         case ["rm", "failoverdomains", *_]:
-            return build_editor_url(visit, DOMAINS)
+            return build_editor_url(visit, CONSTRAINTS)
         case ["rm", kind, *_] if kind in {*GROUPS, CLONE}:
             top = get_service_path(place)
-            if any(one.place == top for one in tree.list_resource_groups(document)):
+            if any(one.place == top for one in list_services(document).values()):
                 return f"{editor_url(visit, 'compose/service')}?{urlencode({'at': top, **more})}"
             return build_editor_url(visit, SERVICES)
-    return build_editor_url(visit, SERVICES if steps[:2] in (["rm"], ["rm", "resources"]) else OTHER)
+    return build_editor_url(visit, SERVICES if steps[:2] in (["rm"], ["rm", "resources"]) else SETTINGS)

@@ -6,6 +6,7 @@ Pure.
 from msgspec import Struct
 
 from standfast.conf.corosync.ports import list_link_ports
+from standfast.conf.document import Document
 from standfast.conf.model import Cluster, Service, walk_resources
 from standfast.conf.policy_model import AttributeRule, Constraint, OrderMode, Relation
 
@@ -19,10 +20,11 @@ class ServiceOutline(Struct, frozen=True, kw_only=True):
 
 
 class ConfigOutline(Struct, frozen=True, kw_only=True):
-    """The services by name, and the number of network links between the nodes."""
+    """The services by name, the number of network links between the nodes, and the file without its passwords."""
 
     services: dict[str, ServiceOutline] = {}
     link_count: int = 1
+    document: Document | None = None
 
     def get_service(self, name: str) -> ServiceOutline:
         """Return a service's outline, which is empty if the service is not configured."""

@@ -11,8 +11,10 @@ from standfast.console.config.configurations import renumber_text
 from standfast.console.config.drafts import OFFLINE, Draft, hash_text, parse_draft_text, restore_draft_secrets
 from standfast.console.config.review import shorten_change
 from standfast.console.http_errors import ConflictError, RequestError
-from standfast.console.pages.composer_pages import TEXT, build_editor_url
 from standfast.console.pages.editing import (
+    REVIEW,
+    TEXT,
+    build_editor_url,
     create_draft,
     editor_url,
     get_stored_draft,
@@ -62,14 +64,12 @@ async def change_text(visit: RequestContext) -> Response:
         whole = whole.replace("\r\n", "\n").replace("\n", "\r\n")
     save_edit(visit, draft, whole, "text edited")
     page = fields.get("next", "")
-    if page == TEXT:
-        return visit.redirect(editor_url(visit, "configuration/text"))
     return visit.redirect(build_editor_url(visit, page) if page else review_url(visit))
 
 
 async def confirm_discard(visit: RequestContext) -> Response:
     """Ask whether to discard the draft, and list its changes."""
-    return render_editor_page(visit, "composer/discard.html", "", await load_draft(visit))
+    return render_editor_page(visit, "composer/discard.html", REVIEW, await load_draft(visit))
 
 
 async def discard_draft(visit: RequestContext) -> Response:
@@ -89,7 +89,7 @@ async def show_concurrent_changes(visit: RequestContext) -> Response:
     return render_editor_page(
         visit,
         "composer/merge.html",
-        "",
+        REVIEW,
         draft,
         current=current.version,
         mine=[*map(shorten_change, diff_configurations(base, mine))],

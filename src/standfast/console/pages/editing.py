@@ -6,6 +6,7 @@ The same handlers edit a cluster's configuration below /clusters/ID and a file w
 import os
 import re
 from asyncio import to_thread
+from functools import partial
 from typing import Literal, TypeVar
 
 from starlette.responses import Response
@@ -14,11 +15,11 @@ from standfast.cli.config.ccs_agents import render_agents_json
 from standfast.console.config.activations import Activation
 from standfast.console.config.drafts import OFFLINE, Draft
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
+from standfast.console.pages.config_view import ConfigView
 from standfast.console.pages.node_queries import BYTES_MAX, run_json_query
 from standfast.console.pages.page_rendering import (
     WHOLE,
     get_requested_cluster,
-    render_cluster_tab,
     render_page,
 )
 from standfast.console.pages.template_functions import cluster_url
@@ -31,6 +32,9 @@ from standfast.resources.agent import AgentMetadata
 from standfast.wire.ricci import Right
 
 OFFLINE_URL = "/offline"
+SERVICES, CONSTRAINTS, FENCING, SETTINGS, TEXT = "services", "constraints", "fencing", "settings", "text"
+REVIEW = "review"
+_TAB_SECTIONS = (SERVICES, CONSTRAINTS, FENCING)  # in a cluster, these are edited on its own tabs
 _AGENT_NAME = re.compile(r"\w[\w.:-]*")  # never a path, because reading the metadata runs the agent
 
 T = TypeVar("T")
@@ -54,9 +58,17 @@ def is_offline(visit: RequestContext) -> bool:
 
 
 def editor_url(visit: RequestContext, page: str = "") -> str:
-    """Return the URL of an editor page, such as "compose/services", or the prefix of all of them."""
+    """Return the URL of an editor page, such as "compose/settings", or the prefix of all of them."""
     prefix = OFFLINE_URL if is_offline(visit) else cluster_url(visit.cluster)
     return f"{prefix}/{page}" if page else prefix
+
+
+def build_editor_url(visit: RequestContext, section: str) -> str:
+    """Return the URL of the page on which a section is edited. An unknown section leads to the services."""
+    if section in (SETTINGS, TEXT):
+        return editor_url(visit, "configuration/text" if section == TEXT else "compose/settings")
+    page = section if section in _TAB_SECTIONS else SERVICES
+    return editor_url(visit, f"compose/{page}" if is_offline(visit) else page)
 
 
 def review_url(visit: RequestContext) -> str:
@@ -131,26 +143,44 @@ def set_audit_action(visit: RequestContext, action: str) -> None:
 
 
 def render_editor_page(
-    visit: RequestContext, template: str, page: str, draft: Draft, **values: object
+    visit: RequestContext, template: str, section: str, draft: Draft, **values: object
 ) -> Response:
-    """Render an editor page or dialog. `page` is its entry in the editor's navigation."""
-    values = {
-        "draft": draft,
-        "page": page,
-        "shown": visit.request.query_params.get("at", ""),
-        "editor": editor_url(visit),
-        "compose": editor_url(visit, "compose"),
-        "is_offline": is_offline(visit),
+    """Render a form or an editor page of a draft. `section` is the page that it belongs to, or ""."""
+    config = ConfigView(version=draft.version, document=None)
+    return render_editable_page(visit, template, section, config, layout=WHOLE, draft=draft, **values)
+
+
+def render_editable_page(
+    visit: RequestContext, template: str, section: str, config: ConfigView, *, layout: str, **values: object
+) -> Response:
+    """Render a page with editing controls below its cluster's tab, or in the offline editor."""
+    return render_page(
+        visit,
+        template,
+        layout=layout,
+        here="clusters",
+        cluster=None if is_offline(visit) else get_requested_cluster(visit),
+        tab=section.title() if section in _TAB_SECTIONS else "Configuration",
+        section=section,
+        config=config,
+        editor=editor_url(visit),
+        compose=editor_url(visit, "compose"),
+        section_url=partial(build_editor_url, visit),
+        is_offline=is_offline(visit),
+        may_edit=is_offline(visit) or visit.has_permission(Right.CONFIG),
         **values,
-    }
-    if is_offline(visit):
-        return render_page(visit, template, layout=WHOLE, here="offline", cluster=None, **values)
-    return render_cluster_tab(visit, template, "Configuration", **values)
+    )
 
 
 async def list_fence_agents(visit: RequestContext) -> tuple[tuple[str, ...], str]:
     """Return the names of the installed fence agents, and the reason if they are unavailable."""
     names, error = await _query_agents(visit, None, tuple[str, ...], is_fencing=True)
+    return names or (), error
+
+
+async def list_resource_agents(visit: RequestContext) -> tuple[tuple[str, ...], str]:
+    """Return the names of the built-in and the installed OCF agents, and the reason if they are unavailable."""
+    names, error = await _query_agents(visit, None, tuple[str, ...], is_fencing=False)
     return names or (), error
 
 

@@ -13,9 +13,10 @@ from standfast.console.composer.fence_setup import FenceSetup
 from standfast.console.composer.fields import FieldMessage, trim_submission, validate_fields
 from standfast.console.config.drafts import Draft
 from standfast.console.http_errors import NotFoundError
-from standfast.console.pages.composer_pages import FENCING, build_editor_url
 from standfast.console.pages.editing import (
+    FENCING,
     build_editor_endpoints,
+    build_editor_url,
     fetch_agent_metadata,
     is_offline,
     list_fence_agents,

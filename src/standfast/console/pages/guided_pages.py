@@ -1,12 +1,14 @@
-"""The pages of the guided forms: the service templates and the constraint form."""
+"""The pages of the guided forms: the service templates, the copy of a service, and the constraint form."""
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from standfast.console.composer.constraint_form import CONSTRAINT
+from standfast.conf.document import Document
+from standfast.console.composer.constraint_form import KEY as CONSTRAINT
+from standfast.console.composer.constraint_form import build_constraint_form
 from standfast.console.composer.fields import (
     Field,
     FieldMessage,
@@ -15,15 +17,26 @@ from standfast.console.composer.fields import (
     validate_fields,
 )
 from standfast.console.composer.guided_form import GuidedForm
+from standfast.console.composer.service_copy import KEY as DUPLICATE
+from standfast.console.composer.service_copy import build_copy_form
 from standfast.console.composer.service_templates import SERVICE_TEMPLATES
 from standfast.console.config.drafts import Draft
 from standfast.console.http_errors import NotFoundError
-from standfast.console.pages.composer_pages import OTHER, SERVICES, build_editor_url
-from standfast.console.pages.editing import build_editor_endpoints, load_draft, render_editor_page, save_edit
+from standfast.console.pages.editing import (
+    CONSTRAINTS,
+    SERVICES,
+    SETTINGS,
+    build_editor_endpoints,
+    build_editor_url,
+    load_draft,
+    render_editor_page,
+    save_edit,
+)
 from standfast.console.pages.form_submission import parse_submission, redirect_after_edit, try_edit
 from standfast.console.web.request_context import RequestContext
 
-_FORMS = {form.key: form for form in (*SERVICE_TEMPLATES, CONSTRAINT)}
+_FORMS = {form.key: form for form in SERVICE_TEMPLATES}
+_SECTIONS = {CONSTRAINT: CONSTRAINTS, "gfs2": SETTINGS}  # the page that shows the result, if not the services
 
 
 async def show_guided_form(visit: RequestContext) -> Response:
@@ -33,10 +46,10 @@ async def show_guided_form(visit: RequestContext) -> Response:
         return render_editor_page(
             visit, "composer/templates.html", SERVICES, draft, templates=SERVICE_TEMPLATES
         )
-    form = _get_form(query["form"])
+    form = _get_form(draft.document, query)
     fields = [
         replace(field, value=query.get("service", "").removeprefix("service:"))
-        if field.name == "service"
+        if field.name == "service" and not field.value
         else field
         for field in form.build_fields(draft.document)
     ]
@@ -47,7 +60,7 @@ async def submit_guided_form(visit: RequestContext) -> Response:
     """Apply a guided form to the draft, or show it again as entered if it is invalid."""
     draft, submitted = await load_draft(visit), await visit.read_form()
     form, document, entered = (
-        _get_form(submitted.get("form", "")),
+        _get_form(draft.document, submitted),
         draft.document,
         parse_submission(submitted),
     )
@@ -72,12 +85,15 @@ async def submit_guided_form(visit: RequestContext) -> Response:
     if not result.may_save:
         return _render_form(visit, draft, form, apply_submission_to_fields(fields, entered), result.messages)
     save_edit(visit, draft, result.text, form.step.format_map(typed.values))
-    return await redirect_after_edit(
-        visit, build_editor_url(visit, OTHER if form.key == "gfs2" else SERVICES)
-    )
+    return await redirect_after_edit(visit, build_editor_url(visit, _SECTIONS.get(form.key, SERVICES)))
 
 
-def _get_form(key: str) -> GuidedForm:
+def _get_form(document: Document, fields: Mapping[str, str]) -> GuidedForm:
+    key = fields.get("form", "")
+    if key == DUPLICATE:
+        return build_copy_form(document, fields.get("at") or fields.get("service", ""))
+    if key == CONSTRAINT:
+        return build_constraint_form(document, fields.get("at", ""))
     if key not in _FORMS:
         raise NotFoundError(f'there is no form "{key}"', code="address-unknown")
     return _FORMS[key]
@@ -91,7 +107,13 @@ def _render_form(
     messages: Sequence[FieldMessage] = (),
 ) -> Response:
     return render_editor_page(
-        visit, "composer/guided.html", SERVICES, draft, form=form, fields=fields, messages=messages
+        visit,
+        "composer/guided.html",
+        _SECTIONS.get(form.key, SERVICES),
+        draft,
+        form=form,
+        fields=fields,
+        messages=messages,
     )
 
 

@@ -17,6 +17,7 @@ from standfast.console.config.drafts import FILE, Draft, parse_draft_text
 from standfast.console.config.review import compare_texts
 from standfast.console.http_errors import ConflictError, RequestError
 from standfast.console.pages.editing import (
+    REVIEW,
     editor_url,
     get_stored_draft,
     load_draft,
@@ -95,7 +96,7 @@ async def show_validation(visit: RequestContext) -> Response:
     return render_editor_page(
         visit,
         "offline_review.html",
-        "",
+        REVIEW,
         draft,
         version=get_config_version(document),
         errors=[one for one in findings if one.level is not Level.WARNING],

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
+from functools import cache, partial
 from time import thread_time
 
 from msgspec import json
@@ -10,6 +11,7 @@ from starlette.responses import Response
 
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import NodeError, RequestError
+from standfast.console.pages.config_view import get_config_view
 from standfast.console.pages.template_functions import TEMPLATE_GLOBALS
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.endpoint import RequestHandler
@@ -59,6 +61,7 @@ def render_page(
         may_administer=visit.has_permission(AccessRequirement.ADMINISTRATOR),
         may_add=visit.has_permission(AccessRequirement.ADD),
         rights=visit.grants.get_cluster_rights(visit.cluster),
+        load_config=cache(partial(get_config_view, visit)),
         rights_on=visit.grants.get_cluster_rights,
     )
 

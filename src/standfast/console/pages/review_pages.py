@@ -25,6 +25,7 @@ from standfast.console.http_errors import NotFoundError, RequestError
 from standfast.console.pages.badges import Badge, get_service_badge
 from standfast.console.pages.consequences import ServiceEffect, build_plan_effects
 from standfast.console.pages.editing import (
+    REVIEW,
     confirm_interrupted_activation,
     editor_url,
     get_stored_draft,
@@ -157,7 +158,7 @@ async def _render_review(
     return render_editor_page(
         visit,
         "plan.html",
-        "",
+        REVIEW,
         draft,
         review=review,
         plan=plan,

@@ -9,19 +9,20 @@ from standfast.console.pages import (
     account_pages,
     action_pages,
     alert_pages,
+    audit_pages,
     boot_server_pages,
     cluster_pages,
-    composer_forms,
-    composer_pages,
+    constraint_pages,
     editor_routes,
     fence_setup_pages,
+    fencing_pages,
     guided_pages,
     login_pages,
     membership_pages,
     node_query_pages,
+    service_export,
     two_factor_pages,
 )
-from standfast.console.pages.editing import build_editor_endpoints
 from standfast.console.pages.page_rendering import (
     make_full_page_handler,
     make_live_update_handler,
@@ -55,24 +56,10 @@ _FOLLOWED = (  # pages with live updates
     (f"{ONE}/services/{{service}}", Right.VIEW, cluster_pages.show_service),
     (f"{ONE}/nodes", Right.VIEW, cluster_pages.show_nodes),
     (f"{ONE}/nodes/{{node}}", Right.VIEW, cluster_pages.show_node),
-    (f"{ONE}/constraints", Right.VIEW, cluster_pages.show_constraints),
-    (f"{ONE}/fencing", Right.VIEW, cluster_pages.show_fencing),
+    (f"{ONE}/constraints", Right.VIEW, constraint_pages.show_constraints),
+    (f"{ONE}/fencing", Right.VIEW, fencing_pages.show_fencing),
     (f"{ONE}/storage", Right.VIEW, cluster_pages.show_storage),
     ("/boot-servers/{server}", _ADD, boot_server_pages.show_boot_server),
-)
-
-
-_COMPOSER = (
-    *build_editor_endpoints(
-        ("GET", "compose/services", composer_pages.show_services),
-        ("GET", "compose/kinds", composer_pages.show_resource_types),
-        ("GET", "compose/fencing", composer_pages.show_fencing),
-        ("GET", "compose/domains", composer_pages.show_domains),
-        ("GET", "compose/part", composer_forms.show_element_form),
-        ("POST", "compose/part", composer_forms.submit_element_form),
-    ),
-    Endpoint("POST", f"{ONE}/compose/check", Right.NODE_CMD, composer_pages.check_node_fencing),
-    *editor_routes.ENDPOINTS,
 )
 
 
@@ -87,6 +74,7 @@ _CLUSTER = (
     Endpoint("POST", f"{ONE}/start-all", Right.NODE_CMD, membership_pages.start_or_stop_cluster),
     Endpoint("GET", f"{ONE}/stop-all", Right.NODE_CMD, membership_pages.confirm_start_or_stop),
     Endpoint("POST", f"{ONE}/stop-all", Right.NODE_CMD, membership_pages.start_or_stop_cluster),
+    Endpoint("GET", f"{ONE}/services.csv", Right.VIEW, service_export.export_services),
     Endpoint("GET", f"{ONE}/several", Right.VIEW, action_pages.show_bulk_confirmation),
     Endpoint("POST", f"{ONE}/several", Right.VIEW, action_pages.start_bulk_action),
     Endpoint("GET", f"{ONE}/forget", Right.REMOVE, membership_pages.confirm_unregister_cluster),
@@ -141,7 +129,7 @@ _PEOPLE = (
     Endpoint("POST", "/login", AccessRequirement.NOTHING, login_pages.sign_in),
     Endpoint("POST", "/logout", AccessRequirement.ACCOUNT, login_pages.sign_out),
     Endpoint("GET", "/help", AccessRequirement.ACCOUNT, cluster_pages.show_help),
-    Endpoint("GET", "/tasks", AccessRequirement.ACCOUNT, action_pages.show_tasks),
+    Endpoint("GET", "/tasks", AccessRequirement.ACCOUNT, audit_pages.redirect_to_audit_log),
     Endpoint("GET", "/tasks/{task}", AccessRequirement.ACCOUNT, action_pages.show_task),
     Endpoint("POST", "/tasks/{task}/cancel", AccessRequirement.ACCOUNT, action_pages.cancel_task),
     Endpoint("GET", "/account", AccessRequirement.CREDENTIALS, account_pages.show_account),
@@ -173,13 +161,13 @@ _PEOPLE = (
     Endpoint(
         "POST", "/users/{user}/remove", _ADMIN, _make_redirecting_handler(operations.remove_user, "/users")
     ),
-    Endpoint("GET", "/audit", _ADMIN, account_pages.show_audit_log),
+    Endpoint("GET", "/audit", AccessRequirement.ACCOUNT, audit_pages.show_audit_log),
 )
 
 ENDPOINTS = (
     *guided_pages.ENDPOINTS,
     *fence_setup_pages.ENDPOINTS,
-    *_COMPOSER,
+    *editor_routes.ENDPOINTS,
     *_CLUSTER,  # first, so that "add" is not matched as a cluster id
     *_BOOT_SERVERS,  # likewise
     *(Endpoint("GET", path, need, make_full_page_handler(page)) for path, need, page in _FOLLOWED),

@@ -1,7 +1,7 @@
 """The console's single database file. Its schema is versioned so that later releases can read it."""
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -52,6 +52,10 @@ class Database:
                 code="console-database",
             ) from failure
 
+    def define_function(self, name: str, function: Callable[[str], str]) -> None:
+        """Make a function of one text available to queries."""
+        self._connection.create_function(name, 1, function, deterministic=True)
+
     def rows(self, query: str, values: tuple[object, ...] = ()) -> list[tuple[object, ...]]:
         """Return what a query finds."""
         return self._connection.execute(query, values).fetchall()
@@ -94,3 +98,7 @@ class Database:
                 for statement in step.split(";"):
                     self._connection.execute(statement)
             self._connection.execute(f"PRAGMA user_version={SCHEMA_VERSION:d}")
+            # Earlier releases ignore this column, so it needs no new schema version.
+            if all(column[1] != "task" for column in self.rows("PRAGMA table_info(audit)")):
+                self._connection.execute("ALTER TABLE audit ADD COLUMN task TEXT NOT NULL DEFAULT ''")
+                self._connection.execute("CREATE INDEX audit_of_task ON audit (task)")

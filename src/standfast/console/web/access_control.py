@@ -12,6 +12,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from standfast.conf.edit.element_paths import EditConflictError
+from standfast.conf.edit.named_edits import MissingElementError
 from standfast.console.console import Console
 from standfast.console.http_errors import (
     ConflictError,
@@ -47,6 +48,7 @@ class AccessControl(Struct, eq=False):
 
         async def answer(request: Request) -> Response:
             visit = RequestContext(request, self._console, self._templates)
+            self._console.tasks.last_started.set("")  # requests on one connection can inherit a context
             outcome = "console-internal"  # unless the handler returns, or raises a known error
             try:
                 check_body_size(int(request.headers.get("content-length", "0")))
@@ -107,7 +109,7 @@ class AccessControl(Struct, eq=False):
             outcome=outcome,
         )
         try:
-            self._console.audit.note(line)
+            self._console.audit.note(line, self._console.tasks.last_started.get())
         except StoreError as failure:
             logger.error("audit.lost", extra={"line": line, "reason": str(failure)})
 
@@ -146,6 +148,8 @@ async def _check_csrf(visit: RequestContext) -> None:
 def _build_error_response(visit: RequestContext, failure: StandfastError) -> Response:
     if isinstance(failure, EditConflictError):
         failure = ConflictError(str(failure), code=failure.code)
+    if isinstance(failure, MissingElementError):
+        failure = NotFoundError(str(failure), code="part-gone")
     status, details = (failure.status, failure.details) if isinstance(failure, RequestError) else (500, {})
     if visit.path.startswith(API):
         text = json.encode({"code": failure.code, "text": str(failure), **details})

@@ -5,6 +5,7 @@ import logging
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Sequence
 from contextlib import suppress
+from contextvars import ContextVar
 
 from msgspec import Struct, json
 from msgspec.structs import replace
@@ -12,7 +13,7 @@ from msgspec.structs import replace
 from standfast.conf.redact import redact_value
 from standfast.console.changes import ChangeNotifier
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError, TooManyRequestsError
-from standfast.console.store.audit import AuditLine, AuditLog
+from standfast.console.store.audit import TASK_ENDED, AuditLine, AuditLog
 from standfast.console.store.database import Database, StoreError
 from standfast.console.store.records import Records
 from standfast.console.work.task import OutputChunk, Step, Task, TaskState
@@ -107,6 +108,7 @@ class TaskManager:
         self._clock_ms = clock_ms
         self._running: dict[str, RunningTask] = {}
         self._group: asyncio.TaskGroup | None = None
+        self.last_started = ContextVar("last_started", default="")  # the ID of the current request's task
         self._mask_stored_titles()
 
     def set_task_group(self, tasks: asyncio.TaskGroup) -> None:
@@ -176,6 +178,7 @@ class TaskManager:
             permissions=tuple(sorted(set(permissions))),
         )
         self._save_task(task)
+        self.last_started.set(task.id)
         self._delete_old_tasks()
         self._spawn_task(RunningTask(task, self._save_task, self._save_output), work)
         return task
@@ -294,9 +297,10 @@ class TaskManager:
                 account=task.account,
                 host=task.host,
                 cluster=task.cluster,
-                action=f"task ended: {task.title}",
+                action=f"{TASK_ENDED}{task.title}",
                 outcome="" if task.state is TaskState.DONE else f"task-{task.state}",
-            )
+            ),
+            task.id,
         )
 
     def _save_output(self, key: str, pieces: list[OutputChunk]) -> None:

@@ -1,4 +1,6 @@
 // Trees of cluster.conf: a part is moved without leaving the page, by its buttons or by dragging it. Without scripts the buttons work, too.
+import { morphChildren } from "./morph.js";
+
 const composer = document.querySelector(".composer");
 const token = document.body.dataset.forgeryToken;
 
@@ -9,22 +11,25 @@ async function send(address, body, { way = "", name = "" } = {}) {
   const page = new DOMParser().parseFromString(await answer.text(), "text/html");
   const fresh = page.querySelector(".composer");
   composer.removeAttribute("aria-busy");
-  const said = document.getElementById("said");
+  const [result, said] = ["edit-result", "said"].map((id) => document.getElementById(id));
+  result.querySelector(".wrong")?.remove();
   if (!fresh) {
     const why = page.querySelector(".dialog-content p")?.textContent ?? "Request failed.";
     showRefusal(why);
     return;
   }
   history.replaceState(null, "", answer.url);
-  for (const old of [...composer.children]) if (old !== said) old.remove();
-  for (const child of [...fresh.children]) if (child.id !== "said") composer.append(document.importNode(child, true));
+  composer.dataset.base = fresh.dataset.base;
+  morphChildren(composer, fresh);
+  document.getElementById("drafts").replaceWith(document.importNode(page.getElementById("drafts"), true));
+  document.getElementById("main").dispatchEvent(new CustomEvent("standfast:view")); // a live page follows its new URL
   const moved = composer.querySelector("#moved");
   const buttons = moved ? [...moved.querySelectorAll(":scope > .part .arrows button:not(:disabled)")] : [];
   const target = buttons.find((button) => way && button.value === way) ?? buttons[0] ?? composer.querySelector("h2");
   if (target.matches("h2")) target.tabIndex = -1;
   target.focus();
   target.scrollIntoView({ block: "nearest" });
-  const last = composer.querySelector(".draft li:last-child")?.textContent ?? "";
+  const last = document.querySelector(".pending-draft:has(form) li:last-child")?.textContent ?? "";
   said.textContent = name ? `${last}. ${describePosition(moved)}` : last;
 }
 
@@ -37,13 +42,12 @@ function describePosition(item) {
 }
 
 function showRefusal(why) {
-  composer.querySelector(":scope > .wrong")?.remove();
   const box = document.createElement("p");
   box.className = "wrong";
   box.setAttribute("role", "alert");
   box.tabIndex = -1;
   box.textContent = why;
-  composer.prepend(box);
+  document.getElementById("edit-result").append(box);
   box.focus();
 }
 

@@ -147,7 +147,8 @@ def test_every_link_leads_somewhere(visitor: Visitor) -> None:
         for path in new:
             seen.add(path)
             status, text = visitor.get(path)
-            wrong += [] if status == 200 else [(path, status)]
+            found |= {text} if status == 303 else set()
+            wrong += [] if status in (200, 303) else [(path, status)]
             links = html.fromstring(text).xpath("//a/@href") if text.startswith("<!doctype") else ()
             found |= {
                 link

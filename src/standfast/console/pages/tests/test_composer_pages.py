@@ -57,9 +57,9 @@ def test_service_is_put_together_moved_and_taken_apart(visitor: Visitor) -> None
 def test_everything_is_collected_and_planned_together(visitor: Visitor) -> None:
     visitor.send(f"{HERE}/part", kind="totem", section="settings", **{"a:token": "5000"})
     visitor.send(f"{HERE}/part", kind="failoverdomain", **{"a:name": "all", "in:vapp1": "yes"})
-    shown = words(page(visitor, "settings"))
-    assert "Cluster communication (totem): changed" in shown
-    assert "Token 5000" in shown
+    shown = page(visitor, "settings")
+    assert "Cluster communication (totem): changed" in shown.find_class("pending-draft")[0].text_content()
+    assert "Token 5000" in words(shown)
     plan = visitor.get("/clusters/votus/configuration/plan")[1]
     assert "totem is added" in plan
     assert "failoverdomain all is added" in plan
@@ -79,14 +79,12 @@ def test_plan_tells_what_is_doubtful(visitor: Visitor) -> None:
 
 
 def test_odd_name_travels_unharmed(visitor: Visitor) -> None:
-    links = page(visitor, "services").xpath("//a[@class='part-name']")
-    (odd,) = (link for link in links if link.text_content() == ODD)
-    status, text = visitor.get(odd.get("href"))
-    assert status == 200
-    assert html.fromstring(text).findtext(".//h2[@id='service']") == f"service {ODD}"
+    assert page(visitor, "service", service=ODD).findtext(".//h2[@id='service']") == f"Edit service {ODD}"
     fields = {"at": ODD_PLACE, "a:name": f"{ODD}2", "a:domain": ""}
     _, leads_to = visitor.send(f"{HERE}/part", **fields)
-    assert html.fromstring(visitor.get(leads_to)[1]).findtext(".//h2[@id='service']") == f"service {ODD}2"
+    assert (
+        html.fromstring(visitor.get(leads_to)[1]).findtext(".//h2[@id='service']") == f"Edit service {ODD}2"
+    )
 
 
 def test_wrong_form_comes_back_with_all_that_was_typed(visitor: Visitor) -> None:
@@ -126,7 +124,8 @@ def test_password_is_in_no_page(visitor: Visitor) -> None:
         "",
         "Unchanged",
     )
-    shown = [visitor.get(f"{HERE}/{path}")[1] for path in ("fencing", "services", f"part?at={place}")]
+    shown = [visitor.get(f"/clusters/votus/{path}")[1] for path in ("fencing", f"compose/part?at={place}")]
+    assert all("10.9.0.2" in text for text in shown)
     assert not any("hush" in text for text in shown)
     wrong = visitor.send(f"{HERE}/part", at=place, **{"a:name": "", "a:passwd": "other"})[1]
     assert "other" not in html.tostring(
@@ -143,13 +142,14 @@ def test_fence_agents_are_offered_and_then_asked(visitor: Visitor) -> None:
 
 
 def test_devices_of_a_node_are_checked_by_its_button(visitor: Visitor) -> None:
-    (form,) = page(visitor, "fencing").xpath("//form[input[@name='node' and @value='vapp1']]")
+    (form,) = html.fromstring(visitor.get("/clusters/votus/fencing")[1]).xpath(
+        "//form[input[@name='node' and @value='vapp1']]"
+    )
     assert form.get("action") == f"{HERE}/check"
     assert visitor.send(f"{HERE}/check", node="--last")[0] == 404
 
 
 def test_silent_node_leaves_the_form_with_what_the_file_has(visitor: Visitor) -> None:
-    visitor.get(f"{HERE}/services")
     visitor.commands.silent = True
     form = page(visitor, "part", at="fencedevices:/fencedevice:power")
     assert form.xpath("//input[@name='a:ipaddr']/@value") == ["/run/lab/power.sock"]
@@ -192,8 +192,8 @@ def test_clones_and_rules_are_added_renamed_and_removed(visitor: Visitor) -> Non
     visitor.send(f"{HERE}/part", kind="colocate", **{"in": WEB, "a:service": "store", "a:role": "primary"})
     visitor.send(f"{HERE}/part", at=db, **{"a:name": "pg"})
     assert "Clone: primaries 1, copies 2" in words(page(visitor, "service", at=renamed))
-    assert "colocate pg role primary" in words(page(visitor, "service", at=WEB))
+    assert "runs with the primary of pg" in words(page(visitor, "service", at=WEB))
     assert (resources(visitor, WEB), resources(visitor, renamed)) == (["process w"], ["systemd u"])
     assert "still used by service web" in visitor.send(f"{HERE}/remove", at=renamed)[1]
     visitor.send(f"{HERE}/remove", at=f"{WEB}/colocate:pg")
-    assert visitor.send(f"{HERE}/remove", at=renamed) == (303, f"{HERE}/services")
+    assert visitor.send(f"{HERE}/remove", at=renamed) == (303, "/clusters/votus/services")

@@ -158,7 +158,7 @@ def test_editor_says_that_a_draft_is_outdated(visitor: Visitor) -> None:
     add_text(visitor, open_editor(visitor), '<service name="one"/>')
     for version in (2, 3):
         set_active_version(visitor, version)
-        assert ("was activated after" in visitor.get(f"{FORMS}/services")[1]) == (version == 3)
+        assert ("was activated after" in visitor.get(f"{FORMS}/settings")[1]) == (version == 3)
 
 
 @pytest.mark.parametrize("is_own_file", [True, False])

@@ -6,7 +6,7 @@ import pytest
 from lxml import etree, html
 
 from standfast.conf.load import load
-from standfast.console.composer.constraint_form import CONSTRAINT
+from standfast.console.composer.constraint_form import build_constraint_form
 from standfast.console.composer.guided_form import GuidedForm
 from standfast.console.composer.service_templates import SERVICE_TEMPLATES
 from standfast.console.config.drafts import parse_draft_text
@@ -115,7 +115,11 @@ def test_guided_form_makes_a_valid_configuration_in_one_step(
         assert find_invalid_values(element.tag, dict(element.attrib)) == []
 
 
-@pytest.mark.parametrize("form", [*SERVICE_TEMPLATES, CONSTRAINT], ids=lambda form: form.key)
+@pytest.mark.parametrize(
+    "form",
+    [*SERVICE_TEMPLATES, build_constraint_form(parse_draft_text("<cluster/>"), "")],
+    ids=lambda form: form.key,
+)
 def test_empty_or_unusable_input_is_refused_at_a_field(visitor: Visitor, form: GuidedForm) -> None:
     names = [field.name for field in form.build_fields(parse_draft_text("<cluster/>"))]
     for values in ({}, dict.fromkeys(names, " "), dict.fromkeys(names, "\x01{0}")):
@@ -189,7 +193,10 @@ def test_priorities_make_a_domain_ordered_or_get_a_warning(visitor: Visitor) -> 
 
 def test_bmcs_of_all_nodes_are_added_and_changed_on_one_screen(visitor: Visitor) -> None:
     assert "Server BMC over IPMI" in visitor.get(f"{HERE}/fence-setup")[1]
-    assert submit(visitor, "fence-setup", BMCS, agent="fence_ipmilan", **NODES) == (303, f"{HERE}/fencing")
+    assert submit(visitor, "fence-setup", BMCS, agent="fence_ipmilan", **NODES) == (
+        303,
+        "/clusters/votus/fencing",
+    )
     assert read_draft(visitor).xpath("//method[2]/device[@name='bmc']/@ipaddr") == [
         "10.9.0.1",
         "10.9.0.2",

@@ -150,7 +150,7 @@ def test_failed_query_is_retried(tmp_path):
     assert "timed out" in visitor.get("/clusters/votus/constraints")[1]
     visitor.commands.silent = False
     visitor.now_ms += 15_000
-    assert "This cluster has no constraints" in visitor.get("/clusters/votus/constraints")[1]
+    assert "There are no constraints" in visitor.get("/clusters/votus/constraints")[1]
 
 
 CONF = b"""<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes><rm>

@@ -43,6 +43,7 @@ RECORDED = {
         f"ccs --json --lsresourceopts {kind}": f"agent-{kind}.json"
         for kind in ("cron", "iscsi-export", "iscsi-import", "nginx", "postgresql-replica", "redis")
     },
+    "ccs --json --lsresourceopts": "resource-agents.json",
     "standfast boot status": "boot-status.json",
     "standfast why ": "why.json",
     "standfast doctor": "doctor.json",
