@@ -9,6 +9,7 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.alerting.problem_text import summarize_problem
 from standfast.wire.health import Problem, Severity
 
 LASTING_MS = 10_000  # a problem must be present, or absent, this long before the change is reported
@@ -44,6 +45,7 @@ class Alert(Struct, frozen=True, kw_only=True):
     since_ms: int
     seen_ms: int
     is_told: bool = False
+    summary: str = ""  # for an email's subject; "" to use `text`
     problem: str = ""  # the problem's own key; for an event, what its recurrences have in common
     subjects: tuple[str, ...] = ()  # the services or nodes that have the problem
     reported: frozenset[str] = frozenset()  # all subjects and affected services since it was first reported
@@ -129,6 +131,7 @@ def _build_alert(
         key=key,
         severity=problem.severity,
         text=problem.text,
+        summary=summarize_problem(problem),
         since_ms=before.since_ms if before else now_ms,
         seen_ms=now_ms,
         is_told=before is not None and before.is_told,

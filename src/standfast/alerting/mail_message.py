@@ -10,7 +10,6 @@ from time import localtime, strftime
 
 from standfast.alerting.alerts import Alert, Key, News
 from standfast.alerting.mail_settings import MailSettings
-from standfast.alerting.problem_causes import shorten_to_cause
 from standfast.decoding import collapse_to_line
 from standfast.wire.health import Severity
 
@@ -83,7 +82,7 @@ def _split_by_kind(news: Sequence[News]) -> tuple[list[Alert], list[Alert], list
 
 def _summarize_alerts(alerts: Sequence[Alert], before: str) -> str:
     rest = f", and {len(alerts) - 1} more" if len(alerts) > 1 else ""
-    text = shorten_to_cause(alerts[0].text)
+    text = alerts[0].summary or alerts[0].text
     room = _SUBJECT_CHARS_MAX - len(alerts[0].cluster) - len(before) - len(rest) - 4
     return f"{alerts[0].cluster}: {before}{text if len(text) <= room else f'{text[:room]}…'}{rest}"
 

@@ -61,9 +61,3 @@ def find_root_cause(text: str) -> str:
     """Return the cause of the agent failure that a text quotes, or else the whole text."""
     failure = find_agent_failure(text)
     return text if failure is None else failure.cause
-
-
-def shorten_to_cause(text: str) -> str:
-    """Return a problem's text without the steps between its first clause and the agent failure behind it."""
-    failure = find_agent_failure(text)
-    return text if failure is None else f"{text.partition(': ')[0]}: {failure.cause}"

@@ -4,10 +4,11 @@ Pure. Source: Prometheus, "Exposition formats".
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from standfast.wire.control import CloneStatus, ServiceStatus
-from standfast.wire.health import Problem, Severity
+from standfast.wire.control import CloneStatus, Status
+from standfast.wire.health import Problem, ServiceCondition, Severity
+from standfast.wire.status_rows import list_all_rows
 
 MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -18,9 +19,12 @@ CLUSTER_METRICS = {
     "standfast_cluster_quorate": "1 if the cluster has quorum",
     "standfast_cluster_seen_seconds": "Unix time of the last cluster status",
     "standfast_cluster_problems": "number of current problems, by severity",
+    "standfast_problem": "always 1; the labels give a current problem's key, kind and severity, and whether it is planned",
+    "standfast_node_condition": "always 1; the condition label is online, offline, lost, standby or maintenance",
+    "standfast_service_condition": "always 1; the condition label says what the service is doing, as in standfast status",
     "standfast_node_member": "1 if the node is an active member",
-    "standfast_service_started": "1 if the service is running",
-    "standfast_clone_copies": "number of started copies",
+    "standfast_service_started": "1 if the service is running; 0 also if its node is lost, or if a clone has no primary",
+    "standfast_clone_copies": "number of running copies",
     "standfast_clone_copies_wanted": "number of copies that should be running",
     "standfast_clone_primaries": "number of promoted copies",
     "standfast_clone_primaries_wanted": "number of copies that should be promoted",
@@ -28,27 +32,42 @@ CLUSTER_METRICS = {
 
 
 def build_cluster_samples(
-    name: str,
-    *,
-    quorate: bool,
-    seen_ms: int,
-    problems: Iterable[Problem],
-    nodes: Mapping[str, str],
-    services: Iterable[ServiceStatus],
+    name: str, status: Status | None, *, seen_ms: int, problems: Sequence[Problem], nodes: Mapping[str, str]
 ) -> Iterator[Sample]:
-    """Yield the samples of CLUSTER_METRICS. `nodes` has the `node_state` of each node."""
+    """Yield the samples of CLUSTER_METRICS. `status` comes from `assess_status`, and `nodes` has the node states."""
     cluster = {"cluster": name}
-    yield "standfast_cluster_quorate", cluster, quorate
+    yield "standfast_cluster_quorate", cluster, status is not None and status.quorate
     yield "standfast_cluster_seen_seconds", cluster, seen_ms // 1000
     bad = Counter(problem.severity for problem in problems)
     for severity in Severity:
         yield "standfast_cluster_problems", {**cluster, "severity": severity.name.lower()}, bad[severity]
+    for problem in problems:
+        labels = {"problem": problem.key, "kind": problem.kind, "severity": problem.severity.name.lower()}
+        yield "standfast_problem", {**cluster, **labels, "planned": str(problem.planned).lower()}, 1
     for node, state in nodes.items():
         yield "standfast_node_member", {**cluster, "node": node}, state in {"member", "drained"}
-    for service in services:
+    if status is not None:
+        yield from _build_condition_samples(status, cluster)
+
+
+def _build_condition_samples(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:
+    """Yield what the nodes and services are doing. A service whose condition is unknown has no other samples."""
+    for node in status.nodes:
+        yield "standfast_node_condition", {**cluster, "node": node.name, "condition": node.condition}, 1
+    for name in status.unknown_services:
+        yield (
+            "standfast_service_condition",
+            {**cluster, "service": name, "condition": ServiceCondition.UNKNOWN},
+            1,
+        )
+    for service in list_all_rows(status):
         labels = {**cluster, "service": service.name}
+        if not service.idle:
+            yield "standfast_service_condition", {**labels, "condition": service.condition}, 1
+        if service.condition == ServiceCondition.UNKNOWN:
+            continue
         if not service.is_copy and not service.idle:
-            yield "standfast_service_started", labels, service.state == "started"
+            yield "standfast_service_started", labels, service.condition == ServiceCondition.RUNNING
         if isinstance(service, CloneStatus):
             yield "standfast_clone_copies", labels, len(service.copies)
             yield "standfast_clone_copies_wanted", labels, service.copies_wanted

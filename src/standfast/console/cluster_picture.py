@@ -19,6 +19,9 @@ class NodePicture(Struct, frozen=True, kw_only=True):
     name: str
     nodeid: int
     state: str  # a word for people: "member", "down", "being fenced", "drained", "no answer", ...
+    condition: str = (
+        ""  # online, offline, lost, standby or maintenance; "" if it is not in the cluster status
+    )
     note: str = ""  # the reason for the state
     daemon: Daemon | None = None  # None: its ricci does not answer, or it was never paired
     services: tuple[str, ...] = ()  # that run there

@@ -5,30 +5,51 @@ Pure.
 
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
 from standfast.alerting.status_problems import (
+    assess_status,
     describe_node_state,
-    find_status_problems,
     sort_problems_by_severity,
 )
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.status_source import SILENT_MS, NodeObservation, choose_status_source
 from standfast.wire.control import NodeStatus, Status
 from standfast.wire.fencing import FenceReport
-from standfast.wire.health import Place, Problem, Severity
+from standfast.wire.health import (
+    Place,
+    Problem,
+    ProblemKind,
+    Remedy,
+    RemedyOperation,
+    ServiceCondition,
+    Severity,
+)
 from standfast.wire.ricci import Daemon
+from standfast.wire.status_rows import list_all_rows
 
 CLOCK_MS_MAX = 60_000  # tolerated clock skew between a node and the console
+_NOT_REPORTING = "is not reporting to the console"
 
 
 def build_cluster_status_view(
-    cluster: str, name: str, heard: Sequence[NodeObservation], fencing: FenceReport | None, now_ms: int
+    cluster: str,
+    name: str,
+    heard: Sequence[NodeObservation],
+    fencing: FenceReport | None,
+    now_ms: int,
+    *,
+    last: Status | None = None,
 ) -> ClusterPicture:
     """Build the displayed status of a cluster. `heard` holds its paired nodes, and `now_ms` is Unix time.
 
-    `cluster` is the cluster's id and `name` its last known name.
+    `cluster` is the cluster's id and `name` its last known name. `last` is the latest status that listed the services.
     """
     speaker = choose_status_source(heard, now_ms)
     status = None if speaker is None else speaker.status
+    if status is not None:
+        status = _name_unknown_services(assess_status(status, fencing), last)
+        status = status if _is_status_current(heard, now_ms) else _mark_services_unknown(status)
     by_name = {node.name: node for node in heard}
     # A node that was removed from cluster.conf is listed only while it is online or awaits fencing.
     known = [one for one in (status.nodes if status else ()) if one.online or one.victim or not one.estranged]
@@ -40,7 +61,7 @@ def build_cluster_status_view(
     return ClusterPicture(
         id=cluster,
         name=name if status is None else status.cluster,
-        problems=list_problems(status, tuple(heard), fencing, now_ms),
+        problems=_list_problems(status, heard, now_ms),
         nodes=nodes,
         services=() if status is None else status.services or (),
         quorate=status is not None and status.quorate,
@@ -50,6 +71,29 @@ def build_cluster_status_view(
         fencing=fencing,
         seen_ms=0 if speaker is None else speaker.heard_ms,
     )
+
+
+def _name_unknown_services(status: Status, last: Status | None) -> Status:
+    """Add the names of the services, which an earlier release does not send without quorum."""
+    if status.services is not None or status.unknown_services or last is None:
+        return status
+    return replace(status, unknown_services=tuple(row.name for row in list_all_rows(last) if not row.service))
+
+
+def _mark_services_unknown(status: Status) -> Status:
+    """Return a status that no node confirms any longer, without its claims about what is running."""
+    if status.services is None:
+        return status
+    unknown = ServiceCondition.UNKNOWN.value
+    return replace(
+        status,
+        services=tuple(replace(row, condition=unknown) for row in status.services),
+        clones=tuple(replace(row, condition=unknown, copies=(), primaries=()) for row in status.clones),
+    )
+
+
+def _is_status_current(heard: Sequence[NodeObservation], now_ms: int) -> bool:
+    return any(node.status is not None and now_ms - node.heard_ms <= SILENT_MS for node in heard)
 
 
 def _build_member_view(
@@ -63,10 +107,15 @@ def _build_member_view(
         name=node.name,
         nodeid=node.nodeid,
         state=describe_node_state(node, quorate=status is not None and status.quorate),
+        condition=node.condition,
         note=node.note or (heard.fault if heard else ""),
         daemon=daemon,
         load=heard.report.load if daemon and heard and heard.report else None,
-        services=tuple(service.name for service in services if service.owner == node.name),
+        services=tuple(
+            row.name
+            for row in services
+            if row.owner == node.name and row.condition != ServiceCondition.WAITING
+        ),
         addresses=node.membership.addresses,
         release=node.release,
         decides=node.decides,
@@ -102,65 +151,87 @@ def _config_version(status: Status | None, heard: Sequence[NodeObservation]) -> 
     return max((node.report.config_version for node in heard if node.report), default=0)
 
 
-def list_problems(
-    status: Status | None, heard: Sequence[NodeObservation], fencing: FenceReport | None, now_ms: int
+def _list_problems(
+    status: Status | None, heard: Sequence[NodeObservation], now_ms: int
 ) -> tuple[Problem, ...]:
-    """Return all problems of a cluster. `status` comes from its status source, and `now_ms` is Unix time."""
-    found = [*_find_missing_status_problems(status, heard, now_ms)]
+    """Return the problems that the cluster reports, and those that only the console can detect."""
+    found = [] if _is_status_current(heard, now_ms) else [*_find_missing_status_problems(status, heard)]
     if status is not None:
-        found += find_status_problems(status, fencing)
+        found += status.problems or ()
         found += _find_connection_problems(status, heard, now_ms)
     return sort_problems_by_severity(found)
 
 
 def _find_missing_status_problems(
-    status: Status | None, heard: Sequence[NodeObservation], now_ms: int
+    status: Status | None, heard: Sequence[NodeObservation]
 ) -> Iterator[Problem]:
-    """Yield a problem if the cluster status is missing or stale."""
-    if any(node.status is not None and now_ms - node.heard_ms <= SILENT_MS for node in heard):
-        return
+    """Yield the reasons why the cluster status is missing or stale."""
     down = [node for node in heard if node.report and not node.fault and node.report.daemon is Daemon.DOWN]
     if down and status is None:
         for node in down:
-            because = node.report.because if node.report else ""
-            yield Problem(
-                severity=Severity.DOWN,
-                text=f"{node.name} has not joined the cluster: {because or 'its daemon is down'}",
-                place=Place("nodes", node.name),
+            cause = (node.report and node.report.because) or "its daemon is down"
+            yield replace(
+                _build_node_problem(node.name, "node", Severity.DOWN, "has not joined the cluster", cause),
+                kind=ProblemKind.NODE_OFFLINE.value,
                 cure=("standfast", "up"),
                 cure_node=node.name,
+                remedy=Remedy(RemedyOperation.START_NODE.value, node=node.name),
             )
         return
     faults = "; ".join(dict.fromkeys(node.fault for node in heard if node.fault))
-    since = "no node is responding (showing the last known state)" if status else "no node is responding"
+    state = "no node is responding (showing the last known state)" if status else "no node is responding"
     yield Problem(
-        severity=Severity.DOWN, text=f"{since}: {faults}" if faults else since, place=Place("nodes")
+        severity=Severity.DOWN,
+        text=f"{state}: {faults}" if faults else state,
+        place=Place("nodes"),
+        key="console",
+        state=state,
+        cause=faults,
     )
 
 
 def _find_connection_problems(
     status: Status, heard: Sequence[NodeObservation], now_ms: int
 ) -> Iterator[Problem]:
-    """Yield the problems with the connections between the console and the nodes."""
+    """Yield the problems with the connections between the console and the nodes, unless another one explains them."""
+    absent = {node.name for node in status.nodes if not node.online}
     for node in heard:
-        place = Place("nodes", node.name)
-        if node.fault:
-            changed = node.fault_code in {"node-certificate", "ricci-not-paired"}
-            severity = Severity.DANGER if changed else Severity.HINT
-            yield Problem(
-                severity=severity,
-                text=f"{node.name} is not reporting to the console: {node.fault}",
-                place=place,
-            )
+        if node.fault_code in {"node-certificate", "ricci-not-paired"} and node.fault:
+            yield _build_node_problem(node.name, "console", Severity.DANGER, _NOT_REPORTING, node.fault)
+        elif node.fault:
+            if node.name not in absent and _is_status_current(heard, now_ms):
+                yield _build_node_problem(node.name, "console", Severity.HINT, _NOT_REPORTING, node.fault)
         elif node.report is None or now_ms - node.heard_ms > SILENT_MS:
             continue
         elif abs(ahead_ms := node.report.time_ms - node.heard_ms) > CLOCK_MS_MAX:
-            way = "ahead of" if ahead_ms > 0 else "behind"
-            text = (
-                f"the clock of {node.name} is {abs(ahead_ms) // 1000} s {way} the console's; synchronize "
-                "both with chrony"
-            )
-            yield Problem(severity=Severity.HINT, text=text, place=place)
+            skew = f"{abs(ahead_ms) // 1000} s {'ahead of' if ahead_ms > 0 else 'behind'} the console's"
+            advice = "synchronize both with chrony"
+            problem = _build_node_problem(node.name, "clock", Severity.HINT, f"its clock is {skew}", "")
+            yield replace(problem, text=f"the clock of {node.name} is {skew}; {advice}", advice=advice)
     if len(status.nodes) > 1 and len(heard) == 1:
-        text = f"the console loses access to this cluster if {heard[0].name} fails; pair a second node"
-        yield Problem(severity=Severity.HINT, text=text, place=Place("nodes"))
+        state, advice = (
+            f"the console loses access to this cluster if {heard[0].name} fails",
+            "pair a second node",
+        )
+        yield Problem(
+            severity=Severity.HINT,
+            text=f"{state}; {advice}",
+            place=Place("nodes"),
+            key="console-pairing",
+            state=state,
+            advice=advice,
+        )
+
+
+def _build_node_problem(node: str, topic: str, severity: Severity, predicate: str, cause: str) -> Problem:
+    return Problem(
+        severity=severity,
+        text=f"{node} {predicate}: {cause}",
+        place=Place("nodes", node),
+        key=f"{topic}:{node}",
+        subject=node,
+        subjects=(node,),
+        state=predicate.removeprefix("is "),
+        cause=cause,
+        node=node,
+    )

@@ -12,11 +12,7 @@ from standfast.alerting.prometheus_format import (
     build_cluster_samples,
     render_exposition,
 )
-from standfast.alerting.status_problems import (
-    describe_node_state,
-    find_status_problems,
-    sort_problems_by_severity,
-)
+from standfast.alerting.status_problems import assess_status, describe_node_state
 from standfast.conf.attribute_syntax import parse_number
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import (
@@ -27,7 +23,7 @@ from standfast.monitoring.history_metrics import (
 )
 from standfast.wire.control import Status
 from standfast.wire.fencing import FenceReport, PathReport, Proof
-from standfast.wire.health import Check
+from standfast.wire.health import Check, NodeCondition
 from standfast.wire.monitoring import Monitoring
 from standfast.wire.replicas import FailoverRisk
 from standfast.wire.ricci import Daemon
@@ -63,7 +59,7 @@ METRICS = {
     "standfast_node_attribute": "the value of a numeric node attribute",
     "standfast_node_capacity": "an amount of the node's capacity",
     "standfast_node_capacity_used": "the demand of the services on the node",
-    "standfast_service_state": "always 1; the state label gives the state shown by standfast status",
+    "standfast_service_state": "always 1; the state label gives the state shown by clustat",
     "standfast_service_owner": "always 1; the node label gives the service's owner",
     "standfast_service_frozen": "1 if the service is frozen",
     "standfast_service_partial": "1 if the service is only partially running",
@@ -80,7 +76,7 @@ METRICS = {
     "standfast_node_last_fencing_seconds": "time from the node's last failure until it was fenced",
     "standfast_node_fence_configured": "1 if the node has a fence method",
     "standfast_fence_alarms": "number of warnings about failing fence devices",
-    "standfast_fence_device_ok": "1 if the node's fence device passed its last check by another node",
+    "standfast_fence_device_ok": "1 if the node's fence device passed its last check, and has not failed since",
     "standfast_fence_device_check_seconds": "duration of the last fence device check",
     "standfast_fence_device_check_timestamp_seconds": "Unix time of the last fence device check",
     "standfast_link_connected": "1 if the corosync link from this node to the peer is up",
@@ -100,9 +96,9 @@ def _build_samples(look: PollResult, past: HistoryStatistics | None, now_ms: int
     for state in Daemon:
         yield "standfast_daemon_state", {"state": state.value}, look.daemon is state
     yield "standfast_daemon_answer_seconds", {}, round(look.took_s, 4)
-    status = look.status
-    if status is None:
+    if look.status is None:
         return
+    status = assess_status(look.status, look.fencing)
     cluster = {"cluster": status.cluster}
     if look.report is not None:
         about = {
@@ -113,11 +109,10 @@ def _build_samples(look: PollResult, past: HistoryStatistics | None, now_ms: int
         yield "standfast_daemon_info", {**cluster, **about}, 1
     yield from build_cluster_samples(
         status.cluster,
-        quorate=status.quorate,
+        status,
         seen_ms=now_ms,
-        problems=sort_problems_by_severity(find_status_problems(status, look.fencing)),
+        problems=status.problems or (),
         nodes={node.name: describe_node_state(node, quorate=status.quorate) for node in status.nodes},
-        services=list_all_rows(status),
     )
     yield from _build_membership_samples(status, cluster)
     yield from _build_warning_samples(status, cluster)
@@ -198,12 +193,16 @@ def _build_state_samples(status: Status, cluster: Mapping[str, str]) -> Iterator
 
 
 def _build_replica_samples(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:
+    running = {str(clone.name): clone.copies for clone in status.clones}
+    lost = {node.name for node in status.nodes if node.condition == NodeCondition.LOST}
     for clone in status.replicas:
         service = {**cluster, "service": clone.service}
         yield "standfast_replica_term", service, clone.term
         for risk in FailoverRisk:
             yield "standfast_replica_failover", {**service, "risk": risk.value}, clone.failover is risk
         for copy in clone.copies:
+            if copy.node in lost and copy.node not in running.get(clone.service, ()):
+                continue  # its last report is stale
             labels, report = {**service, "node": copy.node}, copy.report
             yield (
                 "standfast_replica_state",

@@ -12,7 +12,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import LASTING_MS, Alert, Key, News, make_alert_key, update_alerts
-from standfast.alerting.status_problems import find_status_problems, sort_problems_by_severity
+from standfast.alerting.problem_text import describe_remedy
+from standfast.alerting.status_problems import assess_status
 from standfast.ledger.causes import OPERATOR_EVENTS, trace_causes
 from standfast.ledger.clone_outages import merge_clone_outages
 from standfast.ledger.incidents import STABLE_MS
@@ -22,10 +23,9 @@ from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import is_node_fenced_event
 from standfast.wire.control import Status
-from standfast.wire.health import Check, Place, Problem, Severity
+from standfast.wire.health import Place, Problem, ProblemKind, Severity
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.monitoring import Link
-from standfast.wire.remedy_names import rename_commands
 
 EVENTS_BACK_MS = 3600 * 1000  # older events are not reported
 EVENTS_MAX = 200  # each event costs a scan of the event log, so only the newest are reported
@@ -78,12 +78,8 @@ def update_alert_state(
     if status is None or status.services is None:
         return known, news  # cluster problems stay open while this node cannot see them
     # Each node alerts about its own links, per peer.
-    links = {warning.line for warning in status.health if warning.check == Check.LINK}
-    problems = sort_problems_by_severity(
-        _append_remedy_text(one)
-        for one in find_status_problems(status, look.fencing)
-        if one.text not in links
-    )
+    found = assess_status(status, look.fencing).problems or ()
+    problems = tuple(_append_remedy_text(one) for one in found if one.kind != ProblemKind.LINK)
     is_teller = choose_reporting_node(status) == known.node
     if is_teller and not known.is_teller:
         untold = {key: replace(alert, is_told=False) for key, alert in known.shared.items()}
@@ -204,9 +200,7 @@ def _find_link_problems(links: Sequence[Link], known: NodeAlertState) -> Iterato
 
 def _append_remedy_text(problem: Problem) -> Problem:
     """Add the remedy as text, because an email cannot show the console's button."""
-    if not problem.cure:
+    if problem.remedy is None:
         return problem
-    where = f" on {problem.cure_node}" if problem.cure_node else ""
-    return replace(
-        problem, text=f"{problem.text}; next step{where}: {rename_commands(' '.join(problem.cure))}"
-    )
+    where = problem.remedy.node and f" on {problem.remedy.node}"
+    return replace(problem, text=f"{problem.text}; next step{where}: {describe_remedy(problem)}")

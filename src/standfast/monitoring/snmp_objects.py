@@ -7,10 +7,11 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
+from standfast.alerting.status_problems import assess_status
 from standfast.conf.instances import get_configured_name
 from standfast.monitoring.daemon_poll import PollResult
-from standfast.ricci.old.status_document import RUNNING
-from standfast.wire.control import NodeStatus, Status
+from standfast.wire.control import NodeStatus, ServiceStatus, Status
+from standfast.wire.health import ServiceCondition
 from standfast.wire.status_rows import list_all_rows
 
 Oid = tuple[int, ...]
@@ -90,7 +91,9 @@ def _get_node_status_code(node: NodeStatus, *, quorate: bool) -> int:
 def _list_services(look: PollResult) -> list[_Service]:
     """List the configured services. Without quorum none of them is running."""
     known = (
-        {} if look.status is None else {one.name: one for one in list_all_rows(look.status) if not one.idle}
+        {}
+        if look.status is None
+        else {one.name: one for one in list_all_rows(assess_status(look.status)) if not one.idle}
     )
     configured = () if look.monitoring is None else look.monitoring.services
     modes = {one.name: "automatic" if one.autostart else "manual" for one in configured}
@@ -101,14 +104,21 @@ def _list_services(look: PollResult) -> list[_Service]:
         is_taken = kind != "service" and f"service:{short}" in names
         service = known.get(name)
         code, node = 1, ""
-        if service is not None and service.state in RUNNING:
+        if service is not None and _is_running(service):
             code, node = 0, service.owner or ""
-        elif service is not None and service.state == "failed":
+        elif service is not None and service.condition == ServiceCondition.FAILED:
             code = 2
         found.append(
             _Service(name if is_taken else short, code, modes.get(get_configured_name(name), ""), node)
         )
     return sorted(found, key=lambda one: one.name)
+
+
+def _is_running(service: ServiceStatus) -> bool:
+    """Return True if a service runs. As in RHCS, one that is starting on a node counts."""
+    return service.condition == ServiceCondition.RUNNING or (
+        service.condition == ServiceCondition.STARTING and service.state == "starting"
+    )
 
 
 def _build_row(table: int, name: str, *values: Value) -> dict[Oid, Value]:

@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
+from standfast.alerting.problem_text import describe_remedy, summarize_problem
+from standfast.alerting.status_problems import assess_status
 from standfast.cli.doctor.boot_server import BootServerStatus, check_boot_server
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.doctor.machine_checks import MachineFacts, check_machine_facts
@@ -23,7 +25,7 @@ from standfast.conf.remedies import REMEDIES
 from standfast.linux.disk_space import FilesystemUsage
 from standfast.wire.control import Status
 from standfast.wire.daemon import DaemonReport
-from standfast.wire.health import Check, split_remedy
+from standfast.wire.health import Check, ProblemKind, Severity, split_remedy
 from standfast.wire.storage import find_warning_item
 
 COROSYNC_MAJOR = "3"
@@ -225,14 +227,16 @@ def check_daemon(facts: NodeFacts) -> Iterator[Finding]:
         yield Finding(Grade.WARNING, "daemon", f"not synchronized{standing}", remedy)
     else:
         yield Finding(Grade.OK, "daemon", f"running and quorate{standing}")
-    for sentence in status.fencing:
-        yield Finding(
-            Grade.ERROR, "fencing", sentence, "fix the reported problem, or fence the node manually"
-        )
-    for sentence in status.alarms:
-        yield Finding(
-            Grade.ERROR, "fencing", sentence, "fix this before a node fails, then run: standfast fence check"
-        )
+    for problem in assess_status(status).problems or ():
+        is_urgent = problem.severity is not Severity.HINT
+        # Missing devices have a check of their own, which also works without a daemon.
+        if problem.place.page == "fencing" and is_urgent and problem.kind != ProblemKind.FENCE_DEVICE_MISSING:
+            yield Finding(
+                Grade.ERROR,
+                "fencing",
+                summarize_problem(problem),
+                describe_remedy(problem) or "see: standfast status",
+            )
 
 
 def check_daemon_version_current(facts: NodeFacts) -> Iterator[Finding]:

@@ -3,7 +3,9 @@
 from typing import Annotated
 
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
+from standfast.alerting.service_summary import ServiceSummary, count_running_services, summarize_services
 from standfast.console.api.calls import EndpointRegistry
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.config.configurations import Configuration, EditedConfiguration, PlanWithWarnings
@@ -15,7 +17,9 @@ from standfast.console.web.request_context import RequestContext
 from standfast.console.work.commands import build_dry_run
 from standfast.console.work.task import Task
 from standfast.console.work.task_access import mask_arguments
-from standfast.wire.health import Problem
+from standfast.ids import ServiceName
+from standfast.wire.control import ServiceStatus
+from standfast.wire.health import Problem, ServiceCondition
 from standfast.wire.ricci import Right
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
@@ -81,14 +85,15 @@ async def _list_clusters(visit: RequestContext) -> tuple[ClusterSummary, ...]:
 
 
 def _summarize_cluster(cluster: ClusterPicture) -> ClusterSummary:
+    services = _summarize_services(cluster)
     return ClusterSummary(
         id=cluster.id,
         name=cluster.name,
         quorate=cluster.quorate,
         nodes=len(cluster.nodes),
         members=sum(node.state in {"member", "drained"} for node in cluster.nodes),
-        services=len(cluster.configured_services),
-        started=sum(service.state == "started" for service in cluster.configured_services),
+        services=len(services),
+        started=count_running_services(services)[0],
         worst=cluster.problems[0] if cluster.problems else None,
         seen_ms=cluster.seen_ms,
     )
@@ -97,7 +102,33 @@ def _summarize_cluster(cluster: ClusterPicture) -> ClusterSummary:
 @ENDPOINTS.route("GET", "/clusters/{cluster}", Right.VIEW)
 async def _get_cluster(visit: RequestContext) -> ClusterPicture:
     """Get a cluster's nodes, services and problems."""
-    return visit.console.clusters.get_status(visit.cluster)
+    cluster = visit.console.clusters.get_status(visit.cluster)
+    if cluster.status is None or cluster.status.services is not None:
+        return cluster
+    return replace(cluster, services=tuple(map(_build_unknown_row, cluster.status.unknown_services)))
+
+
+def _build_unknown_row(name: ServiceName) -> ServiceStatus:
+    unknown = ServiceCondition.UNKNOWN.value
+    return ServiceStatus(
+        name=name, state=unknown, condition=unknown, owner=None, last_owner=None, restarts=0, transition_s=0
+    )
+
+
+@ENDPOINTS.route("GET", "/clusters/{cluster}/problems", Right.VIEW)
+async def _list_problems(visit: RequestContext) -> tuple[Problem, ...]:
+    """List a cluster's problems, worst first: one for each root cause, with its remedy."""
+    return visit.console.clusters.get_status(visit.cluster).problems
+
+
+@ENDPOINTS.route("GET", "/clusters/{cluster}/services", Right.VIEW)
+async def _list_services(visit: RequestContext) -> list[ServiceSummary]:
+    """List a cluster's services with their conditions. A clone is one entry that includes its copies."""
+    return _summarize_services(visit.console.clusters.get_status(visit.cluster))
+
+
+def _summarize_services(cluster: ClusterPicture) -> list[ServiceSummary]:
+    return [] if cluster.status is None else summarize_services(cluster.status)
 
 
 @ENDPOINTS.route("GET", "/clusters/{cluster}/storage", Right.VIEW)

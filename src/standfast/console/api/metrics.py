@@ -19,11 +19,10 @@ def render_metrics(clusters: Iterable[ClusterPicture]) -> str:
         for cluster in clusters
         for sample in prometheus_format.build_cluster_samples(
             cluster.name,
-            quorate=cluster.quorate,
+            cluster.status,
             seen_ms=cluster.seen_ms,
             problems=cluster.problems,
             nodes={node.name: node.state for node in cluster.nodes},
-            services=cluster.rows,
         )
     )
     return prometheus_format.render_exposition(prometheus_format.CLUSTER_METRICS, samples)

@@ -85,7 +85,15 @@ class ClusterRegistry:
         """Return a cluster's current status; raises NotFoundError."""
         watched = self._find(key)
         heard = [follower.observation for follower in watched.followers.values()]
-        return build_cluster_status_view(key, watched.cluster.name, heard, watched.fencing, self._clock_ms())
+        last = self.find_last_service_report(key)
+        return build_cluster_status_view(
+            key,
+            watched.cluster.name,
+            heard,
+            watched.fencing,
+            self._clock_ms(),
+            last=last.status if last else None,
+        )
 
     def find_last_service_report(self, key: str) -> NodeObservation | None:
         """Return the latest report that listed a cluster's services, or None; raises NotFoundError."""

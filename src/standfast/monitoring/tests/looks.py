@@ -47,3 +47,14 @@ def look(
     if not quorate:
         status = replace(status, services=None, unavailable="it has no quorum")
     return PollResult(daemon=Daemon.RUNNING, status=status, **more)
+
+
+def lose_node(seen: PollResult, name: str) -> PollResult:
+    """The same answers while this node awaits fencing, and its services are still recorded as started."""
+    assert seen.status is not None
+    nodes = tuple(
+        replace(node, online=False, manager=False, victim=True) if node.name == name else node
+        for node in seen.status.nodes
+    )
+    status = replace(seen.status, nodes=nodes, fencing=(f"{name} is being fenced: it does not answer",))
+    return replace(seen, status=status)

@@ -19,7 +19,8 @@ from standfast.monitoring.ledger_summary_cache import (
     find_first_day_within_limit,
 )
 from standfast.monitoring.metrics import render_node_metrics
-from standfast.monitoring.tests.looks import DEAD, look, service
+from standfast.monitoring.snmp_objects import ROOT, build_mib_objects
+from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
 from standfast.wire.fencing import FencePath, FenceReport, PathReport, Proof
 from standfast.wire.ledger import DAY_MS, encode_line, make_log_file_name
 from standfast.wire.monitoring import Link, Monitoring
@@ -74,6 +75,30 @@ def test_node_without_quorum_tells_its_links_and_nothing_of_services_and_fencing
     }
 
 
+def test_service_of_a_lost_node_is_not_started_in_metrics_and_snmp() -> None:
+    seen = lose_node(look(service("service:db", owner="vapp2"), service("service:web")), "vapp2")
+    found = figures(render_node_metrics(seen, None, START_MS))
+    assert found.items() >= {
+        'standfast_service_started{service="service:db"}': 0,
+        'standfast_service_started{service="service:web"}': 1,
+        'standfast_service_condition{service="service:db",condition="waiting"}': 1,
+        'standfast_node_condition{node="vapp2",condition="lost"}': 1,
+        'standfast_problem{problem="node:vapp2",kind="node-lost",severity="down",planned="false"}': 1,
+        'standfast_cluster_problems{severity="down"}': 1,
+    }.items()  # fmt: skip
+    running_names = (*ROOT, 2, 16, 0)
+    assert build_mib_objects(seen)[running_names] == "web"
+
+
+def test_services_are_unknown_without_quorum() -> None:
+    seen = look(quorate=False)
+    seen = replace(seen, status=replace(seen.status, unknown_services=("service:db",)))
+    found = figures(render_node_metrics(seen, None, START_MS))
+    assert [name for name in found if name.startswith("standfast_service")] == [
+        'standfast_service_condition{service="service:db",condition="unknown"}'
+    ]
+
+
 def test_every_series_of_the_console_is_the_same_on_a_node() -> None:
     seen = look(*SERVICES, joined=(1, None))
     report = NodeReport(
@@ -82,7 +107,7 @@ def test_every_series_of_the_console_is_the_same_on_a_node() -> None:
     )  # fmt: skip
     heard = [NodeObservation(name="vapp1", report=report, heard_ms=START_MS), NodeObservation(name="vapp2")]
     consoles = figures(render_metrics([build_cluster_status_view("id", "votus", heard, None, START_MS)]))
-    assert len(consoles) == 9
+    assert len(consoles) == 15
     assert consoles.items() <= figures(render_node_metrics(seen, None, START_MS)).items()
 
 

@@ -133,7 +133,7 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
             replace(WELL, status=replace(STATUS, fencing=("vapp2 waits",))),
             "error",
             "vapp2 waits",
-            "fence the node manually",
+            "standfast status",
         ),
         (
             check_watchdog,
