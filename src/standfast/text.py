@@ -1,4 +1,4 @@
-"""Text for people: durations, columns, node names and unprintable characters. Pure."""
+"""Text for people: durations, sizes, columns, node names and unprintable characters. Pure."""
 
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
@@ -23,6 +23,14 @@ def format_exact_duration(seconds: int) -> str:
     """Return a configured time without rounding, in the largest unit that divides it, such as "90 s" or "5 min"."""
     length, unit = next(one for one in _TIME_UNITS if (seconds or 1) % one[0] == 0)
     return f"{seconds // length} {unit}"
+
+
+def format_bytes(count: int) -> str:
+    """Format a size with a binary unit, such as "1.5 MiB"."""
+    for unit, bits in (("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)):
+        if count >> bits:
+            return f"{count / (1 << bits):.1f} {unit}"
+    return f"{count} B"
 
 
 def align_columns(rows: Sequence[Sequence[str]]) -> list[str]:

@@ -52,7 +52,8 @@ def find_node_problems(status: Status, effects: Sequence[NodeEffect]) -> Iterato
             risks, risk = [*risks, risk], ""
         if not problem.planned and status.maintenance is None:
             problem = replace(problem, severity=min((problem.severity, *(one.severity for one in own))))
-        yield add_effects(problem, (effect.service for effect in own), risks)
+        merged = add_effects(problem, (effect.service for effect in own), risks)
+        yield replace(merged, text=problem.text) if node.victim else merged  # that names what it blocks
 
 
 def build_device_problem(node: str, device: str, state: str, cause: str, text: str) -> Problem:
@@ -85,7 +86,7 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
             severity=Severity.HINT,
             text="",
             place=Place("fencing", node.name),
-            key=f"fencing:{node.name}",
+            key="fencing:unverified",
             kind=ProblemKind.FENCE_DEVICE_UNTESTED.value,
             subject=node.name,
             subjects=(node.name,),
@@ -96,15 +97,19 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
                 base,
                 severity=Severity.DANGER,
                 text=f"{node.name} has no fence device: if the node fails, failover waits for manual fencing",
+                key="fencing:missing",
                 kind=ProblemKind.FENCE_DEVICE_MISSING.value,
                 state="no fence device",
                 risk="after a node failure, failover waits for manual fencing",
                 advice="add one with: standfast fence device add",
             )
-        elif node.name not in checked and not fencing.missing and fencing.wait_state == "none":
+        elif not node.member or fencing.wait_state != "none":
+            continue
+        elif node.name not in checked and not fencing.missing:
             yield replace(
                 base,
                 text=f"the fence device of {node.name} was never checked",
+                key="fencing:unchecked",
                 state="fence device never checked",
                 cure=("standfast", "fence", "check"),
                 remedy=Remedy(RemedyOperation.CHECK_FENCING.value),
@@ -113,7 +118,7 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
             yield replace(
                 base,
                 text=f"the fence device of {node.name} has not been verified to power off the correct node",
-                state="fence device not verified to power off this node",
+                state="fence device not verified to power off the correct node",
                 cure=("standfast", "fence", "drill", node.name, "--yes"),
                 remedy=Remedy(RemedyOperation.DRILL_FENCING.value, (node.name,)),
             )
@@ -144,6 +149,7 @@ def _describe_lost_quorum(status: Status, absent: Sequence[NodeStatus]) -> Probl
     count = f" ({votes.total_votes} of {votes.quorum} required votes)" if votes else ""
     names = tuple(node.name for node in absent)
     cause = f"{format_names(names)} {'is' if len(names) == 1 else 'are'} unreachable" if names else ""
+    warnings = [text for node in status.nodes for text in node.warnings]
     problem = Problem(
         severity=Severity.DOWN,
         text=f"no quorum{count}, so services cannot run; {advice}",
@@ -153,8 +159,8 @@ def _describe_lost_quorum(status: Status, absent: Sequence[NodeStatus]) -> Probl
         subjects=names,
         state=f"no quorum{count}",
         cause=cause,
-        affected=status.unknown_services,
-        advice=advice if _lacks_device_vote(status) or not names else "",
+        affected=tuple(sorted(status.unknown_services)),
+        advice="; ".join(warnings) or (advice if _lacks_device_vote(status) or not names else ""),
     )
     if status.maintenance is not None:
         text = f"no quorum during maintenance; {advice}"
@@ -241,7 +247,6 @@ def _describe_victim(node: NodeStatus, fencing: FencingProgress, base: Problem) 
                 confirmable,
                 kind=ProblemKind.FENCING_FAILED.value,
                 state=f"lost, fencing failed {times}",
-                cause=f'device "{fencing.device}": {fencing.cause}' if fencing.device else fencing.cause,
                 advice=f"fix the cause (fencing is retried), or power {node.name} off and confirm that",
             )
         case FencingPhase.MANUAL:

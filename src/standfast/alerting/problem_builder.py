@@ -71,7 +71,15 @@ def merge_equal_problems(problems: Iterable[Problem]) -> list[Problem]:
     for one in problems:
         # A link is reported by the node at each end, and some remedies take a single target.
         is_separate = one.kind == ProblemKind.LINK or not one.subjects or not _has_shared_remedy(one)
-        likeness = (one.kind, one.severity, one.place.page, one.state, one.cause, one.advice, one.planned)
+        likeness = (
+            one.kind,
+            one.severity,
+            one.place.page,
+            one.state,
+            one.cause,
+            one.advice,
+            one.remedy and one.remedy.operation,
+        )
         groups.setdefault((likeness, one.key if is_separate else None), []).append(one)
     return [group[0] if len(group) == 1 else _merge_group(group) for group in groups.values()]
 
@@ -88,7 +96,9 @@ def make_keys_unique(problems: Iterable[Problem]) -> list[Problem]:
 
 def _has_shared_remedy(problem: Problem) -> bool:
     remedy = problem.remedy
-    return remedy is None or problem.place.page == "services" or not (remedy.targets or remedy.node)
+    if remedy is None or problem.kind == ProblemKind.FENCE_DEVICE_UNTESTED:  # drilled one node at a time
+        return True
+    return problem.place.page == "services" or not (remedy.targets or remedy.node)
 
 
 def _merge_group(group: Sequence[Problem]) -> Problem:
@@ -97,11 +107,10 @@ def _merge_group(group: Sequence[Problem]) -> Problem:
     others = [name for name in subjects if name not in first.subjects]
     if not others:
         return first
-    remedy = first.remedy
-    if remedy is not None:
+    remedy, is_service = first.remedy, first.place.page == "services"
+    if remedy is not None and is_service:
         targets = (target for one in group if one.remedy for target in one.remedy.targets)
         remedy = Remedy(remedy.operation, tuple(dict.fromkeys(targets)))
-    is_service = first.place.page == "services"
     return replace(
         first,
         text=f"{first.text}; the same applies to {format_names(others)}",

@@ -139,7 +139,7 @@ def _assess_row(row: ServiceStatus, service: ServiceStatus) -> Problem | None:
             found = _build_problem(
                 row, ProblemKind.SERVICE_RECOVERING, "failed and is being recovered", state
             )
-        case ServiceCondition.WAITING if cause.kind == CauseKind.PROBE:
+        case ServiceCondition.WAITING if cause.kind == CauseKind.PROBE and not cause.node:
             found = _build_problem(row, ProblemKind.SERVICE_WAITING, "has not started yet", "not started yet")
             return replace(
                 found, severity=Severity.HINT, planned=True, cause="the first probe is not complete"

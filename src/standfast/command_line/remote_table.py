@@ -41,7 +41,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("clustat", RemoteForm(_VIEW, _CLUSTAT)),
     ("ccs", RemoteForm(_VIEW, "<word>", requires="--json --lsfenceopts")),
     ("ccs", RemoteForm(_VIEW, "<word>", requires="--json --lsresourceopts")),
-    ("standfast status", RemoteForm(_VIEW, f"--watch {_CLUSTAT}")),
+    ("standfast status", RemoteForm(_VIEW, f"--summary --all --watch {_CLUSTAT}")),
     ("standfast wait", RemoteForm(_VIEW, "<service> --timeout --json")),
     ("standfast doctor", RemoteForm(_VIEW, "--json")),
     ("standfast report", RemoteForm(_VIEW, "--since --until --service --json --html")),

@@ -252,6 +252,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     fencing: FencingProgress | None = None  # of a victim
     was_fenced: bool = False  # it is offline because it was fenced
     in_rollout: bool = False  # a rollout is updating it
+    warnings: tuple[str, ...] = ()  # of the local node, about its connections; `note` includes them
 
 
 class ServiceStatus(Struct, frozen=True, kw_only=True):

@@ -81,7 +81,7 @@ class CauseKind(StrEnum):
 
     FAILURE = "failure"  # of an agent's action
     FENCING = "fencing"  # `node` must be fenced first
-    PROBE = "probe"  # a node has not reported whether the service runs there
+    PROBE = "probe"  # a node has not reported whether the service runs there; `node` is set if it is overdue
     DEPENDENCY = "dependency"  # `service` must run first
     OTHER = "other"
 

@@ -97,3 +97,20 @@ def describe_properties(item: StorageItem) -> str:
 def describe_locks(locks: LockSummary) -> str:
     """Return the numbers of holders and waiters, and why nothing is granted."""
     return f"{locks.held} held, {locks.waiting} waiting{locks.blocked and '; grants are paused: '}{locks.blocked}"
+
+
+def list_storage_states(reports: Iterable[NodeStorage], locks: LockSummary | None) -> list[tuple[str, str]]:
+    """Return the title and state of each storage item, and of the application locks if they are in use."""
+    rows = [
+        (
+            shared.title,
+            "; ".join(
+                f"{condition} on {', '.join(nodes)}"
+                for condition, nodes in shared.group_nodes_by_condition().items()
+            ),
+        )
+        for shared in group_storage_items(reports)
+    ]
+    if locks is not None:
+        rows.append(("application locks", describe_locks(locks)))
+    return rows

@@ -170,7 +170,7 @@ def test_debug_start_needs_a_disabled_service(cluster):
     assert "cannot start today" in run(node, "service debug-start web", 1)
 
 
-@pytest.mark.parametrize(("no_color", "started"), [("", "\x1b[32mstarted"), ("1", " started")])
+@pytest.mark.parametrize(("no_color", "started"), [("", "\x1b[32mrunning"), ("1", "  running")])
 def test_watch_follows_a_daemon_restart(cluster, no_color, started):
     node = cluster.nodes[0]
     assert "--jsno" in run(node, "status --jsno", 2)
@@ -181,7 +181,7 @@ def test_watch_follows_a_daemon_restart(cluster, no_color, started):
     with os.fdopen(master) as screen:
         assert any(started in line for line in screen)
         node.kill()
-        assert any("Could not connect" in line for line in screen)
+        assert any("the daemon is not running" in line for line in screen)
         node.start()
         assert any(started in line for line in screen)
         watch.terminate()

@@ -11,7 +11,7 @@ from standfast.cli.ledger.ledger_files import read_with_preceding_month
 from standfast.cli.ledger.query_context import make_query_context
 from standfast.cli.rollout import obstacles
 from standfast.cli.rollout.cluster_client import ANSWER_S_MAX, ClusterClient
-from standfast.cli.services.wait import assess_status, wait_until_settled
+from standfast.cli.services.wait import assess_progress, wait_until_settled
 from standfast.command_line.declaration import Invocation
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ledger.clone_outages import get_outage_subject
@@ -49,7 +49,7 @@ class StepRunner:
             if not n.estranged and n.name not in without
         ]
         health, rollout = (
-            assess_status(status, None, needs_all_nodes=False),
+            assess_progress(status, None, needs_all_nodes=False),
             self.cluster.send_rollout_request().rollout,
         )
         problems = (

@@ -9,7 +9,7 @@ from typing import Self
 from msgspec import Struct, json
 
 from standfast.cli.admin.change import DRY_RUN, review_change
-from standfast.cli.services.wait import DEFAULT_TIMEOUT_S, WaitOutcome, assess_status
+from standfast.cli.services.wait import DEFAULT_TIMEOUT_S, WaitOutcome, assess_progress
 from standfast.command_line.declaration import JSON, YES, Invocation, Option
 from standfast.command_line.interruption import interrupt_on_termination
 from standfast.errors import StandfastError
@@ -147,7 +147,7 @@ class CommandRun:
 
         def list_pending(status: Status) -> list[str] | None:
             nonlocal previous
-            outcome = assess_status(status, None, needs_all_nodes=False)
+            outcome = assess_progress(status, None, needs_all_nodes=False)
             if status.maintenance or (outcome.healthy and outcome == previous):
                 return None
             if outcome.settled and outcome == previous:

@@ -140,8 +140,23 @@ def run() -> int:
 def fetch_raw_status(local: bool) -> bytes:
     """Return the local daemon's raw response to GetStatus."""
     line = encode_call(GetStatus(local=local))
-    path = paths_under(os.environ.get(PREFIX_VARIABLE, "")).control_socket
-    return next(stream_answer_lines(line, socket_path=path, timeout_s=ANSWER_S_MAX))
+    paths = paths_under(os.environ.get(PREFIX_VARIABLE, ""))
+    try:
+        return next(stream_answer_lines(line, socket_path=paths.control_socket, timeout_s=ANSWER_S_MAX))
+    except UnreachableError as error:
+        if error.code != "daemon-down" or not _is_missing(paths.cluster_conf):
+            raise
+        remedy = "this machine is not in a cluster; create one with: standfast cluster setup"
+        raise UnreachableError(error.problem, remedy=remedy, code="daemon-down") from error.__cause__
+
+
+def _is_missing(path: str) -> bool:
+    """Return True if a file is known not to exist. A user may lack the permission to find out."""
+    try:
+        os.stat(path)  # noqa: PTH116
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
 
 
 def make_display_environment(out: TextIO) -> DisplayEnvironment:
@@ -153,6 +168,11 @@ def make_display_environment(out: TextIO) -> DisplayEnvironment:
         screen.columns = lambda: os.get_terminal_size(out.fileno()).columns or COLUMNS
         screen.clears = True
     return screen
+
+
+def describe_saved_status(age_s: int) -> str:
+    """Return the warning that precedes the saved status of an unresponsive daemon."""
+    return f"showing the status from {age_s} s ago; ask another node for the current status"
 
 
 def _read_saved_status() -> tuple[bytes, float] | None:
@@ -218,7 +238,7 @@ def _show_saved_status(chosen: _Options, out: TextIO, err: TextIO, screen: Displ
         status = parse_status(line)
     except StandfastError:
         return  # a file of another release
-    err.write(f"{PROGRAM}: showing the status from {age_s} s ago; ask another node for the current status\n")
+    err.write(f"{PROGRAM}: {describe_saved_status(age_s)}\n")
     _print_status(chosen, status, out, err, screen, age_s=age_s)
 
 

@@ -1,14 +1,16 @@
-"""standfast status: prints clustat's output, followed by clones, attributes, storage and unexpected conditions."""
+"""standfast status: chooses the layout. Piped output is clustat's, followed by clones, attributes, storage and notes."""
 
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from io import StringIO
 from shlex import quote
 from typing import TextIO
 
 from standfast.cli.services import clustat
-from standfast.cli.services.status_watch import colour_states, watch_status
+from standfast.cli.services.status_watch import has_escape_sequences, watch_status
 from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError, load_command
+from standfast.errors import StandfastError
 from standfast.linux.control_client import parse_status
 from standfast.text import join_printable_lines
 from standfast.wire.bans import Ban, list_bans
@@ -17,8 +19,11 @@ from standfast.wire.control import PERMANENT, UNTIL_FULL_STOP, ServiceStatus, St
 from standfast.wire.maintenance import MAINTENANCE_NOTE
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
 from standfast.wire.status_rows import collect_node_attributes, list_notable_rows
-from standfast.wire.storage_overview import describe_locks, group_storage_items
+from standfast.wire.storage_overview import list_storage_states
 
+PROGRAM = "standfast status"
+
+_OWN_OPTIONS = ("--summary", "--all", "--watch")
 _LIFETIMES = {PERMANENT: "permanently", UNTIL_FULL_STOP: "until the whole cluster is stopped"}
 _TRANSITIONAL_STATES = frozenset({"starting", "stopping", "recoverable", "recovering"})
 """Transitional states, which are shown with their duration."""
@@ -27,34 +32,69 @@ _TRANSITIONAL_STATES = frozenset({"starting", "stopping", "recoverable", "recove
 @Command(
     "standfast status",
     Argument("[<options>...]"),
+    Option("--summary", "Use the layout for a terminal, even if the output is a pipe or a file"),
+    Option("--all", "Like --summary, with every service, problem and node attribute"),
     Option("--watch", "Follow the cluster until Ctrl-C, also across daemon restarts"),
     *(option for option in load_command("clustat").options if "-h" not in option.flags),
     synopsis=["[<options>]"],
-    description="With options other than --watch, this command is the same as clustat.",
+    description="On a terminal, shows the cluster's health, each problem with its remedy, the nodes and the services. "
+    "A large cluster shows only the services that need attention. Piped output has the layout of clustat. "
+    "With options other than --summary, --all and --watch, this command is the same as clustat.",
     raw_after=0,  # clustat parses the options
 )
 def _run_status(args: Invocation) -> int:
     screen = clustat.make_display_environment(args.out)
-
-    def render(err: TextIO | None = None) -> tuple[int, str]:
-        out = StringIO()
-        return main((), clustat.fetch_raw_status, out, err or out, screen), out.getvalue()
-
     if args.argv and args.argv[0] in ("-h", "--help"):
         from standfast.command_line.help import render_help
 
         args.out.write(render_help(args.command))
         return 0
-    if "--watch" in args.argv:
-        if len(args.argv) > 1:
-            raise UsageError("--watch takes no other options; to repeat those, use -i <seconds>")
-        watch_status(args, lambda: render()[1])
-        return 0
-    if args.argv:
+    own = [word for word in args.argv if word in _OWN_OPTIONS]
+    if args.argv and not own:
         return main(args.argv, clustat.fetch_raw_status, args.out, args.err, screen)
-    status, text = render(args.err)
-    args.out.write(colour_states(args, text))
-    return status
+    if other := next((word for word in args.argv if word not in _OWN_OPTIONS), None):
+        hint = "; to repeat that, use -i <seconds>" if own[0] == "--watch" else ""
+        raise UsageError(f"{own[0]} cannot be combined with {other}{hint}")
+
+    def show(out: TextIO, err: TextIO) -> int:
+        if args.out.isatty() or "--summary" in own or "--all" in own:
+            return _show_summary(args, out, err, screen)
+        return main((), clustat.fetch_raw_status, out, err, screen)
+
+    def render() -> str:
+        out = StringIO()
+        show(out, out)
+        return out.getvalue()
+
+    if "--watch" not in own:
+        return show(args.out, args.err)
+    watch_status(args, render)
+    return 0
+
+
+def _show_summary(args: Invocation, out: TextIO, err: TextIO, screen: clustat.DisplayEnvironment) -> int:
+    """Print the layout for a terminal. If the daemon hangs, print the last status that it saved."""
+    from standfast.cli.services.status_summary import SummaryStyle, render_summary
+
+    style = SummaryStyle(
+        columns=screen.columns(),
+        has_colour=has_escape_sequences(args) and not args.environ.get("NO_COLOR"),
+        shows_all="--all" in args.argv,
+    )
+    try:
+        out.write(render_summary(parse_status(clustat.fetch_raw_status(local=False)), style))
+    except StandfastError as error:
+        err.write(f"{PROGRAM}: {error}\n")
+        if error.code == "daemon-timeout" and (saved := screen.remembered()):
+            with suppress(StandfastError):  # a file of another release
+                text, age_s = (
+                    render_summary(parse_status(saved[0]), style),
+                    max(0, int(screen.now_s() - saved[1])),
+                )
+                err.write(f"{PROGRAM}: {clustat.describe_saved_status(age_s)}\n")
+                out.write(text)
+        return 1
+    return 0
 
 
 def main(
@@ -65,7 +105,7 @@ def main(
     screen: clustat.DisplayEnvironment,
 ) -> int:
     """Run clustat and, where it has no options of its own, add the notes; `ask` is as for clustat."""
-    screen.program = "standfast status"
+    screen.program = PROGRAM
     if argv:
         return clustat.main(argv, ask, out, err, screen)
     lines: list[bytes] = []
@@ -78,6 +118,10 @@ def main(
     status = clustat.main(argv, ask_once, out, err, screen)
     if status == 0:
         answer = parse_status(lines[-1])
+        if answer.problems is None and answer.clones and answer.fencing:
+            from standfast.alerting.status_problems import assess_status
+
+            answer = assess_status(answer)  # an earlier release counts the copies on lost nodes
         out.write(
             render_clones_and_attributes(answer)
             + render_storage_summary(answer)
@@ -106,19 +150,7 @@ def render_clones_and_attributes(status: Status) -> str:
 
 def render_storage_summary(status: Status) -> str:
     """Return a line for each storage item and one for application locks, or "" if the cluster uses neither."""
-    rows = [
-        (
-            shared.title,
-            "; ".join(
-                f"{condition} on {', '.join(nodes)}"
-                for condition, nodes in shared.group_nodes_by_condition().items()
-            ),
-        )
-        for shared in group_storage_items(status.storage)
-    ]
-    if status.locks is not None:
-        rows.append(("application locks", describe_locks(status.locks)))
-    return _render_table(status, ("Storage", "State"), rows)
+    return _render_table(status, ("Storage", "State"), list_storage_states(status.storage, status.locks))
 
 
 def _render_table(status: Status, titles: tuple[str, str], rows: Sequence[tuple[str, str]]) -> str:

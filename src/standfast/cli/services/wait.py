@@ -1,10 +1,13 @@
 """standfast wait, and the --wait option of other commands: wait until the cluster has settled and report the outcome."""
 
+import shlex
 from collections.abc import Collection, Iterator
 from time import monotonic, sleep
 
 from msgspec import Struct, json
 
+from standfast.alerting.conditions import is_caused_by
+from standfast.alerting.status_problems import assess_status
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
@@ -13,6 +16,7 @@ from standfast.operations.services.selection import SETTLED, require_services, s
 from standfast.operations.services.standby import ANSWER_S_MAX, PAUSE_S
 from standfast.text import replace_unprintable
 from standfast.wire.control import GetStatus, ServiceStatus, Status
+from standfast.wire.health import CauseKind, Problem, ProblemKind, Remedy, ServiceCondition
 from standfast.wire.maintenance import MAINTENANCE_NOTE
 
 DEFAULT_TIMEOUT_S = 300
@@ -21,6 +25,15 @@ QUIET_S = (
 )
 RESTARTS_MAX = 2  # this many restarts during one wait are a crash loop
 TIMED_OUT = 3
+
+_OUTAGES = frozenset(
+    {
+        ProblemKind.SERVICE_FAILED,
+        ProblemKind.SERVICE_STOPPED,
+        ProblemKind.SERVICE_DISABLED,
+        ProblemKind.SERVICE_DEGRADED,
+    }
+)
 
 
 class WaitOutcome(Struct, frozen=True, kw_only=True):
@@ -127,7 +140,7 @@ class SettleTracker:
     def note_status(self, status: Status) -> None:
         """Assess the current status."""
         selected = select_services(status, self._services)
-        self.outcome = assess_status(status, self._services, needs_all_nodes=self._needs_all_nodes)
+        self.outcome = assess_progress(status, self._services, needs_all_nodes=self._needs_all_nodes)
         if loops := tuple(_detect_crash_loops(selected, self._lowest_restarts)):
             self.outcome = WaitOutcome(settled=False, healthy=False, problems=self.outcome.problems + loops)
         states = [(one.state, one.owner, one.transition_s) for one in selected]
@@ -164,41 +177,75 @@ def print_wait_outcome(args: Invocation, outcome: WaitOutcome) -> None:
         args.print_error(replace_unprintable(line))
 
 
-def assess_status(status: Status, services: Collection[str] | None, *, needs_all_nodes: bool) -> WaitOutcome:
-    """Return what is in progress and what is wrong in one status."""
+def assess_progress(
+    status: Status, services: Collection[str] | None, *, needs_all_nodes: bool
+) -> WaitOutcome:
+    """Return what is in progress and what is wrong in one status of any release."""
     if status.maintenance is not None and status.services is not None:
         return WaitOutcome(settled=True, healthy=False, pending=(), problems=(MAINTENANCE_NOTE,), running={})
+    status = assess_status(status)
     pending, problems = list(_list_cluster_transitions(status, needs_all_nodes=needs_all_nodes)), []
     selected = select_services(status, services)
-    active = [one for one in status.services or () if _is_in_transition(one)]
-    # If all copies of a clone are idle, no node is eligible for it.
-    placed = {one.service for one in status.services or () if one.is_copy and not one.idle}
+    causes = {
+        name: one for one in reversed(status.problems or ()) for name in one.subjects if one.kind in _OUTAGES
+    }
+    without_copies = {clone.name for clone in status.clones if not clone.copies}
+    is_busy = any(_is_in_transition(one) or _awaits_cluster(one) for one in status.services or ())
     for one in selected:
-        is_spare = one.idle and one.service in placed
         if _is_in_transition(one):
             blocker = f": {one.because}" if " waits " in one.because else ""
             pending.append(f"{one.name} is {'being changed' if one.state in SETTLED else one.state}{blocker}")
-        elif one.state == "stopped" and (is_spare or one.frozen or one.waits_for == "operator"):
+        elif not _falls_short(one) or (one.idle and one.service not in without_copies):
             continue
-        elif one.state == "stopped" and active and not one.waits_for:
-            pending.append(f"{one.name} has not started yet")  # it may depend on one of the active services
-        elif (
-            one.state in {"stopped", "failed"}
-            or one.partial
-            or one.waits_for in {"retry", "repair", "removal"}
-        ):
-            problems.append(f"{one.name} is {one.state}: {one.because}")
+        elif _awaits_cluster(one) and one.owner:
+            pending.append(f"{one.name} is waiting: {one.because}")
+        elif one.state == "stopped" and (_awaits_cluster(one) or (is_busy and not one.waits_for)):
+            pending.append(f"{one.name} has not started yet")  # it may depend on one of the busy services
+        else:
+            problems.append(_describe_problem(one, causes.get(one.service or one.name)))
     return WaitOutcome(
         settled=not pending,
         healthy=not pending and not problems,
         pending=tuple(pending),
         problems=tuple(problems),
-        running={one.name: one.owner for one in selected if one.state == "started" and one.owner},
+        running={
+            one.name: one.owner for one in selected if one.condition == ServiceCondition.RUNNING and one.owner
+        },
     )
+
+
+def _describe_problem(row: ServiceStatus, problem: Problem | None) -> str:
+    """Return the line for a row that falls short, with the remedy from its service's own problem, if it has one."""
+    cause = row.cause
+    if problem is None or problem.remedy is None or cause is None or cause.kind != CauseKind.FAILURE:
+        return f"{row.name} is {row.state}: {row.because}"
+    remedy = Remedy(
+        problem.remedy.operation,
+        tuple(one for one in problem.remedy.targets if one in (row.name, row.service)),
+    )
+    command = shlex.join((remedy if remedy.targets else problem.remedy).command)
+    where = cause.node and f" on {cause.node}"
+    return f"{row.name} is {row.state}: {cause.action} failed{where}: {cause.text}; fix the cause, then run: {command}"
 
 
 def _is_in_transition(service: ServiceStatus) -> bool:
     return service.state not in SETTLED or service.under_way or service.waits_for == "change"
+
+
+def _awaits_cluster(service: ServiceStatus) -> bool:
+    """Return True if a service waits for a probe or for fencing."""
+    return service.condition == ServiceCondition.WAITING and not is_caused_by(service, CauseKind.DEPENDENCY)
+
+
+def _falls_short(service: ServiceStatus) -> bool:
+    """Return True if a service does not run in full, and no operator has stopped it."""
+    match service.condition:
+        case ServiceCondition.RUNNING:
+            return service.partial
+        case ServiceCondition.DISABLED:
+            return service.waits_for == "repair"
+        case _:
+            return service.state != "stopped" or not (service.planned or service.frozen)
 
 
 def _list_cluster_transitions(status: Status, *, needs_all_nodes: bool) -> Iterator[str]:

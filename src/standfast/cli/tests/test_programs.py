@@ -157,10 +157,19 @@ def test_clustat_shows_what_the_daemon_says(
 def test_command_without_a_daemon_says_what_to_do(
     prefix: Path, module: str, argv: tuple[str, ...], code: int, first: str
 ) -> None:
+    (prefix / "etc/cluster").mkdir(parents=True)
+    (prefix / "etc/cluster/cluster.conf").touch()
     ran = run(prefix, program(module, *argv))
     assert (ran.returncode, ran.stdout) == (code, "")
     assert ran.stderr.startswith(first)
     assert ran.stderr.endswith("the daemon is not running; start this node with: standfast node start\n")
+
+
+@pytest.mark.parametrize("argv", [(), ("--summary",)])
+def test_status_without_a_configuration_suggests_a_setup(prefix: Path, argv: tuple[str, ...]) -> None:
+    ran = run(prefix, program("standfast", "status", *argv))
+    assert (ran.returncode, ran.stdout) == (1, "")
+    assert ran.stderr.endswith("create one with: standfast cluster setup\n")
 
 
 def test_operation_is_carried_out(prefix: Path, daemon: Callable[[Callable[[Call], Reply]], None]) -> None:

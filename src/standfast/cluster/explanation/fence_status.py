@@ -154,7 +154,11 @@ def _build_device_check_reports(
         for run in r.runs
         if run.result == "success" and run.action not in GIVES_BACK
     }
-    failures = {(one.nodeid, one.device): one for one in list_unresolved_device_failures(state, reports)}
+    # No check resolves a failure while its victim is still unfenced.
+    current = (one for one in list_unresolved_device_failures(state, ()) if state.fence.victim(one.nodeid))
+    failures = {
+        (one.nodeid, one.device): one for one in (*list_unresolved_device_failures(state, reports), *current)
+    }
 
     def apply_failure(path: FencePath) -> FencePath:
         """Let a failed fencing override a check, which only shows that the device responds."""

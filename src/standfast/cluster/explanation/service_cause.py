@@ -3,6 +3,7 @@
 from standfast.alerting.problem_causes import find_failure_cause
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, is_primary
+from standfast.services.operator_advice import explain_blocked_start
 from standfast.services.placement import find_unmet_dependency
 from standfast.services.primaries import find_promotion_obstacle
 from standfast.services.record import Goal, ServiceRecord, ServiceState
@@ -89,14 +90,10 @@ def _find_wait(record: ServiceRecord, state: ClusterState, context: SchedulerCon
             return Cause(
                 kind=CauseKind.FENCING.value, text=str(obstacle), node=str(obstacle.arguments["node"])
             )
-    if (
-        record.may_run_on
-        and record.intent is None
-        and not record.delays
-        and set(record.may_run_on) <= set(context.reachable)
-    ):
-        nodes = ", ".join(map(state.name_of, record.may_run_on))
-        return Cause(kind=CauseKind.PROBE.value, text=str(ReasonCode.NOT_PROBED(nodes=nodes)))
+    if record.may_run_on and record.intent is None and set(record.may_run_on).issubset(context.reachable):
+        text = str(explain_blocked_start(record, context.placement.names, context.reachable))
+        slow = next((state.name_of(nodeid) for nodeid, _ in record.delays), "")
+        return Cause(kind=CauseKind.PROBE.value, text=text, node=slow)
     service = context.placement.services.get(record.name)
     if service is None or (service.depend is None and not service.rules):
         return None

@@ -195,7 +195,7 @@ def _build_node_statuses(
                 release=releases.get(nodeid, ""),
                 note=_describe_node(node, nodeid, time_s, drained=drained),
                 membership=build_cman_node_row(node, nodeid, addresses),
-                silent_s=0 if victim is None else victim.since_s,
+                silent_s=0 if victim is None else victim.heard_s or victim.since_s,
                 fencing=build_fencing_progress(victim, state, is_decided=is_decided)
                 if state and victim
                 else None,

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import badges
+from standfast.text import format_bytes
 from standfast.wire.control import ServiceStatus
 from standfast.wire.forecast import FailureForecast, ServiceForecast
 from standfast.wire.health import list_down_links
@@ -261,14 +262,6 @@ def _label_partition(cluster: ClusterPicture, names: Sequence[str], *, is_heard:
     if cluster.status is not None and cluster.spokesman in names:
         return ("Partition with quorum", "good") if cluster.quorate else ("Partition without quorum", "bad")
     return "Separate partition", "bad"
-
-
-def format_bytes(count: int) -> str:
-    """Format a size with a binary unit, such as "1.5 MiB"."""
-    for unit, bits in (("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)):
-        if count >> bits:
-            return f"{count / (1 << bits):.1f} {unit}"
-    return f"{count} B"
 
 
 def truncate_text(text: str, letters: int) -> str:

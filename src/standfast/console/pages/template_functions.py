@@ -23,12 +23,13 @@ from standfast.console.pages.bulk_actions import (
 )
 from standfast.console.pages.clone_actions import list_clone_actions
 from standfast.console.pages.consequences import summarize_interruptions
-from standfast.console.pages.diagram import format_bytes, truncate_text
+from standfast.console.pages.diagram import truncate_text
 from standfast.console.pages.fence_table import fence_rows, list_recent_fencings, summarize_fencing
 from standfast.console.pages.paging import build_query_url
 from standfast.console.pages.problem_groups import group_problems
 from standfast.console.pages.service_actions import list_service_actions
 from standfast.console.pages.storage_actions import list_storage_actions
+from standfast.text import format_bytes
 from standfast.wire.control import CloneStatus, ServiceStatus
 from standfast.wire.health import Place, Problem, Severity
 from standfast.wire.remedy_names import PRIMARY_NAMES_SINCE, rename_commands

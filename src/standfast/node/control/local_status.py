@@ -40,6 +40,9 @@ def add_local_node_notes(found: Status, notes: Sequence[str]) -> Status:
     if not any(notes):
         return found
     nodes = (
-        replace(n, note="; ".join(filter(None, (n.note, *notes)))) if n.local else n for n in found.nodes
+        replace(n, note="; ".join(filter(None, (n.note, *notes))), warnings=tuple(filter(None, notes)))
+        if n.local
+        else n
+        for n in found.nodes
     )
     return replace(found, nodes=tuple(nodes))

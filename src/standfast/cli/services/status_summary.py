@@ -1,0 +1,301 @@
+"""The layout of standfast status on a terminal: health, problems, nodes, and one row for each service.
+
+Pure, except that it reads the time zone.
+"""
+
+import shlex
+import textwrap
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from msgspec import Struct
+
+from standfast.alerting.problem_builder import format_names, shorten_service_name
+from standfast.alerting.service_summary import (
+    CopySummary,
+    ServiceSummary,
+    count_running_services,
+    summarize_services,
+)
+from standfast.alerting.status_problems import assess_status
+from standfast.cli.times import format_local_time
+from standfast.text import format_bytes, format_duration, replace_unprintable
+from standfast.wire.bans import Ban
+from standfast.wire.capacity import describe_capacity
+from standfast.wire.control import NodeStatus, Status
+from standfast.wire.health import CauseKind, NodeCondition, Problem, Remedy, ServiceCondition, Severity
+from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.status_rows import collect_node_attributes
+from standfast.wire.storage_overview import list_storage_states
+
+PROBLEMS_MAX = 8
+SERVICES_MAX = 30  # a larger cluster shows only the services that need attention
+TARGETS_MAX = 8  # of a command that is shown in full
+NAME_WIDTH_MAX = 28  # a longer name gets a line of its own
+TEXT_WIDTH_MIN = 20
+
+_RED, _GREEN, _YELLOW, _BOLD = "31", "32", "33", "1"
+_SEVERITIES = {
+    Severity.DOWN: ("DOWN", _RED),
+    Severity.DANGER: ("AT RISK", _YELLOW),
+    Severity.HINT: ("NOTICE", ""),
+}
+_COLOURS = {
+    **dict.fromkeys(("running", "online"), _GREEN),
+    **dict.fromkeys(("starting", "stopping", "waiting", "unknown", "standby", "maintenance"), _YELLOW),
+    **dict.fromkeys(("stopped", "failed", "lost", "offline"), _RED),
+}
+_LABEL_WIDTH = len("PLANNED  ")
+_ROUTINE_REPLICA_STATES = frozenset({ReplicaState.PRIMARY, ReplicaState.STREAMING})
+
+
+class SummaryStyle(Struct, frozen=True, kw_only=True):
+    """How to print a summary. With `shows_all`, no problem, service or node attribute is left out."""
+
+    columns: int = 80
+    has_colour: bool = False
+    shows_all: bool = False
+
+    def paint(self, text: str, colour: str) -> str:
+        """Return a text in a colour, if colours are in use."""
+        return f"\x1b[{colour}m{text}\x1b[0m" if colour and self.has_colour else text
+
+
+def render_summary(status: Status, style: SummaryStyle) -> str:
+    """Return the summary of a status of any release."""
+    status = assess_status(status)
+    services, problems = summarize_services(status), status.problems or ()
+    shown = problems if style.shows_all else problems[:PROBLEMS_MAX]
+    omitted = len(problems) - len(shown)
+    sections = [
+        _render_health(status, services, style),
+        *(_render_problem(one, status.time_s, style) for one in shown),
+        _wrap(f"Problems not listed: {omitted}; list them with --all" if omitted else "", style.columns),
+        _render_nodes(status, services, style),
+        _render_services(services, status.time_s, style),
+        _render_table(("STORAGE", "STATE"), list_storage_states(status.storage, status.locks), style),
+    ]
+    return "\n\n".join("\n".join(lines) for lines in sections if lines) + "\n"
+
+
+def _render_health(status: Status, services: Sequence[ServiceSummary], style: SummaryStyle) -> list[str]:
+    running, enabled = count_running_services(services)
+    worst = min((one.severity for one in status.problems or ()), default=Severity.HINT)
+    if not status.quorate:
+        word, colour = "no quorum", _RED
+    elif status.services is None:
+        word, colour = "synchronizing", _YELLOW
+    elif worst is Severity.DOWN:
+        word, colour = "degraded" if running or not enabled else "down", _RED
+    elif status.maintenance is not None:
+        word, colour = "in maintenance", _YELLOW
+    else:
+        word, colour = ("at risk", _YELLOW) if worst is Severity.DANGER else ("healthy", _GREEN)
+    nodes = _list_nodes(status)
+    online = sum(node.online and not node.victim for node in nodes)
+    counts = f"{online} of {len(nodes)} nodes online"
+    if status.services is not None:
+        counts += f", {running} of {enabled} services running" if services else ", no services"
+    lines = _wrap(f"Cluster {status.cluster}: {word} ({counts})", style.columns)
+    return [line.replace(f": {word} (", f": {style.paint(word, colour)} (", 1) for line in lines]
+
+
+def _render_problem(problem: Problem, time_s: int, style: SummaryStyle) -> list[str]:
+    label, colour = ("PLANNED", "") if problem.planned else _SEVERITIES[problem.severity]
+    width, indent = style.columns - _LABEL_WIDTH, " " * _LABEL_WIDTH
+    age = f" (since {_format_time(problem.since_s, time_s)})" if problem.since_s else ""
+    first, *rest = (style.paint(line, _BOLD) for line in _wrap(f"{problem.headline}{age}", width) or [""])
+    lines = [f"{style.paint(label, colour)}{indent[len(label) :]}{first}", *(indent + line for line in rest)]
+    is_merged = len(problem.subjects) > 1 and problem.place.page == "services"
+    fields = {
+        "Services": _format_list(problem.subjects, style) if is_merged else "",
+        "Cause": problem.cause,
+        "Affects": _format_list(problem.affected, style),
+        "Risk": problem.risk,
+        "Remedy": problem.advice,
+    }
+    for title, text in fields.items():
+        lines += (indent + line for line in _wrap(text and f"{title}: {text}", width, indent="  "))
+    if remedy := problem.remedy:
+        # A command stays on one line, so that it can be copied.
+        where = f" on {remedy.node}" if remedy.node else ""
+        lines.append(replace_unprintable(f"{indent}Run{where}: {_format_command(remedy, style)}"))
+    return lines
+
+
+def _format_command(remedy: Remedy, style: SummaryStyle) -> str:
+    if len(remedy.targets) > TARGETS_MAX and not style.shows_all:
+        return f"standfast {remedy.operation} SERVICE..."
+    return shlex.join(remedy.command)
+
+
+def _render_nodes(status: Status, services: Sequence[ServiceSummary], style: SummaryStyle) -> list[str]:
+    counts = Counter(
+        node
+        for one in services
+        if one.is_clone or one.condition == ServiceCondition.RUNNING
+        for node in one.nodes
+    )
+    rows = [
+        (
+            node.name,
+            node.condition,
+            "-" if status.services is None or not node.online else str(counts[node.name]),
+            "; ".join(filter(None, _list_node_notes(node, status, style))),
+        )
+        for node in _list_nodes(status)
+    ]
+    return _render_table(("NODE", "STATE", "SERVICES", "NOTES"), rows, style)
+
+
+def _list_nodes(status: Status) -> list[NodeStatus]:
+    return [node for node in status.nodes if node.online or node.victim or not node.estranged]
+
+
+def _list_node_notes(node: NodeStatus, status: Status, style: SummaryStyle) -> Iterator[str]:
+    if node.local:
+        yield "this node"
+    if node.estranged:
+        yield "not in cluster.conf"
+    if node.condition == NodeCondition.ONLINE and status.quorate and not node.manager:
+        yield "joining"
+    if node.online:
+        yield describe_capacity(status.capacity, node.name)
+    if style.shows_all:
+        values = collect_node_attributes(status, node.name)
+        yield " ".join(f"{name}={shlex.quote(value)}" for name, value in values.items())
+
+
+def _render_services(services: Sequence[ServiceSummary], time_s: int, style: SummaryStyle) -> list[str]:
+    shown = services
+    if len(services) > SERVICES_MAX and not style.shows_all:
+        shown = sorted(filter(_rate_urgency, services), key=_rate_urgency, reverse=True)[:SERVICES_MAX]
+    rows = [
+        (one.label, one.condition, _format_location(one), "; ".join(_list_service_notes(one, time_s)))
+        for one in shown
+    ]
+    lines = _render_table(("SERVICE", "STATE", "RUNS ON", "NOTES"), rows, style)
+    omitted = Counter(one.condition for one in services) - Counter(one.condition for one in shown)
+    if omitted:
+        counts = ", ".join(f"{count} {condition}" for condition, count in omitted.most_common())
+        lines += _wrap(f"Services not listed: {counts}; list them with --all", style.columns)
+    return lines
+
+
+def _rate_urgency(service: ServiceSummary) -> int:
+    """Return how urgently a service needs attention, or 0 if nothing is remarkable about it."""
+    tests = (
+        service.condition == ServiceCondition.FAILED,
+        service.condition in (ServiceCondition.STOPPED, ServiceCondition.WAITING),
+        service.degraded or service.condition in (ServiceCondition.STARTING, ServiceCondition.STOPPING),
+        service.frozen or bool(service.bans),
+        service.condition == ServiceCondition.DISABLED or bool(service.preferred_node),
+    )
+    return len(tests) - tests.index(True) if any(tests) else 0
+
+
+def _format_location(service: ServiceSummary) -> str:
+    if service.is_clone and service.condition != ServiceCondition.DISABLED:
+        return f"{service.copies_running} of {service.copies_wanted} nodes"
+    return ", ".join(service.nodes) or "-"
+
+
+def _list_service_notes(service: ServiceSummary, time_s: int) -> Iterator[str]:
+    if service.frozen:
+        yield "frozen"
+    if service.planned and service.condition != ServiceCondition.DISABLED:
+        yield "planned"
+    if service.condition in (ServiceCondition.STARTING, ServiceCondition.STOPPING) and service.since_s:
+        yield f"for {_format_age(time_s - service.since_s)}"
+    if service.condition == ServiceCondition.WAITING and (cause := service.cause):
+        awaited = {
+            CauseKind.FENCING.value: f"the fencing of {cause.node}",
+            CauseKind.PROBE.value: "the first probe",
+        }
+        yield f"for {awaited.get(cause.kind, shorten_service_name(cause.service))}"
+    if service.is_clone and service.condition != ServiceCondition.DISABLED:
+        yield from _describe_copies(service)
+    elif service.degraded:
+        yield "a resource is stopped"
+    if service.preferred_node:
+        yield f"off its preferred node {service.preferred_node}"
+    yield from (_describe_ban(ban, time_s) for ban in service.bans)
+
+
+def _describe_copies(clone: ServiceSummary) -> Iterator[str]:
+    groups: dict[str, list[str]] = {"primary": [], "secondary": [], ServiceCondition.RUNNING: []}
+    for copy in clone.copies:
+        if not copy.idle:
+            groups.setdefault(copy.role or copy.condition, []).append(_describe_copy(copy, clone))
+    if clone.primaries_wanted and not clone.primaries:
+        yield "no primary"
+    for word, nodes in groups.items():
+        if nodes:
+            yield f"{'' if word == ServiceCondition.RUNNING else f'{word} '}on {', '.join(nodes)}"
+
+
+def _describe_copy(copy: CopySummary, clone: ServiceSummary) -> str:
+    report = copy.replica.report if copy.replica and copy.role else None
+    details = (
+        copy.frozen and not clone.frozen and "frozen",
+        report
+        and report.state not in _ROUTINE_REPLICA_STATES
+        and ("not streaming" if report.state is ReplicaState.STANDBY else report.state.value),
+        report and report.progress is not None and f"{report.progress}%",
+        copy.lag is not None and f"lag {format_bytes(copy.lag)}",
+    )
+    text = ", ".join(one for one in details if isinstance(one, str))
+    return f"{copy.node} ({text})" if text else copy.node
+
+
+def _describe_ban(ban: Ban, time_s: int) -> str:
+    text = f"{'primary ' if ban.service.startswith('primary') else ''}banned from {ban.node}"
+    return f"{text} until {_format_time(ban.until_s, time_s)}" if ban.until_s else text
+
+
+def _format_time(at_s: int, now_s: int) -> str:
+    """Return a local time, without its date if that is today."""
+    today = format_local_time(now_s * 1000).partition(" ")[0]
+    return format_local_time(at_s * 1000).removeprefix(f"{today} ")
+
+
+def _render_table(titles: Sequence[str], rows: Sequence[Sequence[str]], style: SummaryStyle) -> list[str]:
+    """Return a table whose second column is a state. The last column wraps, or moves below a row that is too wide."""
+    if not rows:
+        return []
+    if not any(row[-1] for row in rows):
+        return _render_table(titles[:-1], [row[:-1] for row in rows], style)
+    table = [[replace_unprintable(cell) for cell in row] for row in (titles, *rows)]
+    widths = [
+        max(len(cell) for cell in column if len(cell) <= NAME_WIDTH_MAX) + 2
+        for column in list(zip(*table, strict=True))[:-1]
+    ]
+    is_stacked = style.columns - sum(widths) < TEXT_WIDTH_MIN
+    indent = " " * (2 if is_stacked else sum(widths))
+    lines = []
+    for number, (*cells, last) in enumerate(table):
+        if len(cells[0]) > NAME_WIDTH_MAX:
+            lines += _wrap(cells[0], style.columns)
+            cells[0] = ""
+        is_below = is_stacked or any(len(cell) > NAME_WIDTH_MAX for cell in cells)
+        padded = [f"{cell}  ".ljust(width) for cell, width in zip(cells, widths, strict=True)]
+        if len(cells) > 1:
+            padded[1] = padded[1].replace(cells[1], style.paint(cells[1], _COLOURS.get(cells[1], "")), 1)
+        wrapped = _wrap(last, style.columns - len(indent))
+        line = ("".join(padded) + ("" if is_below or not wrapped else wrapped.pop(0))).rstrip()
+        lines.append(line if number else style.paint(line, _BOLD))
+        lines += (indent + one for one in wrapped if number)
+    return lines
+
+
+def _wrap(text: str, width: int, indent: str = "") -> list[str]:
+    width = max(width, TEXT_WIDTH_MIN)
+    return textwrap.wrap(replace_unprintable(text), width, subsequent_indent=indent, break_on_hyphens=False)
+
+
+def _format_list(names: Sequence[str], style: SummaryStyle) -> str:
+    return ", ".join(map(shorten_service_name, names)) if style.shows_all else format_names(names)
+
+
+def _format_age(seconds: int) -> str:
+    return f"{max(0, seconds)} s" if seconds < 60 else format_duration(seconds // 60 * 60_000)
