@@ -38,7 +38,7 @@ _TRANSITIONAL_STATES = frozenset({"starting", "stopping", "recoverable", "recove
     *(option for option in load_command("clustat").options if "-h" not in option.flags),
     synopsis=["[<options>]"],
     description="On a terminal, shows the cluster's health, each problem with its remedy, the nodes and the services. "
-    "A large cluster shows only the services that need attention. Piped output has the layout of clustat. "
+    "A large cluster shows only the services that need attention. Piped output has the RHCS layout. "
     "With options other than --summary, --all and --watch, this command is the same as clustat.",
     raw_after=0,  # clustat parses the options
 )

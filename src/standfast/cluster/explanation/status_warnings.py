@@ -222,8 +222,8 @@ def _list_mixed_release_warnings(session: Session, state: ClusterState) -> Itera
         parts = (
             f"{release or 'an earlier one'} on {', '.join(names)}" for release, names in sorted(found.items())
         )
-        state_text, releases = "the nodes run different releases", "; ".join(parts)
-        problem = build_warning("", f"{state_text}: {releases}", topic=state_text)
-        problem = replace(problem, state=state_text, cause=releases, advice="")
+        releases = "; ".join(parts)
+        problem = build_warning("", f"the nodes run different releases: {releases}", topic="releases")
+        problem = replace(problem, state="the nodes run different releases", cause=releases, advice="")
         is_planned = state.rollout is not None and state.rollout.is_running
         yield replace(problem, severity=Severity.HINT, planned=True) if is_planned else problem
