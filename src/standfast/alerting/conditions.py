@@ -118,7 +118,7 @@ def _mark_as_queued(row: ServiceStatus) -> ServiceStatus:
         return row
     if is_caused_by(row, CauseKind.FAILURE):
         return row
-    cause = Cause(kind=CauseKind.PROBE.value, text="other services are still starting")
+    cause = Cause(kind=CauseKind.STARTUP.value, text="other services are still starting")
     return replace(row, condition=ServiceCondition.WAITING.value, cause=cause)
 
 

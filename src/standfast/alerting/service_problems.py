@@ -139,11 +139,11 @@ def _assess_row(row: ServiceStatus, service: ServiceStatus) -> Problem | None:
             found = _build_problem(
                 row, ProblemKind.SERVICE_RECOVERING, "failed and is being recovered", state
             )
-        case ServiceCondition.WAITING if cause.kind == CauseKind.PROBE and not cause.node:
+        case ServiceCondition.WAITING if (
+            cause.kind in (CauseKind.PROBE, CauseKind.STARTUP) and not cause.node
+        ):
             found = _build_problem(row, ProblemKind.SERVICE_WAITING, "has not started yet", "not started yet")
-            return replace(
-                found, severity=Severity.HINT, planned=True, cause="the first probe is not complete"
-            )
+            return replace(found, severity=Severity.HINT, planned=True, cause="")
         case ServiceCondition.WAITING:
             found = _build_problem(row, ProblemKind.SERVICE_WAITING, "is not running", "waiting")
         case ServiceCondition.STOPPED if row.waits_for == "operator":
@@ -164,7 +164,8 @@ def _assess_row(row: ServiceStatus, service: ServiceStatus) -> Problem | None:
     if service.condition != ServiceCondition.RUNNING:
         return found
     if row.is_copy and row.condition in (ServiceCondition.STOPPED, ServiceCondition.WAITING):
-        found = replace(found, state=f"the copy on {row.name.rpartition('@')[2]} is not running")
+        predicate = "cannot start" if cause.action == "start" else "is not running"
+        found = replace(found, state=f"the copy on {row.name.rpartition('@')[2]} {predicate}")
     return replace(found, severity=Severity.DANGER)
 
 
@@ -246,10 +247,10 @@ def _attribute_to_dependencies(
     rows = {str(row.name): row for row in list_all_rows(status)} if waiting else {}
     affected: dict[str, list[str]] = {}
     for name in waiting:
-        root, seen = name, set()
+        root, nearest, seen = name, name, set()
         while root in waiting and root not in seen:
             seen.add(root)
-            root = (waiting[root].cause or _NO_CAUSE).service
+            nearest, root = root, (waiting[root].cause or _NO_CAUSE).service
         if root in seen or root not in rows:
             continue
         if root in nodes:
@@ -257,6 +258,9 @@ def _attribute_to_dependencies(
         elif root in own and own[root].planned and own[root].kind != ProblemKind.SERVICE_WAITING:
             # The operator has stopped only the dependency, perhaps unaware of this service.
             own[name] = replace(own[name], remedy=own[root].remedy, cure=own[root].cure)
+            if name != nearest:
+                affected.setdefault(nearest, []).append(name)
+                del own[name]
         elif root in own:
             affected.setdefault(root, []).append(name)
             del own[name]

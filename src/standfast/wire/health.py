@@ -83,6 +83,7 @@ class CauseKind(StrEnum):
     FENCING = "fencing"  # `node` must be fenced first
     PROBE = "probe"  # a node has not reported whether the service runs there; `node` is set if it is overdue
     DEPENDENCY = "dependency"  # `service` must run first
+    STARTUP = "startup"  # it has never run, and other services are still starting
     OTHER = "other"
 
 

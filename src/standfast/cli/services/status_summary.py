@@ -89,8 +89,10 @@ def _render_health(status: Status, services: Sequence[ServiceSummary], style: Su
         word, colour = "degraded" if running or not enabled else "down", _RED
     elif status.maintenance is not None:
         word, colour = "in maintenance", _YELLOW
+    elif worst is Severity.DANGER:
+        word, colour = "at risk", _YELLOW
     else:
-        word, colour = ("at risk", _YELLOW) if worst is Severity.DANGER else ("healthy", _GREEN)
+        word, colour = ("healthy", _GREEN) if running == enabled else ("in transition", _YELLOW)
     nodes = _list_nodes(status)
     online = sum(node.online and not node.victim for node in nodes)
     counts = f"{online} of {len(nodes)} nodes online"
@@ -158,7 +160,7 @@ def _list_node_notes(node: NodeStatus, status: Status, style: SummaryStyle) -> I
     if node.estranged:
         yield "not in cluster.conf"
     if node.condition == NodeCondition.ONLINE and status.quorate and not node.manager:
-        yield "joining"
+        yield "its daemon is not ready"
     if node.online:
         yield describe_capacity(status.capacity, node.name)
     if style.shows_all:
@@ -211,6 +213,7 @@ def _list_service_notes(service: ServiceSummary, time_s: int) -> Iterator[str]:
         awaited = {
             CauseKind.FENCING.value: f"the fencing of {cause.node}",
             CauseKind.PROBE.value: "the first probe",
+            CauseKind.STARTUP.value: "other services",
         }
         yield f"for {awaited.get(cause.kind, shorten_service_name(cause.service))}"
     if service.is_clone and service.condition != ServiceCondition.DISABLED:

@@ -2,7 +2,7 @@
 
 from standfast.alerting.problem_causes import find_failure_cause
 from standfast.cluster.state import ClusterState
-from standfast.conf.instances import is_copy, is_primary
+from standfast.conf.instances import is_copy, is_primary, make_primary_name
 from standfast.services.operator_advice import explain_blocked_start
 from standfast.services.placement import find_unmet_dependency
 from standfast.services.primaries import find_promotion_obstacle
@@ -23,8 +23,15 @@ _FAILED_ACTIONS = {
 }
 
 
-def is_planned(record: ServiceRecord, state: ClusterState) -> bool:
+def is_planned(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> bool:
     """Return True if the operation in progress follows from a request, a change or a standby, and has not failed."""
+    seen = set()
+    while record.intent and record.because.code is ReasonCode.DEPENDENCY_DOWN and record.name not in seen:
+        seen.add(record.name)
+        service = context.placement.services.get(record.name)
+        dependency = None if service is None else find_unmet_dependency(service, context.placement)
+        name = record.name if dependency is None else dependency.service
+        record = state.service(name) or state.service(make_primary_name(name)) or record
     intent = record.intent
     if intent is None:
         return record.interrupted
@@ -50,7 +57,7 @@ def find_service_cause(
         record.last_owner if record.owner is None or record.state is ServiceState.STARTING else record.owner
     )
     cause = convert_reason_to_cause(record.because, "" if nodeid is None else state.name_of(nodeid))
-    if cause.kind == CauseKind.FAILURE:
+    if cause.kind == CauseKind.FAILURE or record.is_partial:
         return cause
     # The explanation begins with how the service came to stop, and ends with the present obstacle.
     return Cause(kind=CauseKind.OTHER.value, text=because.removeprefix(f"{record.because}; "))

@@ -285,7 +285,7 @@ def _build_service_status(
         freeze_lifetime=find_freeze_or_drain_lifetime(state, FREEZE, record.name) if record.frozen else "",
         unconfirmed_on=tuple(state.name_of(nodeid) for nodeid in record.may_run_on if nodeid != owner),
         has_old_resources=may_run_removed_resources(record),
-        planned=is_planned(record, state),
+        planned=is_planned(record, state, context),
         cause=find_service_cause(record, state, context, because),
         preferred_node=find_preferred_node(record, context),
     )

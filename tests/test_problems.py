@@ -1,0 +1,265 @@
+"""The conditions and problems that a node reports, in a cluster of real state machines."""
+
+import re
+
+import pytest
+from msgspec import json
+from msgspec.structs import replace
+
+from standfast.alerting.service_summary import count_running_services, summarize_services
+from standfast.alerting.status_problems import assess_status
+from standfast.cli.services.status_summary import SummaryStyle, render_summary
+from standfast.cli.services.wait import assess_progress
+from standfast.cluster.explanation.fence_status import build_fence_report
+from standfast.cluster.explanation.status import build_cluster_status
+from standfast.cluster.tests.test_clones import Scene, make_clone, make_service
+from standfast.fencing.device_checks import CheckReport
+from standfast.fencing.device_failures import DeviceFailure
+from standfast.wire.bans import Ban, build_ban_write
+from standfast.wire.control import Status
+from standfast.wire.fencing import FencePath, Proof
+from standfast.wire.health import Severity
+from standfast.wire.replica_agent import ReplicaReport, ReplicaState
+from standfast.wire.replicas import CopyStatus, FailoverRisk, ReplicaStatus
+
+DOMAIN = (
+    '<failoverdomains><failoverdomain name="d" ordered="1"><failoverdomainnode name="node3" priority="1"/>'
+    "</failoverdomain></failoverdomains>"
+)
+DB = DOMAIN + make_service('domain="d"', name="db", script="db")
+SHOP = DB + make_service('depend="service:db"', name="app", script="app") + make_clone()
+ROLES = make_clone(2, 'primaries="1" notify="0"')
+NEW_FIELDS = {"problems", "unknown_services", "condition", "planned", "cause", "preferred_node", "was_fenced"}
+
+
+def play(*commands, rm=SHOP, setup=()):
+    scene = Scene(rm, "fencing by hand", *setup)
+    scene.run(*commands)
+    return scene
+
+
+def get_status(scene):
+    return build_cluster_status(scene.world.machines[1].daemon, scene.state.wall_s, addresses={}, clients=0)
+
+
+def remove_new_fields(status):
+    """Return the status as an earlier release sends it."""
+
+    def strip(record):
+        return {name: value for name, value in record.items() if name not in NEW_FIELDS}
+
+    sent = strip(json.decode(json.encode(status)))
+    sent["nodes"] = [strip(one) | {"fencing": None} for one in sent["nodes"]]
+    sent["clones"] = [strip(one) for one in sent["clones"]]
+    sent["services"] = sent["services"] and [strip(one) for one in sent["services"]]
+    return json.decode(json.encode(sent), type=Status)
+
+
+def describe(status):
+    return [
+        (one.kind, one.headline, one.affected, one.remedy and " ".join(one.remedy.command[1:]))
+        for one in assess_status(status).problems
+    ]
+
+
+def list_conditions(status):
+    return {one.label: one.condition for one in summarize_services(status)}
+
+
+BOTH = ("service:db", "service:web")
+CASES = {
+    "healthy": ((), []),
+    "lost": (("dies 3",), [("node-lost", "node3: lost, being fenced", BOTH, None)]),
+    "fencing failed": (
+        ("dies 3", "fenced 3 failed by=1"),
+        [("fencing-failed", "node3: lost, fencing failed once", BOTH, "fence confirm node3")],
+    ),
+    "fenced": (("dies 3", "fenced 3 ok by=1"), [("node-offline", "node3: offline", (), "node start")]),
+    "failed stop": (
+        ("stop_fails service:db 3", "ask -R service:db by=1"),
+        [("service-failed", "db: stop failed on node3", ("service:app",), "service cleanup db")],
+    ),
+    "standby": (("drain 3 by=1",), [("node-standby", "node3: in standby", (), "node unstandby node3")]),
+    "maintenance": (
+        ("maintenance on by=1",),
+        [("maintenance", "maintenance mode", (), "cluster maintenance off")],
+    ),
+    "crash loop": (
+        ("check service:db failed",) * 3,
+        [("service-unstable", "db: failed 3 times, most recently on node3", (), "service cleanup db")],
+    ),
+    "disabled dependency": (
+        ("ask -d service:db by=1",),
+        [
+            ("service-waiting", "app: waiting", (), "service enable db"),
+            ("service-disabled", "db: disabled", (), "service enable db"),
+        ],
+    ),
+    "frozen": (
+        ("ask -Z service:db by=1", "ask -Z service:app by=1"),
+        [("service-frozen", "2 services: frozen", (), "service unfreeze app db")],
+    ),
+}
+
+
+@pytest.mark.parametrize(("commands", "expected"), CASES.values(), ids=CASES)
+def test_one_cause_is_one_problem_with_one_remedy(commands, expected):
+    assert describe(get_status(play(*commands))) == expected
+
+
+@pytest.mark.parametrize("commands", [commands for commands, _ in CASES.values()], ids=CASES)
+def test_status_of_an_earlier_release_gives_the_same_answers(commands):
+    status = get_status(play(*commands))
+    earlier = assess_status(remove_new_fields(status))
+    assert list_conditions(earlier) == list_conditions(status)
+    assert [(one.key, one.kind, one.severity, one.affected, one.remedy) for one in earlier.problems] == [
+        (one.key, one.kind, one.severity, one.affected, one.remedy) for one in status.problems
+    ]
+
+
+def test_services_of_a_lost_node_do_not_run():
+    status = get_status(play("dies 3"))
+    assert list_conditions(status) == {"app": "running", "db": "waiting", "web": "running"}
+    assert count_running_services(summarize_services(status)) == (2, 3)
+    assert status.clones[0].because == "2 of 3 copies running (node1, node2)"
+    assert [row.state for row in status.services if row.owner == "node3"] == ["started", "started"]
+
+
+def test_problem_of_a_node_keeps_its_key():
+    steps = ("dies 3", "fenced 3 failed by=1", "override 3 by=1")
+    assert {get_status(play(*steps[:count])).problems[0].key for count in (1, 2, 3)} == {"node:node3"}
+
+
+def test_services_are_unknown_without_quorum():
+    status = get_status(play("cut 1 2,3"))
+    assert list_conditions(status) == dict.fromkeys(("app", "db", "web"), "unknown")
+    assert [(one.kind, one.cause) for one in status.problems] == [
+        ("no-quorum", "node2, node3 are unreachable")
+    ]
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["ask -r service:db by=1", "ask -R service:db by=1", "drain 3 by=1", "ask -s service:app by=1"],
+)
+def test_planned_work_is_marked_and_raises_no_alarm(command):
+    status = get_status(play("agents by hand", command))
+    assert {one.planned for one in summarize_services(status) if one.condition != "running"} == {True}
+    assert all(one.planned and one.severity is Severity.HINT for one in status.problems)
+
+
+def test_dependent_of_a_failing_service_is_not_planned():
+    status = get_status(play("agents by hand", "check service:db failed"))
+    assert not any(one.planned for one in summarize_services(status))
+    assert [(one.kind, one.severity) for one in status.problems] == [("service-recovering", Severity.DOWN)]
+
+
+@pytest.mark.parametrize(("term", "severity"), [(1, Severity.HINT), (2, Severity.DANGER)])
+def test_only_the_first_seed_is_planned(term, severity):
+    copies = (
+        CopyStatus(node="node1", is_primary=True, report=ReplicaReport(state=ReplicaState.PRIMARY)),
+        CopyStatus(node="node2", lag=3 << 19, report=ReplicaReport(state=ReplicaState.SEEDING, progress=40)),
+    )
+    replica = ReplicaStatus(
+        service="service:web",
+        policy="sync",
+        identity="1",
+        term=term,
+        primary="node1",
+        failover=FailoverRisk.UNAVAILABLE,
+        text="too few standbys are in sync",
+        copies=copies,
+    )
+    status = assess_status(replace(get_status(play(rm=ROLES)), problems=None, replicas=(replica,)))
+    assert [(one.kind, one.severity) for one in status.problems] == [("replication", severity)]
+    summary = render_summary(status, SummaryStyle(columns=120))
+    assert "primary on node1; secondary on node2 (seeding, 40%, lag 1.5 MiB)" in summary
+
+
+def test_failed_fencing_overrides_a_successful_check():
+    node = play("dies 3", "fenced 3 failed by=1").world.machines[1].daemon
+    state = node.session.state
+    paths = tuple(
+        FencePath(victim=victim, method="m", device="pdu", agent="fence_story", proof=Proof.PROVEN)
+        for victim in (2, 3)
+    )
+    failure = DeviceFailure(nodeid=3, device="pdu", times=1, by=1, at_s=0, round=0, said="timed out")
+    report = CheckReport(by=1, round=1, version=1, at_s=0, paths=paths)
+    state = replace(state, fence=replace(state.fence, reports=(report,), device_failures=(failure,)))
+    found = build_fence_report(replace(node, session=replace(node.session, state=state)), (), 0)
+    assert {one.victim: one.path.proof for one in found.paths} == {
+        "node2": Proof.PROVEN,
+        "node3": Proof.FAILED,
+    }
+
+
+@pytest.mark.parametrize("convert", [lambda status: status, remove_new_fields], ids=["current", "earlier"])
+def test_wait_continues_until_the_first_probe_is_complete(convert):
+    node = play(rm=DB).world.machines[1].daemon
+    state = node.session.state
+    (record,) = state.services
+    new = type(record)(name=record.name, may_run_on=(2,))
+    node = replace(node, session=replace(node.session, state=replace(state, services=(new,))))
+    status = assess_status(convert(build_cluster_status(node, 0, addresses={}, clients=0)))
+    outcome = assess_progress(status, None, needs_all_nodes=True)
+    assert (outcome.pending, outcome.problems) == (("service:db has not started yet",), ())
+    assert [(one.headline, one.planned) for one in status.problems] == [("db: not started yet", True)]
+
+
+def test_wait_reports_a_failed_stop_with_its_remedy():
+    outcome = assess_progress(
+        get_status(play(*CASES["failed stop"][0])), ["service:db"], needs_all_nodes=False
+    )
+    assert outcome.problems == (
+        "service:db is failed: stop failed on node3: exit 1; fix the cause, then run: standfast service cleanup db",
+    )
+
+
+def test_summary_shows_each_service_once_without_internal_names():
+    status = get_status(play("ask -r service:db on=2 by=1", rm=DB + ROLES))
+    status = replace(status, attributes=(build_ban_write(Ban("primary:web", "node3")),))
+    assert render_summary(status, SummaryStyle()) == (
+        "Cluster story: healthy (3 of 3 nodes online, 2 of 2 services running)\n"
+        "\n"
+        "NODE   STATE   SERVICES  NOTES\n"
+        "node1  online  1         this node\n"
+        "node2  online  2\n"
+        "node3  online  0\n"
+        "\n"
+        "SERVICE  STATE    RUNS ON       NOTES\n"
+        "db       running  node2         off its preferred node node3\n"
+        "web      running  2 of 2 nodes  primary on node1; secondary on node2; primary\n"
+        "                                banned from node3\n"
+    )
+
+
+@pytest.mark.parametrize("commands", [commands for commands, _ in CASES.values()], ids=CASES)
+def test_summary_fits_80_columns_and_needs_no_colour(commands):
+    status = get_status(play(*commands))
+    plain, coloured = (render_summary(status, SummaryStyle(has_colour=one)) for one in (False, True))
+    assert max(map(len, plain.splitlines())) <= 80
+    assert re.sub(r"\x1b\[\d+m", "", coloured) == plain != coloured
+
+
+def test_summary_of_a_large_cluster_lists_only_what_needs_attention():
+    status = remove_new_fields(get_status(play(rm=DB)))
+    (row,) = status.services
+    running = (replace(row, name=f"service:app{number}") for number in range(700))
+    stopped = (
+        replace(
+            row,
+            name=f"service:{'x' * 60}{number}\x1b",
+            state="stopped",
+            owner=None,
+            because=f"cause {number % 20}",
+        )
+        for number in range(300)
+    )
+    status = replace(status, services=(*running, *stopped))
+    lines = render_summary(status, SummaryStyle()).splitlines()
+    assert lines[0] == "Cluster story: degraded (3 of 3 nodes online, 700 of 1000 services running)"
+    assert "Problems not listed: 12; list them with --all" in lines
+    assert lines[-1] == "Services not listed: 700 running, 270 stopped; list them with --all"
+    assert max(map(len, lines)) <= 80
+    assert all(map(str.isprintable, lines))
+    assert render_summary(status, SummaryStyle(shows_all=True)).count("  running  ") == 700
