@@ -17,7 +17,7 @@ if [ -d /run/systemd/system ]; then
   [ "${waits#t }" -ge 900000000 ] 2>/dev/null || systemctl try-restart systemd-logind.service || true
 fi
 if [ "$(readlink /usr/local/bin/standfastd)" = /opt/standfast/bin/standfastd ]; then
-  echo 'standfast: the installation in /opt/standfast is still in use; see "From /opt/standfast to the package" in /usr/share/doc/standfast/start/installation.md' >&2
+  echo 'standfast: the installation in /opt/standfast is still in use; see "From /opt/standfast to the package" in /usr/share/doc/standfast/migrate/upgrading.md' >&2
 elif [ -d /run/systemd/system ]; then
   # Services keep running, and the new daemon adopts them.
   if systemctl --quiet is-active standfastd.service; then
