@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from tests.manual.messages import ROOT, said, says
 
 PAGE = ROOT / "docs/operate/troubleshooting.md"
-EXAMPLES = {"(vapp1)", "[Z]", "[P]", "/etc/cluster/cluster.conf:12:5: error: …"}
 
 
 def quoted() -> Iterator[str]:
@@ -19,4 +18,4 @@ def quoted() -> Iterator[str]:
 def test_every_quoted_message_is_one_of_ours() -> None:
     source, quotes = said(), list(quoted())
     assert len(quotes) > 30
-    assert {quote for quote in quotes if not says(source, quote)} - EXAMPLES == set()
+    assert {quote for quote in quotes if not says(source, quote)} == set()

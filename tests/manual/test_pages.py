@@ -19,10 +19,9 @@ from standfast.resources.builtin import BUILTIN_AGENTS
 GUIDE = DOCS / "operate/services.md"
 PAGE_MENTION = re.compile(r'(?:\bdocs|share/doc/standfast)/([\w/-]+\.md)`?(?:[,:] "([^"\n]+)")?')
 GENERATED = [page for page in REFERENCE_PAGES if "<!-- generated: " in read_page(page)]
-REWRITTEN = [page for page in list_pages() if page.parent.name not in ("start", "operate")]
 
 
-@pytest.mark.parametrize("page", REWRITTEN, ids=get_page_name)
+@pytest.mark.parametrize("page", list_pages(), ids=get_page_name)
 def test_page_follows_the_rules(page):
     assert [violation for rule in RULES for violation in rule(page, read_page(page))] == []
 

@@ -36,7 +36,7 @@ from standfast.wire.takeover_steps import EditPacemaker, InspectPacemaker, Inspe
 @Command(
     "standfast node step",
     description='Reads a step such as {"type": "inspect"} from standard input and prints its result as JSON. '
-    '"standfast cluster" runs it on each node. The steps are listed in docs/operate/clusters.md.',
+    '"standfast cluster" runs it on each node. The steps are listed in docs/operate/automation.md.',
 )
 def main(args: Invocation) -> int:
     """Run the step on standard input and print its result."""
