@@ -176,6 +176,16 @@ def test_only_the_first_seed_is_planned(term, severity):
     assert "primary on node1; secondary on node2 (seeding, 40%, lag 1.5 MiB)" in summary
 
 
+def test_failures_before_a_change_of_the_service_are_no_problem():
+    scene = play(*("check service:db failed",) * 3, rm=DB)
+    scene.update(DB + make_service(name="other", script="other"))
+    assert [one.kind for one in get_status(scene).problems] == ["service-unstable"]
+    scene.update(DB.replace("/bin/db", "/bin/fixed"))
+    assert (get_status(scene).problems, get_status(scene).worries) == ((), ())
+    scene.run("time 5000", "check service:db failed")
+    assert [one.kind for one in get_status(scene).problems] == ["service-unstable"]
+
+
 def test_failed_fencing_overrides_a_successful_check():
     node = play("dies 3", "fenced 3 failed by=1").world.machines[1].daemon
     state = node.session.state

@@ -101,7 +101,8 @@ class Participant(Struct, frozen=True, kw_only=True):
 
     `arrivals` and `turns` are the Unix times at which this node saw members join and services change state; the
     replicated time advances only with decisions. `inherited` holds the nodes that were already estranged when this
-    daemon started.
+    daemon started. `outdated_failures` has the service and time of each last failure that a change of that service's
+    definition has followed.
     """
 
     session: Session
@@ -115,6 +116,7 @@ class Participant(Struct, frozen=True, kw_only=True):
     grace_until_ms: int | None = None
     arrivals: tuple[tuple[NodeId, int], ...] = ()
     turns: Mapping[str, int] = {}
+    outdated_failures: tuple[tuple[ServiceName, int], ...] = ()
     inherited: frozenset[NodeId] | None = None
     stop_deadlines: Mapping[ServiceName, int] = {}  # when each unplanned stop ceases to wait for dependents
     held: int = 0
@@ -365,6 +367,8 @@ def _announce_changes(
     effects += quorum_notes
     if after is not None and (before is None or before.config is not after.config):
         effects.append(UseConfig(cluster=after.config, document=after.document))
+        if before is not None and after.fail_counts:
+            node = replace(node, outdated_failures=_list_outdated_failures(node, before, after))
     transition_times = {} if before is None else node.turns
     if changes := state_change_text.list_log_events_since(before, session):
         effects += map(_to_log_event, state_change_text.collapse_new_service_events(changes, before, after))
@@ -372,6 +376,17 @@ def _announce_changes(
     elif had_quorum is node.had_quorum and transition_times is node.turns:
         return node
     return replace(node, session=replace(session, notes=()), turns=transition_times, had_quorum=had_quorum)
+
+
+def _list_outdated_failures(
+    node: Participant, before: ClusterState, after: ClusterState
+) -> tuple[tuple[ServiceName, int], ...]:
+    redefined = {(one.name, one.definition) for one in after.services}.difference(
+        (one.name, one.definition) for one in before.services
+    )
+    names = {name for name, _ in redefined}
+    failures = ((one.service, one.last_s) for one in after.fail_counts)
+    return tuple(one for one in failures if one[0] in names or one in node.outdated_failures)
 
 
 def _to_log_event(change: state_change_text.StateChange) -> LogEvent:

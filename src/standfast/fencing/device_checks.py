@@ -133,11 +133,6 @@ def _list_configured_fence_paths(nodes: tuple[ClusterNode, ...], by: NodeId) -> 
     )
 
 
-def list_device_warnings(nodes: tuple[ClusterNode, ...], reports: tuple[CheckReport, ...]) -> tuple[str, ...]:
-    """Return a warning for each device that failed its check on at least one node."""
-    return tuple(describe_failing_devices(nodes, reports).values())
-
-
 def describe_failing_devices(
     nodes: tuple[ClusterNode, ...], reports: tuple[CheckReport, ...]
 ) -> dict[tuple[str, str, str, str], str]:

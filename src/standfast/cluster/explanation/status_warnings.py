@@ -1,6 +1,6 @@
 """Warnings about problems that clustat does not show, such as repeated failures, full disks and mixed releases."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from msgspec.structs import replace
 
@@ -75,7 +75,9 @@ def list_storage_reports(node: Participant) -> tuple[NodeStorage, ...]:
     return tuple(NodeStorage(node=name, items=items) for name, items in reports.items() if items)
 
 
-def list_status_warnings(session: Session, time_s: int) -> tuple[Problem, ...]:
+def list_status_warnings(
+    session: Session, time_s: int, outdated_failures: Collection[tuple[ServiceName, int]] = ()
+) -> tuple[Problem, ...]:
     """Return the warnings about services, the durable store, mixed releases and rollouts. `time_s` is Unix time."""
     state = session.state
     if state is None:
@@ -83,7 +85,7 @@ def list_status_warnings(session: Session, time_s: int) -> tuple[Problem, ...]:
     reports = (NodeStorage(node=state.name_of(m.nodeid), items=m.storage) for m in state.members if m.storage)
     remarks = _list_store_and_peer_warnings(state, session.me.nodeid)
     return (
-        *_list_repeated_failures(state, time_s),
+        *_list_repeated_failures(state, time_s, outdated_failures),
         *_list_handover_wait_warnings(state),
         *_list_conflict_warnings(state.config),
         *remarks,
@@ -182,12 +184,17 @@ def _list_handover_wait_warnings(state: ClusterState) -> Iterator[Problem]:
             yield build_warning(record.name, text, topic="handover", page="services")
 
 
-def _list_repeated_failures(state: ClusterState, time_s: int) -> Iterator[Problem]:
+def _list_repeated_failures(
+    state: ClusterState, time_s: int, outdated: Collection[tuple[ServiceName, int]]
+) -> Iterator[Problem]:
     for fail_count in state.fail_counts:
         record = state.service(fail_count.service)
         if record is None or record.state in INACTIVE_STATES or fail_count.times < REPEATED_FAILURES_MIN:
             continue
-        if time_s - fail_count.last_s <= FAIL_COUNT_EXPIRY_S:
+        if (
+            time_s - fail_count.last_s <= FAIL_COUNT_EXPIRY_S
+            and (record.name, fail_count.last_s) not in outdated
+        ):
             text = f"{fail_count.service}: {_describe_repeated_failure(fail_count, state, time_s)}"
             node = "" if fail_count.nodeid is None else state.name_of(fail_count.nodeid)
             cause, name = convert_reason_to_cause(fail_count.text, node), get_configured_name(record.name)

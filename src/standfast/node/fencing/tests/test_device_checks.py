@@ -14,7 +14,7 @@ from standfast.cluster.participant_events import DevicesChecked, Event
 from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.load import load
-from standfast.fencing.device_checks import CheckReport, list_device_warnings
+from standfast.fencing.device_checks import CheckReport, describe_failing_devices
 from standfast.fencing.domain import Attempt, FenceDomain, Victim
 from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.quorum import Ballot
@@ -29,6 +29,10 @@ from standfast.wire.fencing import FencePath, Proof
 
 ME, OTHER = NodeId(1), NodeId(2)
 WAIT_S_MAX = 60.0
+
+
+def list_warnings(state: ClusterState, reports: tuple[CheckReport, ...]) -> tuple[str, ...]:
+    return tuple(describe_failing_devices(state.config.nodes, reports).values())
 
 
 def state_with(folder: Path, status: MemberStatus, agent: str = "") -> ClusterState:
@@ -104,7 +108,7 @@ def test_supply_that_is_off_while_its_node_runs_is_an_alarm(
     plugs = Plugs(tmp_path, "2", "3")
     (plugs.folder / "3").write_text("off\n")
     state = state_with(tmp_path, status)
-    found = list_device_warnings(state.config.nodes, (check(tmp_path, state),))
+    found = list_warnings(state, (check(tmp_path, state),))
     assert len(found) == count, found
     assert all("it reports the running node vapp2 as off" in alarm for alarm in found)
 
@@ -113,7 +117,7 @@ def test_person_who_is_to_fence_is_no_device_that_fails(tmp_path: Path) -> None:
     state = state_with(tmp_path, MemberStatus.ONLINE, "fence_manual")
     report = check(tmp_path, state)
     assert {path.proof for path in report.paths} == {Proof.UNPROVEN}
-    assert list_device_warnings(state.config.nodes, (report,)) == ()
+    assert list_warnings(state, (report,)) == ()
 
 
 def test_check_gives_way_to_a_fencing_at_its_device_and_goes_on_afterwards(tmp_path: Path) -> None:
@@ -169,6 +173,6 @@ def test_warning_names_the_method_that_still_works(tmp_path: Path) -> None:
         for name, proof in (("power", Proof.PROVEN), ("bmc", Proof.FAILED))
     )
     state = state_with(tmp_path, MemberStatus.ONLINE, "fence_manual")
-    assert list_device_warnings(state.config.nodes, (replace(check(tmp_path, state), paths=paths),)) == (
+    assert list_warnings(state, (replace(check(tmp_path, state), paths=paths),)) == (
         'fence device "bmc" failed its check on vapp1 (no answer); vapp2 can still be fenced by method "power"',
     )
