@@ -33,29 +33,16 @@ _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
 
 
-class MetadataRunner:
-    """Runs agents to read their metadata. This implementation suits commands, which can block and use threads."""
-
-    def read_output(self, words: Sequence[str], environ: Mapping[str, str]) -> bytes:
-        """Return a program's output, truncated if it is endless. Raises OSError, TimeoutExpired."""
-        return capture_output(words, environ, METADATA_S_MAX)
-
-    def map_agents(self, ask: Callable[[_Item], _Result], asked: Sequence[_Item]) -> list[_Result]:
-        """Return the result of `ask` for each item of `asked`."""
-        with ThreadPoolExecutor(AT_ONCE) as pool:
-            return list(pool.map(ask, asked))
-
-
-BLOCKING_RUNNER = MetadataRunner()
+def map_agents(ask: Callable[[_Item], _Result], asked: Sequence[_Item]) -> list[_Result]:
+    """Return the result of `ask` for each item of `asked`, querying several agents in parallel."""
+    with ThreadPoolExecutor(AT_ONCE) as pool:
+        return list(pool.map(ask, asked))
 
 
 def capture_output(
-    words: Sequence[str],
-    environ: Mapping[str, str],
-    limit_s: float,
-    begun: Callable[[int], None] | None = None,
+    words: Sequence[str], environ: Mapping[str, str], limit_s: float = METADATA_S_MAX
 ) -> bytes:
-    """Return a program's output, truncated if it is endless. `begun` is called with the new process.
+    """Return a program's output, truncated if it is endless. Raises OSError, TimeoutExpired.
 
     Descendants that keep the output open do not extend the wait.
     """
@@ -74,8 +61,6 @@ def capture_output(
         readable = select.poll()
         readable.register(child.stdout, select.POLLIN)
         try:
-            if begun is not None:
-                begun(child.pid)
             while len(text) <= METADATA_BYTES_MAX:
                 left_s = deadline_s - time.monotonic()
                 if left_s <= 0 or not readable.poll(left_s * 1000):
@@ -101,7 +86,7 @@ def adapt_installed_ocf_agent(agent: AgentMetadata, file: Path, provider: str, n
 
 
 def describe_external_agents(
-    of_rm: Iterable[Element], directory: Path, ocf_root: Path, asker: MetadataRunner = BLOCKING_RUNNER
+    of_rm: Iterable[Element], directory: Path, ocf_root: Path
 ) -> Mapping[str, AgentMetadata]:
     """Return the metadata of the third-party agents that cluster.conf uses, by lower-case type.
 
@@ -110,15 +95,14 @@ def describe_external_agents(
     """
     kinds = {element.name for element in of_rm}
     files = sorted(_find_agent_files(kinds, directory, ocf_root))[:ASKED_MAX]
-    found = asker.map_agents(lambda one: _query_metadata(one[0], one[1], ocf_root, asker), files)
+    found = map_agents(lambda one: _query_metadata(one[0], one[1], ocf_root), files)
     return {agent.type.lower(): agent for agent in found if agent is not None}
 
 
 def describe_external_agent(kind: str, directory: Path, ocf_root: Path) -> AgentMetadata | None:
     """Return a third-party agent's metadata, or None if it is not installed or provides none."""
     said = (
-        _query_metadata(name, file, ocf_root, BLOCKING_RUNNER)
-        for name, file in _find_agent_files({kind}, directory, ocf_root)
+        _query_metadata(name, file, ocf_root) for name, file in _find_agent_files({kind}, directory, ocf_root)
     )
     return next((agent for agent in said if agent is not None), None)
 
@@ -133,13 +117,13 @@ def _find_agent_files(kinds: set[str], directory: Path, ocf_root: Path) -> Itera
             yield kind, installed[kind.lower()]
 
 
-def _query_metadata(kind: str, file: Path, ocf_root: Path, asker: MetadataRunner) -> AgentMetadata | None:
+def _query_metadata(kind: str, file: Path, ocf_root: Path) -> AgentMetadata | None:
     if not may_be_resource_agent(file):
         return None
     is_ocf = kind.startswith(PREFIX)
     try:
         agent = parse_metadata(
-            asker.read_output(*build_metadata_call(file, ocf_root if is_ocf else file.parent))
+            capture_output(*build_metadata_call(file, ocf_root if is_ocf else file.parent))
         )
     except (OSError, subprocess.TimeoutExpired, AgentMetadataError):
         return None

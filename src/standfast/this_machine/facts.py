@@ -36,9 +36,9 @@ from standfast.resources.ocf_agents import find_referenced_agents
 from standfast.resources.pacemaker_only import explain_pacemaker_dependency
 from standfast.this_machine.agent_descriptions import (
     ASKED_MAX,
-    BLOCKING_RUNNER,
-    MetadataRunner,
+    capture_output,
     describe_external_agents,
+    map_agents,
 )
 from standfast.this_machine.agent_files import (
     get_ocf_agent_file,
@@ -74,19 +74,13 @@ class _Interface(Struct):
     addr_info: list[_Address] = []
 
 
-def load_with_machine_facts(
-    name: str, data: bytes, environ: Mapping[str, str], asker: MetadataRunner = BLOCKING_RUNNER
-) -> LoadedConfig:
+def load_with_machine_facts(name: str, data: bytes, environ: Mapping[str, str]) -> LoadedConfig:
     """Read and check a file, also against this machine."""
     document = parse_or_report(data)
-    return load_document(name, document, machine=collect_machine_facts(environ, document, asker))
+    return load_document(name, document, machine=collect_machine_facts(environ, document))
 
 
-def collect_machine_facts(
-    environ: Mapping[str, str],
-    file: bytes | Document | Finding = b"",
-    asker: MetadataRunner = BLOCKING_RUNNER,
-) -> MachineFacts:
+def collect_machine_facts(environ: Mapping[str, str], file: bytes | Document | Finding = b"") -> MachineFacts:
     """Collect facts about this machine without changing anything.
 
     This reads the metadata of the configured fence agents and resolves the node names. `file` is cluster.conf, as
@@ -96,9 +90,9 @@ def collect_machine_facts(
     root, text = (document.root, document.text) if isinstance(document, Document) else (None, "")
     of_rm = () if root is None else exclude_actions(list_rm_elements(root))
     named = () if root is None else _list_configured_fence_agents(root)
-    described, endless = _query_fence_agents(named, environ, asker)
+    described, endless = _query_fence_agents(named, environ)
     installed = index_agent_files(Path(AGENT_DIRECTORY))
-    known_agents = describe_resource_agents(of_rm, asker)
+    known_agents = describe_resource_agents(of_rm)
     interfaces = _list_interfaces(build_search_path(environ))
     return replace(
         derive_agent_facts(known_agents),
@@ -190,20 +184,18 @@ def derive_agent_facts(known_agents: Mapping[str, AgentMetadata]) -> MachineFact
     )
 
 
-def describe_resource_agents(
-    of_rm: Sequence[Element], asker: MetadataRunner = BLOCKING_RUNNER
-) -> dict[str, AgentMetadata]:
+def describe_resource_agents(of_rm: Sequence[Element]) -> dict[str, AgentMetadata]:
     """Return the built-in agents and the installed ones that a file names, as a daemon on this machine would load them."""
-    others = describe_external_agents(of_rm, Path(AGENT_DIRECTORY), Path(OCF_ROOT), asker) if of_rm else {}
+    others = describe_external_agents(of_rm, Path(AGENT_DIRECTORY), Path(OCF_ROOT)) if of_rm else {}
     return {**BUILTIN_AGENTS, **others, **NON_OVERRIDABLE_AGENTS}
 
 
 def describe_fence_agent(program: str, environ: Mapping[str, str]) -> AgentMetadata:
     """Return a fence agent's metadata. Raises OSError, TimeoutExpired, AgentMetadataError."""
-    return parse_metadata(_read_fence_metadata(program, environ, BLOCKING_RUNNER))
+    return parse_metadata(_read_fence_metadata(program, environ))
 
 
-def _read_fence_metadata(program: str, environ: Mapping[str, str], asker: MetadataRunner) -> bytes:
+def _read_fence_metadata(program: str, environ: Mapping[str, str]) -> bytes:
     """Return a fence agent's metadata output, truncated if it is endless.
 
     Other programs are refused: `sort -o metadata`, for example, would empty a file.
@@ -215,7 +207,7 @@ def _read_fence_metadata(program: str, environ: Mapping[str, str], asker: Metada
     if not may_query_fence_agent(program):
         return b""
     environ = {"PATH": build_search_path(environ), "LC_ALL": "C.UTF-8", "HOME": environ.get("HOME", "/")}
-    return asker.read_output((program, "-o", "metadata"), environ)
+    return capture_output((program, "-o", "metadata"), environ)
 
 
 def build_search_path(environ: Mapping[str, str]) -> str:
@@ -337,7 +329,7 @@ def find_fence_agent(agent: str, path: str) -> str | None:
 
 
 def _query_fence_agents(
-    agents: Sequence[str], environ: Mapping[str, str], asker: MetadataRunner
+    agents: Sequence[str], environ: Mapping[str, str]
 ) -> tuple[Mapping[str, AgentMetadata], frozenset[str]]:
     """Return the metadata of the installed fence agents, and the agents whose output did not finish."""
 
@@ -346,7 +338,7 @@ def _query_fence_agents(
         if program is None:
             return None
         try:
-            text = _read_fence_metadata(program, environ, asker)
+            text = _read_fence_metadata(program, environ)
             if len(text) > METADATA_BYTES_MAX:
                 endless.add(agent)
             return parse_metadata(text)
@@ -357,9 +349,7 @@ def _query_fence_agents(
         return None
 
     endless: set[str] = set()
-    found = {
-        agent: known for agent, known in zip(agents, asker.map_agents(ask, agents), strict=True) if known
-    }
+    found = {agent: known for agent, known in zip(agents, map_agents(ask, agents), strict=True) if known}
     return found, frozenset(endless)
 
 

@@ -7,7 +7,6 @@ from msgspec import Struct
 
 from standfast.wire.config_plan import Plan
 
-CHECKED_CHARS_MAX = 256 * 1024  # limits the CPU time that a CheckConfig takes from the daemon
 LOCAL_FILE = 0  # in place of a version number: this node's cluster.conf
 
 
@@ -32,8 +31,8 @@ class UpdateConfig(Struct, frozen=True, tag="update"):
 class CheckConfig(Struct, frozen=True, tag="check-config"):
     """Validate a cluster.conf on this node, as `standfast check` does. `name` is the file name for messages.
 
-    Only commands of earlier releases send this. After a Failure response, the caller must validate the file
-    itself.
+    Only commands of earlier releases send this. The response is always a Failure, after which they validate the file
+    themselves.
     """
 
     document: str
@@ -94,7 +93,7 @@ class StoredConfig(Struct, frozen=True, tag="stored-config", kw_only=True):
 
 
 class ConfigChecked(Struct, frozen=True, tag="config-checked", kw_only=True):
-    """The response to CheckConfig. If `secrets` is set, the file must not be world-readable."""
+    """An earlier daemon's response to CheckConfig. If `secrets` is set, the file must not be world-readable."""
 
     valid: bool
     secrets: bool

@@ -13,7 +13,7 @@ from standfast.command_line.declaration import JSON, Argument, Command, Invocati
 from standfast.conf.service_attributes import NO_EFFECT
 from standfast.resources.agent import AgentMetadata, Parameter
 from standfast.text import replace_unprintable
-from standfast.this_machine.agent_descriptions import BLOCKING_RUNNER
+from standfast.this_machine.agent_descriptions import map_agents
 
 PROGRAM = "standfast agent"
 
@@ -34,7 +34,7 @@ def _list_agents(args: Invocation) -> int:
     if not args.names:
         if args.err.isatty():
             args.print_error(f"reading the descriptions of {len(names)} agents")
-        found = BLOCKING_RUNNER.map_agents(partial(query_agent_metadata, environ=args.environ), names)
+        found = map_agents(partial(query_agent_metadata, environ=args.environ), names)
         described = dict(zip(names, found, strict=True))
     rows = [
         (name, installed[name], agent.shortdesc if (agent := described.get(name)) else "") for name in names

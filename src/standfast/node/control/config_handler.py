@@ -1,4 +1,4 @@
-"""Handles configuration calls: validation, planning, live updates, and updates that need a full cluster stop."""
+"""Handles configuration calls: planning, live updates, and updates that need a full cluster stop."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -27,7 +27,6 @@ from standfast.ids import NodeId
 from standfast.node.agents.discovery import format_validator_version
 from standfast.node.agreed_timers import adapt_config_to_oldest_release, get_effective_config
 from standfast.node.control.config_archive import ConfigArchiveReader
-from standfast.node.control.config_check import BackgroundConfigValidator
 from standfast.node.control.config_plan import list_missing_journals, plan_config_update
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.operator_requests import SubmitRequest
@@ -40,6 +39,9 @@ from standfast.wire.control import Answer, Failure, Progress
 from standfast.wire.operations import Code
 
 CONFIG_SHARE = 4  # a configuration may fill a quarter of a message: the state also holds the active one
+_CHECK_LOCALLY = Failure(
+    code="daemon-busy", text="the daemon cannot check this file immediately; use: standfast config check"
+)
 
 
 class ConfigHandler:
@@ -54,7 +56,6 @@ class ConfigHandler:
         validate_config: Callable[[str], Awaitable[LoadedConfig]],
         tasks: asyncio.TaskGroup,
         reloader: CorosyncReloader | None,
-        path: str,
         archive: ConfigArchiveReader,
         boot_copy: BootServerConfigSync,
         is_solo: bool = False,
@@ -62,7 +63,7 @@ class ConfigHandler:
         """`validate_config` parses and validates a cluster.conf and discovers the agents that `build_forest` then uses.
 
         `reloader` is None without corosync. `is_solo` is True on the single-node engine, which cannot reach other
-        nodes. `path` is the search path for programs.
+        nodes.
         """
         self._me = me
         self._get_participant = get_participant
@@ -73,7 +74,6 @@ class ConfigHandler:
         self._is_solo = is_solo
         self._boot_copy = boot_copy
         self._archive = archive
-        self._check = BackgroundConfigValidator(path)
 
     def handle_call(
         self,
@@ -87,7 +87,7 @@ class ConfigHandler:
             case config.UpdateConfig(document=document, plan=plan):
                 work = self._handle_config_update(document, reply, submit, plan=plan)
             case config.CheckConfig():
-                self._check.handle_call(call, reply)
+                reply(_CHECK_LOCALLY)
                 return
             case config.GetPlan(document=document):
                 work = self._reply_with_plan(document, reply)

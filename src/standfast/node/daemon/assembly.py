@@ -194,7 +194,6 @@ class Daemon:
                 validate_config=self._discovery.validate_proposed_config,
                 tasks=tasks,
                 reloader=reloader,
-                path=setup.path,
                 archive=ConfigArchiveReader(setup.paths.cluster_conf, setup.paths.versions),
                 boot_copy=self._boot_copy,
                 is_solo=setup.engine == "solo",
