@@ -44,7 +44,6 @@ from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.replication.releases import (
     CONTENT_SINCE,
     EXCLUSION_SINCE,
-    FULL_STOP_SINCE,
     HEALTH_SINCE,
     LOCKS_SINCE,
     MANAGER_SINCE,
@@ -90,6 +89,7 @@ from standfast.services.work import (
     reconcile_service,
     release_removed_resources,
 )
+from standfast.wire.operations import FULL_STOP_SINCE
 
 # New services initialized per batch; hundreds of agents could stall the node until it is declared lost.
 INITIALIZE_BATCH_SIZE = 16

@@ -1,5 +1,6 @@
 """A lab comes with a console that knows its nodes, stops and starts them, and sees at once when one loses its power."""
 
+import json
 import re
 import subprocess
 import sys
@@ -21,6 +22,13 @@ def await_daemons(admin: Browser, state: str) -> None:
     )
 
 
+def await_task(admin: Browser, key: str) -> dict[str, object]:
+    """Return a task once it has ended."""
+    with admin.events(f"/api/tasks/{key}/events") as events:
+        *_, (_, last) = events
+    return dict(json.loads(last))
+
+
 def test_console_sees_stops_and_starts_the_nodes_of_its_lab(folder: Path) -> None:
     def lab(*words: str) -> str:
         return subprocess.run([*LAB, str(folder), *words], capture_output=True, text=True, check=True).stdout
@@ -32,7 +40,10 @@ def test_console_sees_stops_and_starts_the_nodes_of_its_lab(folder: Path) -> Non
         await_daemons(admin, "running")
         for page, after in (("stop-all", "down"), ("start-all", "running")):
             assert admin.get(f"/clusters/vmcluster/{page}").status == 200
-            assert admin.send(f"/clusters/vmcluster/{page}", oath="yes").status == 303
+            sent = admin.send(f"/clusters/vmcluster/{page}", oath="yes")
+            assert sent.status == 303
+            task = await_task(admin, sent.headers["location"].rpartition("/")[2])
+            assert task["state"] == "done", task
             await_daemons(admin, after)
         seen = []
         with admin.events("/api/events") as events:

@@ -16,7 +16,6 @@ from standfast.cluster.proposal import (
 )
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replication.feature_level import describe_unmet_requirement, find_stored_feature_level
-from standfast.cluster.replication.releases import FULL_STOP_SINCE
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
 from standfast.cluster.vote_requests import describe_quorum_loss
 from standfast.conf.fencing.reservations import explain_changed_keys
@@ -24,6 +23,7 @@ from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.membership.quorum import is_durable_majority
+from standfast.wire.operations import FULL_STOP_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 

@@ -32,7 +32,6 @@ CONTENT_SINCE = 3  # configurations are compared by content
 EXCLUSION_SINCE = (
     3  # handovers by resource identity, inventories with pending probes, recovery of failed stops
 )
-FULL_STOP_SINCE = 3  # a full stop that keeps the active configuration
 LOCKS_SINCE = 3  # application locks
 MAINTENANCE_SINCE = 3  # maintenance mode
 MANAGER_SINCE = 3  # a member can stop its service manager

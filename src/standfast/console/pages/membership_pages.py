@@ -12,7 +12,7 @@ from standfast.console.pages.node_queries import predict_consequences
 from standfast.console.pages.page_rendering import get_requested_cluster, render_page
 from standfast.console.pages.template_functions import cluster_url, node_url
 from standfast.console.web.request_context import RequestContext
-from standfast.console.work.batches import BatchCommand
+from standfast.console.work.job import JobAction
 from standfast.wire.ricci import Daemon, Right
 
 NODES_MAX = 16  # in the form
@@ -97,9 +97,11 @@ async def confirm_start_or_stop(visit: RequestContext) -> Response:
         (f"These nodes will join the cluster: {names}.", "Services start as soon as there is quorum.")
         if starts
         else (
-            f"These nodes will stop their services and leave the cluster: {names}.",
-            "Until all nodes have stopped, a service may briefly start on another node.",
-            "No service runs until the nodes are started again. The machines stay powered on.",
+            f"These nodes will leave the cluster: {names}.",
+            "Maintenance mode is on, so the services keep running."
+            if cluster.status and cluster.status.maintenance
+            else "The services stop in dependency order, and none runs until the nodes are started again.",
+            "The machines stay powered on.",
         )
     )
     silent = ", ".join(node.name for node in cluster.nodes if node.daemon is None)
@@ -124,16 +126,8 @@ async def start_or_stop_cluster(visit: RequestContext) -> Response:
     visit.audit_action = f"{'start' if starts else 'stop'} all nodes"
     if not starts:
         await _require_confirmation(visit)
-    command = ("standfast", "up" if starts else "down")
-    cluster, what = get_requested_cluster(visit), "start" if starts else "stop"
-    turns = [
-        BatchCommand(arguments=command, about=name, what=what, node=name, subjects=(name,))
-        for name in _list_nodes_to_start_or_stop(cluster, starts=starts)
-    ]
-    title, key = f"{what.capitalize()} {cluster.name} on all nodes", "startup" if starts else "shutdown"
-    task = visit.console.series.start(
-        visit.cluster, title, turns, visit.requester, is_at_once=True, action=key
-    )
+    action = JobAction.START if starts else JobAction.STOP
+    task = visit.console.jobs.start_or_stop_cluster(visit.cluster, action, visit.requester)
     return visit.redirect(f"/tasks/{task.id}")
 
 

@@ -1,4 +1,4 @@
-"""The stored request of a task that creates or destroys a cluster, or adds or removes a node. Pure.
+"""The stored request of a task that creates, starts, stops or destroys a cluster, or adds or removes a node. Pure.
 
 Repeating an operation completes it, so a restarted console needs only the request.
 """
@@ -15,12 +15,14 @@ REMOVAL_TITLE = "Remove the node "
 
 
 class JobAction(StrEnum):
-    """The operation of a job. The values are stored."""
+    """The operation of a job. The values are stored, except START and STOP, which are never resumed."""
 
     CREATE = "create"
     ADD = "add"
     REMOVE = "remove"
     DESTROY = "destroy"
+    START = "start"
+    STOP = "stop"
 
 
 class StepName(StrEnum):

@@ -22,6 +22,7 @@ from standfast.operations.cluster.live_change import finish_interrupted_change
 from standfast.operations.cluster.preflight import inspect_nodes
 from standfast.operations.cluster.remove_node import RemoveNode
 from standfast.operations.cluster.setup import SetUpCluster
+from standfast.operations.cluster.start_stop import StartCluster, StopCluster
 from standfast.operations.cluster.transport import CommandOutput, NodeAccess, NodeCommand
 from standfast.wire import node_steps
 
@@ -103,8 +104,19 @@ def _perform_job(job: MembershipJob, context: ClusterContext) -> None:
             _perform(context, RemoveNode(node=job.node, may_stop=job.stops, may_omit_two_node=not job.stops))
         case JobAction.DESTROY:
             _perform(context, DestroyCluster())
+        case JobAction.START:
+            _perform(context, StartCluster(without=_list_skipped_nodes(job, context)))
+        case JobAction.STOP:
+            _perform(context, StopCluster(without=_list_skipped_nodes(job, context)))
         case _:
             assert_never(job.action)
+
+
+def _list_skipped_nodes(job: MembershipJob, context: ClusterContext) -> tuple[str, ...]:
+    """Return the configured nodes that the console could not reach when the job was confirmed."""
+    reachable = {node.name.lower() for node in job.nodes}
+    nodes = context.coordinator.read_cluster().nodes
+    return tuple(node.name for node in nodes if node.name.lower() not in reachable)
 
 
 def _perform(context: ClusterContext, operation: ClusterOperation[Plan]) -> None:
@@ -129,7 +141,7 @@ def _finish_earlier_attempt(job: MembershipJob, context: ClusterContext) -> None
 
 
 def _make_setup(job: MembershipJob, nodes: Sequence[str]) -> SetUpCluster:
-    return SetUpCluster(name=job.name, nodes=tuple(nodes), allows_mixed_releases=True)
+    return SetUpCluster(name=job.name, nodes=tuple(nodes))
 
 
 def _name_step(command: NodeCommand) -> StepName | None:

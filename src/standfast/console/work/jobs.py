@@ -1,4 +1,4 @@
-"""Starts the tasks that change a cluster's nodes, repeats them after a restart, and registers their results."""
+"""Starts the tasks that act on several nodes. A change of the node list is repeated after a restart, and registered."""
 
 import asyncio
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ from standfast.console.work.commands import Requester
 from standfast.console.work.job import REMOVAL_TITLE, JobAction, LegacyJob, MembershipJob, convert_legacy_job
 from standfast.console.work.job_operation import publish_step, run_job_operation
 from standfast.console.work.task import Step, Task, TaskState
-from standfast.console.work.tasks import DONE, RunningTask, TaskManager, TaskOutcome
+from standfast.console.work.tasks import DONE, RunningTask, TaskManager, TaskOutcome, Work
 from standfast.errors import ConfError, StandfastError
 from standfast.wire import ricci
 from standfast.wire.node_steps import LIVE_CHANGE_MARKER, NODES_MAX
@@ -130,6 +130,22 @@ class JobRunner:
         job = self._make_job(JobAction.DESTROY, cluster, kept.nodes[0], asker)
         return self._start(f"Delete the cluster {kept.name}", asker, job)
 
+    def start_or_stop_cluster(self, cluster: str, action: JobAction, asker: Requester) -> Task:
+        """Start or stop all reachable nodes; a restart of the console does not repeat this. Raises ConflictError."""
+        picture = self._clusters.get_status(cluster)
+        reachable = {node.name for node in picture.nodes if node.daemon is not None}
+        nodes = tuple(node for node in self._clusters.get(cluster).nodes if node.name in reachable)
+        if not nodes:
+            raise ConflictError(
+                f"no node of {picture.name} is reachable; check that its machines are on",
+                code="cluster-silent",
+            )
+        coordinator = min(nodes, key=lambda node: node.name != picture.spokesman)
+        job = replace(self._make_job(action, cluster, coordinator, asker), nodes=nodes)
+
+        title = f"{action.capitalize()} {picture.name} on all nodes"
+        return self._start_task(title, asker, job, partial(self._run_operation, job), ricci.Right.NODE_CMD)
+
     def _make_job(
         self, action: JobAction, cluster: str, coordinator: PairedNode, asker: Requester
     ) -> MembershipJob:
@@ -144,7 +160,15 @@ class JobRunner:
         )
 
     def _start(self, title: str, asker: Requester, job: MembershipJob) -> Task:
-        """Start a job's task. Raises ConflictError if another job is working on one of its nodes."""
+        """Start and store a job that changes the node list. Raises ConflictError."""
+        task = self._start_task(title, asker, job, partial(self._run_job, job), ricci.Right.MEMBERSHIP)
+        self._jobs.put(task.id, job)
+        return task
+
+    def _start_task(
+        self, title: str, asker: Requester, job: MembershipJob, work: Work, permission: ricci.Right
+    ) -> Task:
+        """Start a job's task. Raises ConflictError if a stored job is working on one of its nodes."""
         fingerprints = {node.fingerprint for node in job.nodes}
         running = {task.id: task for task in self._tasks.all() if task.state is TaskState.RUNNING}
         for key, other in self._jobs.all().items():
@@ -152,17 +176,15 @@ class JobRunner:
                 raise ConflictError(
                     f'the task "{running[key].title}" is still running; wait for it', code="nodes-unfit"
                 )
-        task = self._tasks.start(
-            partial(self._run_job, job),
+        return self._tasks.start(
+            work,
             cluster=job.cluster,
             title=title,
             account=asker.account,
             host=asker.host,
             token_id=asker.token_id,
-            permissions=[ricci.Right.MEMBERSHIP],
+            permissions=[permission],
         )
-        self._jobs.put(task.id, job)
-        return task
 
     async def _pair_unassigned_nodes(self, nodes: Sequence[tuple[AgentAddress, str]]) -> list[PairedNode]:
         """Pair nodes that belong to no cluster, all at once; raises ConflictError with what is wrong with each."""
@@ -225,21 +247,27 @@ class JobRunner:
                 job,
                 coordinator=min(names, key=lambda node: (names[node] != job.name, names[node] is not None)),
             )
-        agents = [AgentClient(self._clusters.identity, node, job.account, job.host) for node in job.nodes]
-        try:
-            await run_job_operation(job, agents, self._get_marker_path(job), progress)
-        except StandfastError as error:
+        outcome = await self._run_operation(job, progress)
+        if outcome.state is TaskState.FAILED:
             # Nodes that were not rolled back must be visible, so that the operator can repeat or undo the change.
             names = await self._fetch_cluster_names(_list_new_nodes(job), job.account, job.host)
             self._jobs.remove(progress.task.id)
             if job.name in names.values():
                 await self._register_nodes(job, progress)
-            return TaskOutcome(TaskState.FAILED, "\n".join((str(error), *getattr(error, "__notes__", ()))))
+            return outcome
         self._jobs.remove(progress.task.id)
         if job.action in {JobAction.CREATE, JobAction.ADD}:
             await self._register_nodes(job, progress)
         else:
             await self._unregister_nodes(job, progress)
+        return DONE
+
+    async def _run_operation(self, job: MembershipJob, progress: RunningTask) -> TaskOutcome:
+        agents = [AgentClient(self._clusters.identity, node, job.account, job.host) for node in job.nodes]
+        try:
+            await run_job_operation(job, agents, self._get_marker_path(job), progress)
+        except StandfastError as error:
+            return TaskOutcome(TaskState.FAILED, "\n".join((str(error), *getattr(error, "__notes__", ()))))
         return DONE
 
     def _get_marker_path(self, job: MembershipJob) -> Path:

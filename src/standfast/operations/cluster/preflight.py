@@ -20,15 +20,13 @@ def inspect_nodes(context: ClusterContext, nodes: Collection[str]) -> Facts:
     return context.access.map(nodes, lambda node: _inspect_node(context, node, "")[0])
 
 
-def run_preflight(
-    context: ClusterContext, nodes: Collection[str], conf: str, *, needs_same_release: bool = False
-) -> None:
+def run_preflight(context: ClusterContext, nodes: Collection[str], conf: str) -> None:
     """Raise StandfastError with every problem that prevents these connected nodes from running `conf` together."""
     context.reporter.report(f"Checking names, ports, clocks and versions on {', '.join(nodes)}")
     inspected = context.access.map(nodes, lambda node: _inspect_node(context, node, conf))
     facts = {node: found for node, (found, _) in inspected.items()}
     offsets = {node: offset_s for node, (_, offset_s) in inspected.items()}
-    problems, warnings = assess_nodes(facts, offsets, needs_same_release=needs_same_release)
+    problems, warnings = assess_nodes(facts, offsets, needs_same_release=False)
     for warning in warnings:
         context.reporter.warn(warning)
     refuse_problems(problems)

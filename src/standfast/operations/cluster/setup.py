@@ -34,7 +34,6 @@ class SetUpCluster(Struct, frozen=True, kw_only=True):
 
     name: str
     nodes: tuple[str, ...]
-    allows_mixed_releases: bool = False
 
     def plan(self, context: ClusterContext) -> SetupPlan:
         """Inspect the machines and run the preflight checks."""
@@ -55,8 +54,7 @@ class SetUpCluster(Struct, frozen=True, kw_only=True):
                 for node in new:
                     preflight.refuse_active_predecessor(status, node)
         if stopped := provisioning.list_stopped_nodes(facts):
-            needs_same_release = not (configured or self.allows_mixed_releases)
-            preflight.run_preflight(context, nodes, files.conf, needs_same_release=needs_same_release)
+            preflight.run_preflight(context, nodes, files.conf)
         disabled = [node for node in nodes if facts[node].is_enabled is False]
         advice = "\nServices cannot fail over without fencing. Next: standfast fence device add --help"
         return SetupPlan(

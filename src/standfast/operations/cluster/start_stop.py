@@ -13,6 +13,7 @@ from standfast.operations.cluster.context import ClusterContext, ClusterPlan, Cl
 from standfast.wire.control import Status
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
 from standfast.wire.node_steps import StopAllMembers
+from standfast.wire.operations import FULL_STOP_SINCE
 from standfast.wire.reasons import ReasonCode
 
 
@@ -120,13 +121,19 @@ def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> 
     services = [one for one in quorate[leader].services or () if one.owner] if stops_services else []
     if stops_services:
         preflight.refuse_problems(
-            f"{one.name}: it is a member and would stop too; omit --without, or use standfast node stop on single nodes"
+            f"{one.name}: it is left out, but is a member and would stop too; include it, or stop single nodes with: "
+            "standfast node stop"
             for one in quorate[leader].nodes
             if one.manager and one.name not in facts
         )
         preflight.refuse_problems(_describe_frozen_services(quorate[leader]))
     keeps_services = not stops_services and any(found.in_maintenance for found in facts.values())
     note = "; services keep running in maintenance mode" if keeps_services else ""
+    if stops_services and (not facts[leader].has_steps or quorate[leader].protocol < FULL_STOP_SINCE):
+        context.reporter.warn(
+            "a node runs an earlier release, so a service may briefly start on another node until all have stopped"
+        )
+        leader = ""
     return StopPlan(
         summary=f"Cluster {cluster} is stopped on {', '.join(facts)}{note}",
         changes=(*(f"stop {one.name} on {one.owner}" for one in services), *describe_action("stop", running)),

@@ -112,7 +112,8 @@ def test_machines_without_disks_are_shown_by_their_boot_server(visitor: Visitor)
 
 def test_whole_cluster_is_stopped_by_its_nodes_and_only_when_it_is_meant(visitor: Visitor) -> None:
     page = shown(visitor.get(f"{ONE}/stop-all"))
-    assert "These nodes will stop their services and leave the cluster: vapp1, vapp2." in page
+    assert "These nodes will leave the cluster: vapp1, vapp2." in page
+    assert "The services stop in dependency order" in page
     assert visitor.send(f"{ONE}/stop-all")[0] == 400
     assert visitor.get(f"{ONE}/start-all")[0] == 409
 
