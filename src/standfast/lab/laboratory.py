@@ -99,7 +99,7 @@ class LabServer:
         if self._layout.isolated:
             network.create_switches(machines)
         self._write_cluster_conf()
-        if self._layout.corosync:
+        if self._layout.has_key:
             make_key(self._place.corosync_authkey)
         if self._layout.sequencer:
             await self._start_sequencer()

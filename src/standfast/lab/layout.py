@@ -60,6 +60,11 @@ class LabLayout(Struct, frozen=True, kw_only=True):
     disks: int = 0  # number of shared disks
     watchdogs: bool = False
 
+    @property
+    def has_key(self) -> bool:
+        """Whether the nodes get a cluster key: corosync uses it, and the console copies it to a node that it adds."""
+        return self.corosync or self.agents
+
 
 class LabPaths(Struct, frozen=True, kw_only=True):
     """The paths of a lab's files."""

@@ -248,7 +248,7 @@ class MachineController:
             "var/www/html",
         ):
             (root / directory).mkdir(parents=True, exist_ok=True)
-        if self._context.layout.corosync:
+        if self._context.layout.has_key:
             key = root / "etc/cluster/authkey"
             if not key.exists():
                 shutil.copy2(self._place.corosync_authkey, key)

@@ -123,6 +123,12 @@ def _plan_join(
     context.reporter.report(f"Connecting to {name}")
     facts = preflight.inspect_nodes(context, [name])
     found = facts[name]
+    if not (files.key or found.is_running):
+        problem = f"{context.coordinator.name}: it has no cluster key to give to {name}"
+        remedy = (
+            "copy the key to it from another node, or if none has one, run there: standfast cluster keygen"
+        )
+        preflight.refuse_problems([f"{problem}; {remedy}"])
     preflight.refuse_problems(
         preflight.list_foreign_nodes(facts, status.cluster, compute_key_digest(files.key))
     )
