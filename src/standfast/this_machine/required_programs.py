@@ -1,6 +1,7 @@
 """The programs that services and their built-in agents need, and which of them this node lacks."""
 
 import os
+import re
 import shlex
 import shutil
 from collections.abc import Iterator, Mapping
@@ -14,7 +15,8 @@ from standfast.resources.declaration import RequiredProgram
 from standfast.wire.agent_calls import PACKET_BYTES_MAX
 
 _GANESHA = RequiredProgram("nfs-ganesha nfs-ganesha-vfs", ("ganesha.nfsd",))
-_PROGRAM_ATTRIBUTES = {"cron": "command", "process": "command", "script": "file"}
+_PROGRAM_ATTRIBUTES = {"cron": "command", "process": "command", "script": "file", "healthcheck": "script"}
+_SHELL_SYNTAX = re.compile(r"[$`*?\[;&|<>(]")
 
 
 def list_required_programs(cluster: Cluster, nodename: str) -> dict[RequiredProgram, str]:
@@ -42,7 +44,7 @@ def describe_missing_programs(
 
 
 def check_configured_programs(document: Document, cluster: Cluster, nodename: str) -> Iterator[Finding]:
-    """Warn about each command or script that this node cannot execute, in the services that may run on it.
+    """Warn about each command or script of a health check, or of a service that may run here, that cannot be executed.
 
     A program below a mount point of the configuration is skipped, since it may appear only when its service starts.
     """
@@ -56,9 +58,12 @@ def check_configured_programs(document: Document, cluster: Cluster, nodename: st
     for element in elements:
         kind = element.name.lower()
         value = element.get(_PROGRAM_ATTRIBUTES[kind]) if kind in _PROGRAM_ATTRIBUTES else None
-        if not value or (kind, value) not in used or len(value) >= PACKET_BYTES_MAX:
+        is_local = kind == "healthcheck" or (kind, value) in used
+        if not value or not is_local or len(value) >= PACKET_BYTES_MAX:
             continue
         program = value.strip() if kind == "script" else _read_first_word(value)
+        if kind == "healthcheck" and _SHELL_SYNTAX.search(program):  # a shell runs it
+            continue
         if not program.startswith("/") or shutil.which(program):
             continue
         if mounts.isdisjoint((*Path(program).parents, *Path(os.path.realpath(program)).parents)):

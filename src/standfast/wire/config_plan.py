@@ -30,6 +30,7 @@ class ServicePlan(Struct, frozen=True, kw_only=True):
     endings: tuple[str, ...] = ()
     waits_for: tuple[str, ...] = ()
     order: str = ""  # how a rolling change or a dependency orders this action
+    renamed_to: str = ""  # after a stop, the name under which the service starts again
 
 
 class Dependent(Struct, frozen=True):

@@ -91,6 +91,10 @@ def test_service_is_created_placed_cloned_and_deleted(cluster: Town) -> None:
 
 def test_rename_keeps_a_disable_and_a_replacement_asks(cluster: Town) -> None:
     node, path = cluster.nodes[0], cluster.folder / "replaced.conf"
+    assert ", and restarted as service:shop" in run(node, "service rename web shop --dry-run")
+    check = json.loads(run(node, "node healthcheck add up script=/nonexistent --dry-run --json"))
+    assert check["changes"] == ["rm/healthchecks/healthcheck up is added"]
+    assert check["warnings"] == ["/nonexistent does not exist or is not executable on this node [I142]"]
     run(node, "service disable web --yes")
     assert "renamed to service:shop, which stays disabled" in run(node, "service set web name=shop")
     assert node.service("shop").state == "disabled"

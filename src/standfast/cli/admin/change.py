@@ -158,7 +158,13 @@ def print_change(args: Invocation, change: ConfigChange) -> None:
         _Printer(args).warn(warning)
     if (plan := change.plan) is not None:
         _print_lines(
-            args, list(render_plan(CONF_NAME, replace(plan, changes=plan.changes or ("comments or order",))))
+            args,
+            list(
+                render_plan(
+                    CONF_NAME,
+                    replace(plan, changes=plan.changes or ("only comments, layout or order",)),
+                )
+            ),
         )
 
 

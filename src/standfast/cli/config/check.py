@@ -34,7 +34,10 @@ class FindingJsonRow(Struct, frozen=True):
     PROGRAM,
     Argument("[<file>]", "The file to validate (default: this node's cluster.conf)"),
     JSON,
-    Option("--programs", "Also check that the commands and scripts of services exist on this machine"),
+    Option(
+        "--programs",
+        "Also check that the commands and scripts of services and health checks exist on this machine",
+    ),
     exit_status="0 if the file is valid, 1 for warnings, 2 for errors or a missing file, 3 for a usage error.",
     extra_argument_hint="check one file at a time",
     getopt=True,

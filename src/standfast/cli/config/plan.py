@@ -110,6 +110,8 @@ def _describe_service_action(each: ServicePlan) -> str:
             done = f"demoted on {each.before}" + (f", then promoted on {each.after}" if each.after else "")
         case "start":
             done = f"started on {each.after}" if each.after else "cannot be started anywhere"
+        case "stop" if each.renamed_to:
+            return f"{each.service}: stopped on {each.before}, and restarted as {each.renamed_to}"
         case "stop":
             done = f"stopped on {each.before} and not restarted"
         case "restart":

@@ -5,6 +5,7 @@ from itertools import islice
 
 from msgspec.structs import replace
 
+from standfast.cluster.configuration.renames import Renames, find_renames, rename_instance
 from standfast.cluster.explanation.service_reason import advise_on_failed_stop, describe_handover_wait
 from standfast.cluster.forecast.decision_plan import plan_decisions
 from standfast.cluster.forecast.planned_actions import (
@@ -32,7 +33,8 @@ NAMES_SHOWN = 5  # the most service names listed in one sentence
 
 def build_config_plan(state: ClusterState, forecast: RequestForecast, *, version: int) -> Plan:
     """Build the plan from a forecast and the state it was made from. The caller adds the texts about the file itself."""
-    services = tuple(_plan_services(state, forecast))
+    renames = find_renames(state.config, forecast.after.config)
+    services = _mark_renames(tuple(_plan_services(state, forecast)), renames)
     affected_services = {
         get_configured_name(ServiceName(one.service)) for one in services if one.what != "tell"
     }
@@ -51,9 +53,22 @@ def build_config_plan(state: ClusterState, forecast: RequestForecast, *, version
         untouched=tuple(name for name in kept if name not in affected),
         dependents=tuple(Dependent(name, affected[name]) for name in running if name in affected),
         refusals=(forecast.obstacle,) if forecast.obstacle else (),
-        needs=tuple(_list_manual_steps(state, forecast)),
+        needs=tuple(_list_manual_steps(state, forecast, renames)),
         decisions=tuple(plan_decisions(state, forecast.after.config)),
     )
+
+
+def _mark_renames(plans: tuple[ServicePlan, ...], renames: Renames) -> tuple[ServicePlan, ...]:
+    """Link each stop that a rename causes to the start under the new name."""
+    started = {plan.service for plan in plans if plan.what == "start" and plan.after}
+
+    def mark(plan: ServicePlan) -> ServicePlan:
+        name = rename_instance(ServiceName(plan.service), renames)
+        if plan.what != "stop" or name == plan.service or plan.because != str(ReasonCode.REMOVED()):
+            return plan
+        return replace(plan, because=f"it is renamed to {name}", renamed_to=name if name in started else "")
+
+    return tuple(map(mark, plans))
 
 
 def _describe_order(plan: ServicePlan, after: ClusterState, affected: Collection[ServiceName]) -> str:
@@ -190,7 +205,7 @@ def _estimate_outage_ms(record: ServiceRecord | None) -> int | None:
     return record.stop_ms + record.start_ms
 
 
-def _list_manual_steps(state: ClusterState, forecast: RequestForecast) -> Iterator[str]:
+def _list_manual_steps(state: ClusterState, forecast: RequestForecast, renames: Renames) -> Iterator[str]:
     """Yield the steps that an operator must take before or after the update."""
     for service in forecast.in_transition:
         yield f"{service} is already being started, stopped or changed; the plan assumes that this succeeds"
@@ -199,7 +214,7 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast) -> Iterat
     for nodeid, name in sorted(new.items()):
         if nodeid not in old:
             yield f"copy the new cluster.conf and the key to {name}, then start it there: standfast node start"
-    existing = {get_configured_name(record.name) for record in state.services}
+    existing = {get_configured_name(record.name) for record in state.services} | set(renames.values())
     added = sorted({get_configured_name(record.name) for record in forecast.after.services} - existing)
     if added := [name for name in added if not is_guest(name)]:  # guests keep running
         yield (

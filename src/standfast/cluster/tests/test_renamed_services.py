@@ -70,6 +70,15 @@ def test_disable_that_is_still_stopping_the_service_is_kept():
     assert cluster.state.service("service:new").state == "disabled"
 
 
+@pytest.mark.parametrize(("address", "renamed_to", "needs"), [(1, "service:new", 0), (2, "", 1)])
+def test_plan_tells_a_rename_from_a_replacement(address, renamed_to, needs):
+    state = ConstrainedCluster(service("old", 1)).state
+    request = ConfigRequest(id="plan", asked_by=1, document="", cluster=configure(service("new", address)))
+    plan = build_config_plan(state, forecast_request(state, request, {}, {}), version=2)
+    assert [one.renamed_to for one in plan.services if one.what == "stop"] == [renamed_to]
+    assert len(plan.needs) == needs
+
+
 def test_clone_keeps_the_decisions_about_its_copies():
     cluster = ConstrainedCluster(clone("old"))
     cluster.world.feed(

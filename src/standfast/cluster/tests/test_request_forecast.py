@@ -56,7 +56,7 @@ def test_services_that_go_and_come_are_named_and_the_others_are_not_interrupted(
     plan = planned(state, "add=new drop=old")
     assert short(plan) == [("old", "stop", "node1", ""), ("new", "start", "", "node1")]
     assert (plan.untouched, plan.refusals) == (("web",), ())
-    assert [need.partition(": ")[0] for need in plan.needs] == ["make sure that nobody uses new yet"]
+    assert (plan.services[0].renamed_to, plan.needs) == ("new", ())  # both have the same resources
 
 
 def test_guest_migrates_or_runs_on_where_a_service_would_be_stopped() -> None:

@@ -1,6 +1,6 @@
 """Compares two versions of cluster.conf element by element, as readable lines with secrets redacted.
 
-Comments, layout and the order of elements other than preferences make no difference.
+Comments, layout and the order of elements other than preferences, resources and fence methods make no difference.
 """
 
 from collections import Counter
@@ -10,6 +10,7 @@ from typing import TypeVar
 from standfast.conf.document import Document, Element
 from standfast.conf.parse import Outline
 from standfast.conf.redact import HIDDEN, is_secret, redact_value
+from standfast.conf.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.conf.values import read_flag
 
 _NAMES = (
@@ -25,6 +26,9 @@ _NAMES = (
     "interval",
 )
 """Attributes that tell elements of one kind apart, the first that is written."""
+
+_LISTS = frozenset({"healthchecks", "failoverdomains", "resources", "fencedevices", "events"})
+_SERVICE_PLACES = tuple(f"rm/{name} " for name in (*GROUPS, CLONE))
 
 _Part = TypeVar("_Part", Element, Outline)
 
@@ -49,13 +53,30 @@ def _diff_elements(old: _Part, new: _Part, place: str) -> Iterator[str]:
         if name in before:
             yield from _diff_elements(before[name], element, f"{here}/")
         else:
-            yield f"{here} is added"
-    for name in before:
+            yield from (f"{one} is added" for one in _list_places(element, here))
+    for name, element in before.items():
         if name not in after:
-            yield f"{place}{name} is removed"
-    common = [name for name, element in after.items() if name in before and _is_preference(element)]
-    if len(common) > 1 and common != list(filter(set(common).__contains__, before)):
-        yield f"{place.rstrip('/')}: the order of preferences becomes {', '.join(common)}"
+            yield from (f"{one} is removed" for one in _list_places(element, f"{place}{name}"))
+    kinds = {name: _find_ordered_kind(element, place) for name, element in after.items() if name in before}
+    for kind in dict.fromkeys(filter(None, kinds.values())):
+        order = [name for name in kinds if kinds[name] == kind]
+        if order != [name for name in before if kinds.get(name) == kind]:
+            yield f"{place.rstrip('/')}: the order of {kind} becomes {', '.join(order)}"
+
+
+def _list_places(element: _Part, place: str) -> list[str]:
+    """Return the place of an element, or those of its children if it is only a list of them."""
+    is_list = element.name in _LISTS and not element.attributes
+    return [f"{place}/{name}" for name in (_index_children(element) if is_list else ())] or [place]
+
+
+def _find_ordered_kind(element: Element | Outline, place: str) -> str:
+    """Return the kind of siblings among which the position of an element matters, or ""."""
+    if _is_preference(element):
+        return "preferences"
+    if place.startswith(_SERVICE_PLACES):
+        return "" if element.name in (*RULE_ELEMENTS, "action") else "resources"
+    return f"{element.name}s" if element.name in {"method", "device"} else ""
 
 
 def _is_preference(element: Element | Outline) -> bool:

@@ -37,6 +37,7 @@ from standfast.operations.daemon_client import ANSWER_S_MAX
 from standfast.operations.operation import Context
 from standfast.this_machine.conf_file import lock_for_edit, replace_file
 from standfast.this_machine.facts import collect_machine_facts
+from standfast.this_machine.required_programs import check_configured_programs
 from standfast.wire.config import GetPlan, Updated
 from standfast.wire.config_plan import Plan, ServicePlan
 
@@ -123,7 +124,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
         new = set_config_version(edited, version + 1)
         findings = {
             render_finding(self.source, one) if self.source else f"{one.text} [{one.code}]": one
-            for one in _list_new_findings(context, old, new)
+            for one in _list_new_findings(context, old, new, checks_programs=self.file is None)
         }
         mistakes = [line for line, one in findings.items() if one.code in self.refused_codes]
         errors = [
@@ -226,14 +227,20 @@ def _has_lost_race(context: Context, plan: Plan, base: int) -> bool:
     return bool(plan.refusals) and get_config_version(read_config(context)) != base
 
 
-def _list_new_findings(context: Context, old: Document, new: Document) -> list[Finding]:
+def _list_new_findings(
+    context: Context, old: Document, new: Document, *, checks_programs: bool
+) -> list[Finding]:
     """Return the findings that the edit introduced, so that an invalid file can be fixed one step at a time."""
-    machine = collect_machine_facts(context.environ, new)
-    findings = load_document(CONF_NAME, new, machine=machine).findings
-    if not findings:
-        return []
-    before = load_document(CONF_NAME, old, machine=collect_machine_facts(context.environ, old)).findings
-    return list(split_new_findings(findings, before)[0])
+
+    def list_findings(document: Document) -> tuple[Finding, ...]:
+        machine = collect_machine_facts(context.environ, document)
+        loaded = load_document(CONF_NAME, document, machine=machine)
+        if not checks_programs or loaded.cluster is None:
+            return loaded.findings
+        return (*loaded.findings, *check_configured_programs(document, loaded.cluster, machine.hostname))
+
+    findings = list_findings(new)
+    return list(split_new_findings(findings, list_findings(old))[0]) if findings else []
 
 
 def _add_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:

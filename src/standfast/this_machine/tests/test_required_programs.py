@@ -46,3 +46,14 @@ def test_link_to_a_cluster_file_system_is_skipped(tmp_path: Path) -> None:
 def test_service_is_checked_only_on_nodes_that_may_run_it() -> None:
     service = '<service name="s" domain="b"><script ref="shared"/></service>'
     assert (list_missing(service, "a"), list_missing(service, "b")) == ([], [(4, "/missing/shared")])
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [("/missing -v", [(5, "/missing")]), ("/bin/true; exit", []), ("test -e /missing", [])],
+)
+def test_script_of_a_health_check_is_checked(script: str, expected: list[tuple[int, str]]) -> None:
+    assert (
+        list_missing(f'<healthchecks><healthcheck attribute="up" script="{script}"/></healthchecks>')
+        == expected
+    )

@@ -25,6 +25,15 @@ OLD = """<cluster name="c" config_version="1">
         )),
         ("<x/><x/>", '<x/><x y="1"/>', ('rm/service web/x (2): y (not set) becomes "1"',)),
         ("<x/><x/>", "<!-- canary --><x/>\n<x/>", ()),
+        ("<rm>", '<rm><healthchecks><healthcheck attribute="up" link="lo"/></healthchecks>', (
+            "rm/healthchecks/healthcheck up is added",
+        )),
+        ("<rm>", "<rm><healthchecks/>", ("rm/healthchecks is added",)),
+        ('<ip address="10.1.4.150"/><script ref="http"/>', '<script ref="http"/><ip address="10.1.4.150"/>', (
+            "rm/service web: the order of resources becomes script http, ip 10.1.4.150, x, x (2)",
+        )),
+        ('<clusternode name="a" nodeid="1"/><clusternode name="b" nodeid="2"/>',
+         '<clusternode name="b" nodeid="2"/><clusternode name="a" nodeid="1"/>', ()),
     ],
 )  # fmt: skip
 def test_differences_are_told_by_place_and_without_secrets(
