@@ -307,7 +307,8 @@ def test_replaced_disk_is_overwritten_only_by_a_reseed(volume: Volume) -> None:
     secondary.shell(f"clusvcadm -d {copy}; {erase}; mkswap {DISK.format(index)}; clusvcadm -e {copy}")
     wait_for_status(primary, f"{secondary.name} +standby +empty .*type swap and cannot be reseeded")
     data_id = secondary.shell("md5sum /var/lib/standfast/drbd-replica/data")
-    primary.shell(f"standfast replica reseed data {secondary.name} --yes")
+    refusal = primary.shell(f"! standfast replica reseed data {secondary.name} --yes 2>&1")
+    assert "has not begun: " in refusal
     secondary.wait_until(f"test \"$(md5sum /var/lib/standfast/drbd-replica/data)\" != '{data_id}'")
     assert secondary.shell(f"blkid -p -o value -s TYPE {DISK.format(index)}") == "swap"
     secondary.shell(erase)

@@ -70,8 +70,8 @@ def test_seed_switchover_reseed_and_forced_promotion() -> None:
         assert cluster.find_primaries("db") == {"node1"}
         wait_for_status(cluster, "node1", "Failover safe")
 
-        cluster.run("node1", "standfast replica reseed db node2 --yes")
-        cluster.wait_for(lambda: cluster.run("node2", "cat /srv/idle") not in ("", "original"), "the reseed")
+        assert "has begun" in cluster.run("node1", "standfast replica reseed db node2 --yes")
+        assert cluster.run("node2", "cat /srv/idle") not in ("", "original")
 
         cluster.run("node1", "clusvcadm -d copy:db@node2")
         wait_for_status(cluster, "node2", "if node1 fails, the cluster waits for it")

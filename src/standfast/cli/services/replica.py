@@ -71,10 +71,15 @@ def _force_promotion(args: Invocation) -> int:
     return _change_copy(args, ReplicaAction.FORCE, risk, result)
 
 
-@Command(f"{PROGRAM} reseed", *_COPY, YES)
+@Command(
+    f"{PROGRAM} reseed",
+    *_COPY,
+    YES,
+    description="Waits until the copying has begun, and fails if the agent refuses it.",
+)
 def _reseed_copy(args: Invocation) -> int:
     risk = f"The data on {args.node} will be REPLACED with the primary's, even if they belong to another database."
-    result = f"The reseed of {args.node} is requested; see its progress with: {PROGRAM} status"
+    result = f"The reseed of {args.node} has begun; see its progress with: {PROGRAM} status"
     return _change_copy(args, ReplicaAction.RESEED, risk, result)
 
 
@@ -143,8 +148,9 @@ def _change_copy(args: Invocation, action: ReplicaAction, risk: str, result: str
         args.print_line(f"{format_replica_status(plan.clone)}\n\n{risk}")
         return 0
 
-    def show_result(args: Invocation, _plan: CopyPlan, _result: None) -> int:
-        args.print_line(result)
+    def show_result(args: Invocation, _plan: CopyPlan, has_begun: bool) -> int:
+        pending = f"The reseed of {args.node} is requested, but has not begun yet; see: {PROGRAM} status"
+        args.print_line(result if has_begun else pending)
         return 0
 
     request = ChangeCopy(

@@ -1,5 +1,7 @@
 """Reads the state of replicated clones, forces a promotion, and reseeds a copy."""
 
+import time
+
 from msgspec import Struct
 
 from standfast.conf.instances import get_configured_name
@@ -14,9 +16,12 @@ from standfast.operations.operation import Context
 from standfast.text import describe_unknown_node, list_matching_nodes, match_node_name
 from standfast.wire.control import Acknowledged, GetStatus
 from standfast.wire.reasons import ReasonCode
+from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 from standfast.wire.replicas import ChangeReplica, ReplicaAction, ReplicaStatus
 
 ANSWER_S_MAX = 30.0
+RESEED_S_MAX = 30.0  # how long to wait for the agent to begin a reseed
+POLL_S = 0.3
 
 
 class CopyPlan(Struct, frozen=True):
@@ -55,11 +60,47 @@ class ChangeCopy(Struct, frozen=True, kw_only=True):
             clone, ChangeReplica(action=self.action, service=clone.service, node=node, data_id=data_id)
         )
 
-    def execute(self, context: Context, plan: CopyPlan) -> None:
-        """Send the request. Raises StandfastError."""
+    def execute(self, context: Context, plan: CopyPlan) -> bool:
+        """Send the request. Return False if the agent has yet to begin a reseed. Raises StandfastError."""
         answer = context.ask(plan.call, timeout_s=ANSWER_S_MAX)
         if not isinstance(answer, Acknowledged):
             raise StandfastError(describe_unexpected_response(answer), code="request-failed")
+        return self.action is not ReplicaAction.RESEED or self._wait_for_reseed(context, plan)
+
+    def _wait_for_reseed(self, context: Context, plan: CopyPlan) -> bool:
+        node, deadline = plan.call.node, time.monotonic() + RESEED_S_MAX
+        before = _find_report(plan.clone, node)
+        while True:
+            now = _find_report(fetch_replicated_clones(context.ask, self.service)[0], node)
+            if is_reseed_refused(before, now):
+                raise StandfastError(
+                    f"the reseed of {node} has not begun: {now.problem}", code="request-failed"
+                )
+            if has_reseed_begun(before, now):
+                return True
+            if time.monotonic() >= deadline:
+                if now.problem:
+                    context.reporter.warn(f"{node}: {now.problem}")
+                return False
+            time.sleep(POLL_S)
+
+
+def is_reseed_refused(before: ReplicaReport, now: ReplicaReport) -> bool:
+    """Return True if the agent has ended the request by a new `data_id`, and the same problem keeps the copy empty."""
+    is_ended = now.data_id not in ("", before.data_id)
+    return (
+        is_ended and now.state is ReplicaState.EMPTY and bool(now.problem) and now.problem == before.problem
+    )
+
+
+def has_reseed_begun(before: ReplicaReport, now: ReplicaReport) -> bool:
+    """Return True if the copy is receiving the primary's data, or has received them since `before`."""
+    has_data = now.state not in (ReplicaState.EMPTY, ReplicaState.UNKNOWN)
+    return now.state is ReplicaState.SEEDING or (has_data and now.data_id != before.data_id)
+
+
+def _find_report(clone: ReplicaStatus, node: str) -> ReplicaReport:
+    return next((copy.report for copy in clone.copies if copy.node == node and copy.report), ReplicaReport())
 
 
 def fetch_replicated_clones(
