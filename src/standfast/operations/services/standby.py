@@ -28,6 +28,7 @@ class StandbyPlan(Struct, frozen=True):
 
     forecast: Moves
     changed: bool
+    nodes: tuple[str, ...]  # their full names
 
 
 class StandbyResult(Struct, frozen=True):
@@ -55,16 +56,16 @@ class SetStandby(Struct, frozen=True, kw_only=True):
             forecast = replace(forecast, objections=tuple(objections))
         status = extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX))
         drained = {node.name: node.drained for node in status.nodes}
-        names = (match_node_name(node, list(drained)) or "" for node in self.nodes)
-        return StandbyPlan(forecast, any(drained.get(name) != self.standby for name in names))
+        names = tuple(match_node_name(node, list(drained)) or node for node in self.nodes)
+        return StandbyPlan(forecast, any(drained.get(name) != self.standby for name in names), names)
 
-    def execute(self, context: Context, _plan: StandbyPlan) -> StandbyResult:
+    def execute(self, context: Context, plan: StandbyPlan) -> StandbyResult:
         """Change the nodes and report each move. Raises UnreachableError while it waits."""
         try:
             started = self._send(context, is_plan=False)
         except StandfastError as error:
             return StandbyResult(is_complete=False, error=str(error))
-        return StandbyResult(_wait_for_moves(started.moves, self.nodes, context, must_run=self.must_run))
+        return StandbyResult(_wait_for_moves(started.moves, plan.nodes, context, must_run=self.must_run))
 
     def _send(self, context: Context, *, is_plan: bool) -> Moves:
         first, *others = self.nodes
@@ -126,8 +127,7 @@ def _wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Contex
 
 def _is_move_pending(service: ServiceStatus, move: Move, nodes: Sequence[str]) -> bool:
     """Return True if the service has yet to leave the drained node, or to return to the undrained one."""
-    names = [name.lower() for name in (move.source, move.target) if name]
-    is_direct = any(node.lower() in (name, name.partition(".")[0]) for name in names for node in nodes)
+    is_direct = move.source in nodes or move.target in nodes
     return is_direct and service.owner == move.source != move.target
 
 
