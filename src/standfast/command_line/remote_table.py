@@ -66,6 +66,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast config diff", RemoteForm(_VIEW, f"<old> <new> {_ANY_CONFIG}")),
     ("standfast config example", RemoteForm(_VIEW, _ANY_CONFIG)),
     ("standfast storage status", RemoteForm(_VIEW, "--json")),
+    ("standfast storage quorum-disk list", RemoteForm(_VIEW, "--json")),
+    ("standfast link list", RemoteForm(_VIEW, "--json")),
     ("standfast boot status", RemoteForm(_VIEW, "--json")),
 
     ("clusvcadm", RemoteForm(_SERVICE, "-d -e -F -r -R -M -s -Z -U -c -m -q -v --json", dry_run="--plan")),
@@ -77,6 +79,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast service disable", _SERVICE_OPERATION),
     ("standfast service restart", _SERVICE_OPERATION),
     ("standfast service cleanup", _SERVICE_OPERATION),
+    ("standfast service repair", _SERVICE_OPERATION),
+    ("standfast service unlock", RemoteForm(_SERVICE, "--json", dry_run="-n")),
     ("standfast service confirm-stopped", RemoteForm(_NODE, "<service> --node -n --yes --json", dry_run="-n")),
     ("standfast service freeze", _SERVICE_OPERATION),
     ("standfast service unfreeze", _SERVICE_OPERATION),
@@ -96,6 +100,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast node maintenance on", _NODE_MAINTENANCE),
     ("standfast node maintenance off", _NODE_MAINTENANCE),
     ("standfast daemon restart", RemoteForm(_NODE)),
+    ("standfast node debug", RemoteForm(_NODE, "<on|off> --json", dry_run="-n")),
+    ("standfast quorum expect", RemoteForm(_NODE, "<votes> --yes --json", dry_run="-n")),
     ("standfast maintenance on", RemoteForm(_NODE, "--yes --json", dry_run="-n")),
     ("standfast maintenance off", RemoteForm(_NODE, f"--force {_CHANGE}", dry_run="-n")),
     ("standfast cluster test", RemoteForm(_NODE, "--without --result --timeout --yes --json", dry_run="-n")),
@@ -104,6 +110,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast fence check", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
     ("standfast fence drill", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
     ("standfast fence node", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
+    ("standfast fence unfence", RemoteForm(_NODE, "<node> --json", dry_run="-n")),
     ("standfast fence confirm", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
     ("standfast fence why", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
 
@@ -135,6 +142,9 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast fence device add", _edit("<device> <agent> <setting> --node --method --level --unfence")),
     ("standfast fence device set", _edit("<device> <setting> --node --method --level --unfence")),
     ("standfast fence device remove", _edit("<device> --node")),
+    ("standfast link add", _edit("<setting>")),
+    ("standfast link set", _edit("<number> <setting>")),
+    ("standfast link remove", _edit("<number>")),
     ("standfast node set", _edit("<node> <setting>")),
     ("standfast node healthcheck add", _edit("<attribute> <setting>")),
     ("standfast node healthcheck set", _edit("<attribute> <setting>")),
@@ -157,6 +167,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
         _CONFIG, "<name> <device> <mountpoint> --lvm --journals --options --overwrite --yes", dry_run="-n",
     )),
     ("standfast storage enable", RemoteForm(_CONFIG, "<feature> --label --device --yes", dry_run="-n")),
+    ("standfast storage quorum-disk init", RemoteForm(_CONFIG, "<device> --label --yes --json", dry_run="-n")),
     ("standfast storage disable", RemoteForm(_CONFIG, "<feature> --yes", dry_run="-n")),
 )
 # fmt: on
