@@ -23,12 +23,13 @@ from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.control.call_gate import CallGate
-from standfast.node.control.call_handler import CallHandler, can_leave_gracefully
+from standfast.node.control.call_handler import CallHandler
 from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.control_socket import ControlServer
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.last_status import LastStatusFile
+from standfast.node.control.membership_handler import can_leave_gracefully
 from standfast.node.control.override_file import FenceOverrideFifo
 from standfast.node.control.peer_credentials import find_operator_groups
 from standfast.node.control.peer_questions import PeerQuestionHandler
@@ -245,7 +246,7 @@ class Daemon:
             history,
             watchdog_keeper,
             can_leave=lambda: not exit_reason.done() and can_leave_gracefully(self._dispatcher.participant),
-            request_leave=self._call_handler.request_leave,
+            request_leave=self._call_handler.membership.request_leave,
             request_exit=self._request_exit,
             stop_waiting=self._exit_sequence.abort_service_stop_wait,
             release_inhibitor=self._shutdown.release,
@@ -478,7 +479,7 @@ class Daemon:
             self._fail_leave(text)
 
     def _fail_leave(self, text: str) -> None:
-        self._call_handler.notify_leave_waiters(Failure(code="request-failed", text=text))
+        self._call_handler.membership.notify_leave_waiters(Failure(code="request-failed", text=text))
         self._signals.cancel_termination(text)
 
     def _publish_status_line(self) -> None:

@@ -94,7 +94,7 @@ class ExitSequence:
                 await _await_best_effort(FLUSH_S_MAX, self._sender.wait_until_flushed())
                 await _await_best_effort(LEAVE_S_MAX, self._engine.leave())
                 await self._stop_corosync_if_halted()
-                self._call_handler.notify_leave_waiters(
+                self._call_handler.membership.notify_leave_waiters(
                     Acknowledged("left the cluster; services keep running")
                 )
             case exits.Refused() | exits.EngineLost():
@@ -151,7 +151,7 @@ class ExitSequence:
 
     def _finish_leave(self) -> None:
         remove_volatile_store(build_node_paths(self._prefix))
-        self._call_handler.notify_leave_waiters(Acknowledged("left the cluster"))
+        self._call_handler.membership.notify_leave_waiters(Acknowledged("left the cluster"))
 
     async def _exit_without_leaving(self, left: str) -> exits.Stuck:
         """Exit without a graceful leave, which would let other nodes start services that may still be running here."""
@@ -159,7 +159,7 @@ class ExitSequence:
             f"{left} could not be stopped and may still run here; see the log, and start a new "
             "daemon to recover: standfast node start"
         )
-        self._call_handler.notify_leave_waiters(Failure(code="services-left", text=text))
+        self._call_handler.membership.notify_leave_waiters(Failure(code="services-left", text=text))
         await self._engine.close()
         return exits.Stuck(text)
 

@@ -15,11 +15,12 @@ from standfast.cluster.replication.replica import Identity
 from standfast.conf.load import load
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.view import View
-from standfast.node.control.call_handler import CallHandler, DaemonContext
+from standfast.node.control.call_handler import CallHandler
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.fence_handler import FenceHandler
 from standfast.node.control.forecaster import Forecaster
+from standfast.node.control.handler_context import DaemonContext
 from standfast.node.control.peer_credentials import AccessLevel
 from standfast.node.control.peer_questions import PeerQuestionHandler
 from standfast.node.control.rollout_handler import RolloutHandler

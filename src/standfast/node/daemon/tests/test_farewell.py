@@ -18,10 +18,11 @@ from standfast.membership.votes import build_vote_table
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agents.installed_agents import AgentProgram
-from standfast.node.control.call_handler import CallHandler, DaemonContext
+from standfast.node.control.call_handler import CallHandler
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.fence_handler import FenceHandler
 from standfast.node.control.forecaster import Forecaster
+from standfast.node.control.handler_context import DaemonContext
 from standfast.node.control.peer_credentials import AccessLevel
 from standfast.node.control.peer_questions import PeerQuestionHandler
 from standfast.node.control.rollout_handler import RolloutHandler

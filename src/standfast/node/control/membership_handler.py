@@ -1,0 +1,219 @@
+"""Handles the calls that change the members or their votes, and those that stop or restart this daemon."""
+
+from standfast.cluster.explanation.cman_status import (
+    compute_current_votes,
+    describe_qdevice_expected_votes,
+)
+from standfast.cluster.maintenance.local_mode import get_maintenance
+from standfast.cluster.participant import Participant, compute_permission
+from standfast.cluster.state import (
+    ExpectedRequest,
+    KillRequest,
+    LeaveRequest,
+    OperatorRequest,
+    Outcome,
+    OverrideRequest,
+    VotesRequest,
+)
+from standfast.conf.stack_restart import describe_stack_dependency
+from standfast.membership.quorum import MemberRemoved, apply_quorum_event
+from standfast.node.control.call_answers import (
+    build_acknowledgement,
+    build_exiting_failure,
+    build_invalid_value_failure,
+    build_membership_answer,
+    build_request_failure,
+)
+from standfast.node.control.control_socket import ReplyCallback
+from standfast.node.control.handler_context import HandlerContext
+from standfast.node.control.operator_requests import OutcomeCallback
+from standfast.services.work import Phase, may_run_locally
+from standfast.wire import control
+from standfast.wire.operations import Code
+from standfast.wire.reasons import ReasonCode
+
+VOTES_MAX = 255  # per node, as in cluster.conf
+EXPECTED_VOTES_MAX = 1_000_000  # exceeds the total votes of the largest possible cluster
+
+_BUSY_PHASES = frozenset({Phase.STARTING, Phase.CHANGING, Phase.STOPPING, Phase.REPAIRING, Phase.MIGRATING})
+
+
+class MembershipHandler:
+    """Handles membership calls, and tracks the clients that wait until this node has left."""
+
+    def __init__(self, context: HandlerContext) -> None:
+        self._context = context
+        self.leave_waiters: list[ReplyCallback] = []
+        self.leaves_alone = False  # leaving without the cluster's consent, which the state does not show
+        self._leave_began_at = context.history.count
+
+    def request_leave(self, on_outcome: OutcomeCallback) -> None:
+        """Request a graceful leave from the cluster. `on_outcome` receives the outcome."""
+        self._context.requests.submit(
+            LeaveRequest(id=self._context.requests.allocate_id(), asked_by=self._context.nodeid), on_outcome
+        )
+
+    def notify_leave_waiters(self, answer: control.Answer) -> None:
+        """Send `answer` to all clients that are waiting for this node to leave."""
+        for reply in self.leave_waiters:
+            self._context.send_stop_warnings(reply, self._leave_began_at)
+            reply(answer)
+        self.leave_waiters.clear()
+
+    def leave(self, call: control.LeaveCluster, reply: ReplyCallback) -> None:
+        """Leave the cluster, with its consent if possible, and answer once this node has left."""
+        if call.unless_busy and (count := self._context.daemon.count_lock_holders()):
+            reply(control.Failure(code="node-busy", text=f"application locks: {count} held"))
+            return
+        self._leave_began_at = self._context.history.count
+        node = self._context.get_participant()
+        if can_leave_gracefully(node):
+            state = node.session.state
+            member = None if state is None else state.member(self._context.nodeid)
+            if member is not None and member.leaving:
+                reply(
+                    control.Failure(
+                        code="leaving-already", text="this node is already leaving; wait for it to finish"
+                    )
+                )
+                return
+            request = LeaveRequest(
+                id=self._context.requests.allocate_id(),
+                asked_by=self._context.nodeid,
+                remove=call.remove,
+                unless_busy=call.unless_busy,
+            )
+            text = "this node is moving or stopping its services, and will then leave"
+            if call.remove:
+                left = apply_quorum_event(compute_current_votes(node), MemberRemoved(self._context.nodeid))
+                text = f"the others will need {left.quorum} votes for quorum, and have {left.total}"
+            self._context.requests.submit(
+                request, lambda outcome: self._handle_leave_outcome(outcome, text, reply)
+            )
+            return
+        busy = [work for work in node.own_work.services if may_run_locally(work)]
+        if call.unless_busy and busy:
+            reply(
+                control.Failure(code="node-busy", text=f"rgmanager: {len(busy)} services are being stopped")
+            )
+            return
+        if call.remove and not compute_permission(node).must_stop:
+            text = (
+                "this node is not a member yet and cannot be removed; try again in a moment, or leave "
+                "without remove"
+            )
+            reply(control.Failure(code="not-synced", text=text))
+            return
+        self.leave_waiters.append(reply)
+        self.leaves_alone = True
+        kept = (
+            "; the other nodes still expect its votes until you run: standfast cluster quorum expect VOTES"
+            if call.remove
+            else ""
+        )
+        reply(
+            control.Progress(
+                f"this node has no quorum or is not synced; leaving without the cluster's agreement{kept}"
+            )
+        )
+        self._context.daemon.exit_without_leaving()
+
+    def detach(self, call: control.LeaveCluster, reply: ReplyCallback) -> None:
+        """Exit during maintenance, unless something on this node would have to stop."""
+        obstacle = describe_stack_dependency(
+            self._context.get_participant().session.config, [self._context.nodeid]
+        )
+        if call.remove:
+            obstacle = "a node cannot leave permanently now"
+        elif count := self._context.daemon.count_lock_holders():
+            obstacle = f"application locks would be lost ({count} held)"
+        if obstacle:
+            reply(control.Failure(code="in-maintenance", text=f"{obstacle}; {ReasonCode.IN_MAINTENANCE()}"))
+            return
+        self.leave_waiters.append(reply)
+        reply(control.Progress("maintenance mode: the services on this node keep running"))
+        self._context.daemon.exit_without_leaving()
+
+    def change_membership(
+        self, call: control.SetExpectedVotes | control.SetNodeVotes | control.KillNode, reply: ReplyCallback
+    ) -> None:
+        """Change the expected votes or the votes of a node, or evict a node."""
+        if isinstance(call, control.SetExpectedVotes):
+            if not 1 <= call.votes <= EXPECTED_VOTES_MAX:
+                reply(build_invalid_value_failure("expected votes must be at least 1"))
+                return
+            if warning := describe_qdevice_expected_votes(self._context.get_participant(), call.votes):
+                reply(control.Progress(warning))
+            request: OperatorRequest = ExpectedRequest(
+                id=self._context.requests.allocate_id(), asked_by=self._context.nodeid, votes=call.votes
+            )
+        else:
+            found = self._context.resolve_node(call.nodename, reply)
+            if found is None:
+                return
+            if isinstance(call, control.KillNode):
+                request = KillRequest(
+                    id=self._context.requests.allocate_id(), asked_by=self._context.nodeid, nodeid=found
+                )
+            elif not 0 <= call.votes <= VOTES_MAX:
+                reply(build_invalid_value_failure(f"votes must be between 0 and {VOTES_MAX}"))
+                return
+            else:
+                request = VotesRequest(
+                    id=self._context.requests.allocate_id(),
+                    asked_by=self._context.nodeid,
+                    nodeid=found,
+                    votes=call.votes,
+                )
+
+        def settle(outcome: Outcome) -> None:
+            present = compute_current_votes(self._context.get_participant()).total
+            if (
+                isinstance(call, control.SetExpectedVotes)
+                and outcome.code is Code.SUCCESS
+                and call.votes <= present
+            ):
+                self._context.daemon.stop_waiting_for_absent_nodes()
+            reply(build_membership_answer(outcome))
+
+        self._context.requests.submit(request, settle)
+
+    def restart_daemon(self, reply: ReplyCallback) -> None:
+        """Restart the daemon unless a service operation is in progress. The new daemon adopts the running services."""
+        busy = [
+            work.name
+            for work in self._context.get_participant().own_work.services
+            if work.phase in _BUSY_PHASES
+        ]
+        if busy:
+            reply(control.Failure(code="daemon-at-work", text=f"{busy[0]} is being started or stopped here"))
+            return
+        reply(control.Acknowledged("the daemon is restarting; its services keep running"))
+        self._context.daemon.restart()
+
+    def acknowledge_fencing(self, nodename: str, reply: ReplyCallback) -> None:
+        """Submit an operator's confirmation that a victim is off."""
+        victim = self._context.resolve_node(nodename, reply)
+        if victim is None:
+            return
+        request = OverrideRequest(
+            id=self._context.requests.allocate_id(), asked_by=self._context.nodeid, victim=victim
+        )
+        self._context.requests.submit(request, lambda outcome: reply(build_acknowledgement(outcome)))
+
+    def _handle_leave_outcome(self, outcome: Outcome, text: str, reply: ReplyCallback) -> None:
+        if outcome.code is Code.SUCCESS:
+            self.leave_waiters.append(reply)
+            reply(control.Progress(text))
+        elif self._context.requests.is_closed:
+            reply(build_exiting_failure())
+        else:
+            reply(build_request_failure(outcome))
+
+
+def can_leave_gracefully(node: Participant) -> bool:
+    """Whether this node can leave gracefully, which requires it to be synchronized, quorate and not in maintenance."""
+    if get_maintenance(node.session) is not None:
+        return False
+    allowed = compute_permission(node)
+    return allowed.begun and node.session.quorate is True and not allowed.must_stop
