@@ -1,24 +1,61 @@
 """The durable node attribute that marks a node's standby and freezes as one period of maintenance."""
 
+from msgspec import Struct
+
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.control import Status
 
 MAINTENANCE_ATTRIBUTE = "#maintenance"
-ON, FROM_STANDBY = "on", "from-standby"  # its values; with the second, the standby outlasts the maintenance
+_ON, _FROM_STANDBY = "on", "from-standby"  # the first word of its value; the others name the frozen services
+_ALL_SERVICES = "*"  # in place of names that do not fit
+_VALUE_BYTES_MAX = 4096  # the limit of any attribute
 
 
-def build_maintenance_write(node: str, value: str | None) -> NodeAttribute:
+class MaintenanceMark(Struct, frozen=True, kw_only=True):
+    """What the end of a node's maintenance must undo. After a cold start, only `services` tells what ran there."""
+
+    keeps_standby: bool  # the node was in standby before
+    services: frozenset[str]
+
+    def covers(self, service: str) -> bool:
+        """Return True if the maintenance has frozen a service, or if it has frozen too many to tell."""
+        return not self.services.isdisjoint((service, _ALL_SERVICES))
+
+
+def build_maintenance_write(node: str, mark: MaintenanceMark | None) -> NodeAttribute:
     """Return the write that marks a node, or with None removes its mark."""
-    return NodeAttribute(node, MAINTENANCE_ATTRIBUTE, value, AttributeKind.DURABLE)
+    return NodeAttribute(
+        node, MAINTENANCE_ATTRIBUTE, None if mark is None else _format_mark(mark), AttributeKind.DURABLE
+    )
 
 
-def list_maintenance_marks(status: Status) -> dict[str, str]:
+def list_maintenance_marks(status: Status) -> dict[str, MaintenanceMark]:
     """Return the mark of each node that has one."""
     return {
-        one.node: one.value for one in status.attributes if one.name == MAINTENANCE_ATTRIBUTE and one.value
+        one.node: parse_mark(one.value)
+        for one in status.attributes
+        if one.name == MAINTENANCE_ATTRIBUTE and one.value
     }
+
+
+def parse_mark(value: str) -> MaintenanceMark:
+    """Return the mark in an attribute's value. Any text is a mark."""
+    first, *names = value.split(" ")
+    return MaintenanceMark(
+        keeps_standby=first == _FROM_STANDBY,
+        services=frozenset(name.replace("%20", " ").replace("%25", "%") for name in names),
+    )
 
 
 def list_nodes_in_maintenance(status: Status) -> set[str]:
     """Return the nodes that are marked and in standby."""
     return {node.name for node in status.nodes if node.drained}.intersection(list_maintenance_marks(status))
+
+
+def _format_mark(mark: MaintenanceMark) -> str:
+    first = _FROM_STANDBY if mark.keeps_standby else _ON
+    value = " ".join(
+        (first, *(name.replace("%", "%25").replace(" ", "%20") for name in sorted(mark.services)))
+    )
+    fits = len(value.encode()) <= _VALUE_BYTES_MAX and _ALL_SERVICES not in mark.services
+    return value if fits else f"{first} {_ALL_SERVICES}"

@@ -48,3 +48,21 @@ def test_only_the_services_of_that_node_are_left_alone():
         assert other.sees(node.name).drained
         report = " ".join(run(node, "report").split())
         assert f" on {other.name}: begin the maintenance of {node.name}" in report
+
+
+def test_end_of_maintenance_after_a_cold_start_unfreezes_only_what_it_froze():
+    with town("vapp1") as cluster:
+        (node,), idle = cluster.nodes, cluster.service("idle", attributes='autostart="0"')
+        cluster.start(cluster.conf(f"{cluster.service('web')}{idle}<clone>{cluster.service('app')}</clone>"))
+        run(node, "wait")
+        run(node, "service freeze idle")
+        run(node, "node maintenance on vapp1")
+        node.power_off()
+        node.boot_id = "vapp1-boot-2"
+        node.power_on()
+        node.start()
+        cluster.wait_online(node)
+        assert node.service("web").frozen
+        run(node, "node maintenance off vapp1 --yes")
+        eventually(lambda: node.runs("web") and node.runs("app"))
+        assert node.service("idle").frozen

@@ -99,3 +99,19 @@ def test_administrator_changes_the_configuration_and_the_secrets_survive(cluster
     assert "stored versions: 1, 2" in run_as(cluster, OPERATORS, "config show 9", 1)
     run_as(cluster, ADMINS, "config rollback 1 --yes")
     assert ("max_restarts" in conf.read_text(), conf.read_text().count(SECRET)) == (False, 2)
+
+
+def test_node_maintenance_changes_nothing_for_an_operator_who_may_only_freeze(cluster: Town) -> None:
+    def read_state() -> tuple[object, ...]:
+        status = cluster.nodes[0].status()
+        return status.services[0].frozen, status.nodes[0].drained, status.attributes
+
+    for verb, is_frozen in (("on", False), ("off", True)):
+        before = read_state()
+        assert before[0] == is_frozen
+        for option in ("--dry-run", "--yes"):
+            assert "permission denied" in run_as(
+                cluster, OPERATORS, f"node maintenance {verb} vapp1 {option}", 1
+            )
+        assert read_state() == before
+        run_as(cluster, ADMINS, f"node maintenance {verb} vapp1 --yes")

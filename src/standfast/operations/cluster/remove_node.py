@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import increment_config_version
+from standfast.conf.instances import get_configured_name
 from standfast.errors import NotQuorateError, RefusedError, StandfastError, UnreachableError
 from standfast.operations.cluster import node_list, preflight, provisioning
 from standfast.operations.cluster.context import (
@@ -18,7 +19,9 @@ from standfast.operations.cluster.context import (
 from standfast.operations.cluster.node_list import NodeListChange, Restart, RunningCluster
 from standfast.operations.configuration.change import Edit
 from standfast.wire.control import NodeStatus, Status
+from standfast.wire.node_maintenance import list_maintenance_marks
 from standfast.wire.node_steps import RemoveFiles, compute_key_digest
+from standfast.wire.reasons import ReasonCode
 
 
 class RemovalPlan(ClusterPlan, frozen=True, kw_only=True):
@@ -133,6 +136,19 @@ def _check_removal(status: Status, node: NodeStatus, reachable: Collection[str],
             f"{node.name} cannot hand over its services in maintenance mode; run first: standfast cluster maintenance off",
             code="in-maintenance",
         )
+    if node.name in list_maintenance_marks(status):
+        raise StandfastError(
+            f"{node.name} is in maintenance, so its services would stay frozen; run first: "
+            f"standfast node maintenance off {node.name}",
+            code="in-maintenance",
+        )
+    frozen = (
+        one.name for one in status.services or () if one.frozen and one.owner == node.name and node.online
+    )
+    preflight.refuse_problems(
+        str(ReasonCode.SERVICE_FROZEN(service=name))
+        for name in dict.fromkeys(map(get_configured_name, frozen))
+    )
     if node.online and not reachable:
         preflight.refuse_problems(
             filter(None, (error, f'{node.name}: it is online; run "standfast node stop" there first'))

@@ -21,7 +21,7 @@ from standfast.operations.services.standby import SetStandby
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control import PERMANENT, GetStatus, Move, ServiceStatus, Status
 from standfast.wire.maintenance import MAINTENANCE_NOTE
-from standfast.wire.node_maintenance import FROM_STANDBY, ON, build_maintenance_write, list_maintenance_marks
+from standfast.wire.node_maintenance import MaintenanceMark, build_maintenance_write, list_maintenance_marks
 from standfast.wire.operations import Operation
 
 
@@ -68,17 +68,24 @@ class BeginNodeMaintenance(Struct, frozen=True):
             for name in pending
             if name in clones
         ]
-        is_marked = node in list_maintenance_marks(status) and is_drained
+        old = list_maintenance_marks(status).get(node)
+        is_marked = old is not None and is_drained
         if not is_marked:
             frozen = dict.fromkeys(subjects[row.name] for row in own if row.frozen)
             warnings += [
                 f"{name} is frozen already, and is unfrozen when this maintenance ends" for name in frozen
             ]
+        mark = MaintenanceMark(
+            keeps_standby=is_drained and (old is None or old.keeps_standby),
+            services=frozenset(subjects.values()).union(old.services if old else ()),
+        )
+        write = build_maintenance_write(node, mark)
+        forecast_writes(context.ask, (write,))  # refuses a caller without the permission
         return NodeMaintenancePlan(
             node=node,
             services=tuple(pending),
             changes_standby=not is_drained,
-            mark=None if is_marked else build_maintenance_write(node, FROM_STANDBY if is_drained else ON),
+            mark=None if is_marked and write == build_maintenance_write(node, old) else write,
             warnings=tuple(warnings),
         )
 
@@ -108,13 +115,13 @@ class EndNodeMaintenance(Struct, frozen=True):
         drained, marks = _list_drained_nodes(status), list_maintenance_marks(status)
         if node not in marks:
             return NodeMaintenancePlan(node=node, services=(), changes_standby=False)
-        ends_standby = node in drained and marks[node] != FROM_STANDBY
+        ends_standby = node in drained and not marks[node].keeps_standby
         services, warnings = [], []
         if node in drained and not ends_standby:
             warnings.append(
                 f"{node} was in standby before, and stays so; end that with: standfast node unstandby {node}"
             )
-        for name in dict.fromkeys(_iter_frozen_subjects(rows, node)):
+        for name in dict.fromkeys(_iter_frozen_subjects(rows, node, marks[node])):
             others = {row.owner for row in rows if row.service == name and row.frozen} & (
                 marks.keys() - {node}
             )
@@ -160,11 +167,14 @@ def _list_drained_nodes(status: Status) -> set[str]:
     return {node.name for node in status.nodes if node.drained}
 
 
-def _iter_frozen_subjects(rows: tuple[ServiceStatus, ...], node: str) -> Iterator[ServiceName]:
-    """Yield what is frozen on a node, also after its reboot. A copy stands for its clone if the primary is frozen."""
+def _iter_frozen_subjects(
+    rows: tuple[ServiceStatus, ...], node: str, mark: MaintenanceMark
+) -> Iterator[ServiceName]:
+    """Yield what is frozen on a node, or was before a cold start. A copy stands for its clone if the primary is frozen."""
     clones = {row.service for row in rows if row.frozen and is_primary(row.name)}
     for row in rows:
-        if row.frozen and (row.owner or row.last_owner) == node:
+        place = row.owner or row.last_owner
+        if row.frozen and (place == node if place else mark.covers(row.name) or mark.covers(row.service)):
             yield ServiceName(row.service) if row.service in clones else row.name
 
 
