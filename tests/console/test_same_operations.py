@@ -6,7 +6,10 @@ and audit entries.
 
 import getpass
 import json
+import os
+import re
 import shlex
+import signal
 import subprocess
 import sys
 import time
@@ -16,7 +19,7 @@ from pathlib import Path
 import pytest
 from tests.console.browser import running_console, signed_in
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST
-from tests.processes.daemon.town import eventually, town
+from tests.processes.daemon.town import WAIT_S_MAX, eventually, town
 from tests.processes.ricci.test_ricci_agent import agent, new_code
 
 from standfast.cli.ledger.ledger_files import read_ledger
@@ -31,6 +34,11 @@ DOMAIN = (
     '<failoverdomainnode name="vapp2" priority="2"/></failoverdomain></failoverdomains>'
 )
 FAILING_STOP = "standfast service restart db"
+POWER_OUTAGE = "power-outage"  # while this file exists, the fence device fails
+REPAIR = "standfast service repair db"
+CONFIRMATION = "standfast fence confirm vapp2 --yes"
+LEAVE = "standfast leave --yes"
+FULL_STOP = "standfast reconfigure - --yes"
 STEPS = (
     "standfast service disable web db",
     "standfast service enable web db --node vapp1",
@@ -78,24 +86,41 @@ STEPS = (
     "standfast node healthcheck remove up",
     "standfast service clone web --yes",
     "standfast service unclone web --yes",
+    "clusvcadm -l",
+    "standfast service unlock",
+    REPAIR,
+    "standfast node debug on",
+    "standfast cluster quorum expect 1 --yes",
+    "standfast cluster link add vapp1=127.0.1.1 vapp2=127.0.1.2",
+    "standfast cluster link set 1 vapp2=127.0.1.3",
+    "standfast cluster link remove 1",
+    "standfast fence unfence vapp2",
+    "fence_node -U vapp2",
     FAILING_STOP,
     "standfast service confirm-stopped db --yes",
+    "standfast node restart-daemon",
+    "standfast fence node vapp2 --yes",
+    CONFIRMATION,
+    "standfast node stop --services-only --yes",
+    "standfast node start --name vapp1",
+    LEAVE,
+    FULL_STOP,
 )
-_LIFE_CYCLE = "it stops or starts a daemon, whose state the steps compare"
-_POWER = "it switches a node's power, or needs a failed fencing"
+_REBOOT = "it reboots machines, or waits until one has booted, and these nodes share the machine of the test"
 _QUERY = "it changes nothing, and needs its permission for what it reveals or runs"
-_STORAGE = "it needs shared disks, DRBD or PostgreSQL"
+_DISKS = "it needs a shared block device or the kernel's lock manager"
+_DATA = "it needs PostgreSQL, DRBD or an installed OCF agent with replication"
 EXCUSED = {
-    **dict.fromkeys(
-        ("up", "down", "leave", "reboot", "daemon restart", "reconfigure", "rollout"), _LIFE_CYCLE
-    ),
-    **dict.fromkeys(("fence node", "fence drill", "fence confirm", "cluster test"), _POWER),
+    **dict.fromkeys(("reboot", "rollout", "fence drill", "cluster test"), _REBOOT),
     **dict.fromkeys(("history", "plan", "fence why", "fence test", "config get", "storage check"), _QUERY),
-    **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _STORAGE),
-    **dict.fromkeys(("storage create", "storage enable", "storage disable"), _STORAGE),
+    "storage quorum-disk list": _QUERY,
+    **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),
+    **dict.fromkeys(
+        ("storage create", "storage enable", "storage disable", "storage quorum-disk init"), _DISKS
+    ),
     "config declare": "its input is Ansible's, and tests/corosync/test_ansible.py covers it",
 }
-EXCUSED_PROGRAMS = {"fence_node": _POWER, "fence_ack_manual": _POWER}
+EXCUSED_PROGRAMS = {"fence_ack_manual": "the step `standfast fence confirm` runs its main function"}
 
 
 def test_every_remote_change_is_a_step_or_is_excused():
@@ -107,18 +132,55 @@ def test_every_remote_change_is_a_step_or_is_excused():
 
 def start_cluster(cluster):
     services = "".join(cluster.service(name, FAIL_ON_REQUEST, 'domain="d"') for name in ("web", "db"))
-    cluster.start(cluster.conf(DOMAIN + services, join_s=120))
+    optional = (
+        f'<script name="cache" file="{cluster.script("cache")}" __independent_subtree="2">'
+        '<action name="status" depth="*" interval="1"/></script>'
+    )
+    services = services.removesuffix("</service>\n") + f"{optional}</service>"
+    unfence = '<unfence><device name="power" plug="vapp2" action="on"/></unfence>'
+    end = "</clusternode>\n</clusternodes>"
+    switch, outage = cluster.power.answer, cluster.folder / POWER_OUTAGE
+    cluster.power.answer = lambda *request: "error unreachable" if outage.exists() else switch(*request)
+    cluster.start(cluster.conf(DOMAIN + services, join_s=120).replace(end, unfence + end))
     cluster.owner("web")
     cluster.owner("db")
 
 
 def prepare_step(cluster, step):
-    """Return the file that the step reads, and make the stop fail if it is that step."""
+    """Cause the failure that the step needs, and return the file that it reads."""
+    first, second = cluster.nodes
     if step == FAILING_STOP:
         (cluster.owner("db").root / "service-db.fail-stop").touch()
-    return (
-        cluster.nodes[0].conf.read_text().replace('<service name="db"', '<service max_restarts="5" name="db"')
-    )
+    if step == REPAIR:
+        os.kill(cluster.owner("db").pid_of("cache"), signal.SIGKILL)
+        eventually(lambda: first.service("db").partial)
+    if step == CONFIRMATION:
+        (cluster.folder / POWER_OUTAGE).touch()
+        second.power_off()
+        eventually(lambda: (seen := first.sees("vapp2")) and seen.victim)
+    text = first.conf.read_text()
+    if step == FULL_STOP:
+        text = re.sub(r'config_version="\d+"', 'config_version="100"', text)
+        return text.replace('two_node="1" expected_votes="1"', "")
+    return text.replace('<service name="db"', '<service max_restarts="5" name="db"')
+
+
+def restore_cluster(cluster, step):
+    """End the failures that a step needed, and start the machines and daemons that it has stopped."""
+    (cluster.folder / POWER_OUTAGE).unlink(missing_ok=True)
+    (cluster.nodes[0].root / "service-db.fail-stop").unlink(missing_ok=True)
+    for node in {LEAVE: cluster.nodes[:1], FULL_STOP: cluster.nodes}.get(step, ()):
+        node.daemon.wait(WAIT_S_MAX)
+    if step == FULL_STOP:  # the last step
+        return
+    stopped = [node for node in cluster.nodes if node.daemon is None or node.daemon.poll() is not None]
+    for node in stopped:
+        if node.machine is None:
+            node.boot_id += "+"
+            node.power_on()
+        node.start()
+    for node in stopped:
+        cluster.wait_online(node)
 
 
 def run_locally(cluster, step):
@@ -153,18 +215,22 @@ def read_audit_entries(cluster):
 
 def describe_cluster(cluster):
     """Return the configuration, the state and the audit entries, without what differs between any two clusters."""
-    status = cluster.nodes[0].status()
-    if status is None or any(one.state not in SETTLED or one.under_way for one in status.services or ()):
-        return None
-    return {
+    files = {
         "configuration": cluster.nodes[0].conf.read_text().replace(str(cluster.folder), ""),
-        "services": [(s.name, s.state, s.owner, s.frozen, s.state_lifetime) for s in status.services or ()],
-        "nodes": [(node.name, node.online, node.drained) for node in status.nodes],
-        "cluster": (status.attributes, status.maintenance is None, status.config_version),
         "audit": [
             (line.subject, line.text, line.previous, split_operator(line.operator)[1])
             for line in read_audit_entries(cluster)
         ],
+    }
+    if cluster.nodes[0].daemon.poll() is not None:
+        return files
+    status = cluster.nodes[0].status()
+    if status is None or any(one.state not in SETTLED or one.under_way for one in status.services or ()):
+        return None
+    return files | {
+        "services": [(s.name, s.state, s.owner, s.frozen, s.state_lifetime) for s in status.services or ()],
+        "nodes": [(n.name, n.online, n.manager, n.drained, bool(n.victim)) for n in status.nodes],
+        "cluster": (status.attributes, status.maintenance is None, status.config_version),
     }
 
 
@@ -183,6 +249,9 @@ def test_command_line_and_rest_api_do_the_same(tmp_path):
                 count, status = len(read_audit_entries(local)), pool.submit(run_locally, local, step)
                 expected = int(step == FAILING_STOP)
                 assert (run_remotely(remote, admin, step), status.result()) == (expected, expected), step
+                restarted = pool.submit(restore_cluster, local, step)
+                restore_cluster(remote, step)
+                restarted.result()
                 await_agreement(local, remote, step)
                 assert len(read_audit_entries(local)) > count, step
         users = [

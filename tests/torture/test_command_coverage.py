@@ -17,7 +17,7 @@ EXCUSES = {
     "it only reads, but needs more than the view permission, or cannot be run remotely": (
         "history, plan, replay, support, service list, service show, constraint list, domain list, agent *, adopt, "
         "fence device list, fence disk list, fence why, fence check, fence test, config get, names, "
-        "import *, storage check, "
+        "import *, storage check, storage quorum-disk list, "
         "alert list, alert test, /ccs_config_*, /ccs_test, /ccs_tool help, /ccs_tool ls*, "
         "/ccs_tool query, /ccs_tool upgrade, /clufindhostname, /cman_tool wait, /cman_tool status, "
         "/cman_tool nodes, /cman_tool services, node healthcheck list"

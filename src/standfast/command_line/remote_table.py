@@ -66,7 +66,6 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast config diff", RemoteForm(_VIEW, f"<old> <new> {_ANY_CONFIG}")),
     ("standfast config example", RemoteForm(_VIEW, _ANY_CONFIG)),
     ("standfast storage status", RemoteForm(_VIEW, "--json")),
-    ("standfast storage quorum-disk list", RemoteForm(_VIEW, "--json")),
     ("standfast link list", RemoteForm(_VIEW, "--json")),
     ("standfast boot status", RemoteForm(_VIEW, "--json")),
 
@@ -163,6 +162,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast replica promote", RemoteForm(_CONFIG, "<service> <node> --force --yes", dry_run="-n")),
     ("standfast replica reseed", RemoteForm(_CONFIG, "<service> <node> --yes", dry_run="-n")),
     ("standfast storage check", RemoteForm(_CONFIG, "<device>")),
+    ("standfast storage quorum-disk list", RemoteForm(_CONFIG, "--json")),
     ("standfast storage create", RemoteForm(
         _CONFIG, "<name> <device> <mountpoint> --lvm --journals --options --overwrite --yes", dry_run="-n",
     )),

@@ -116,6 +116,7 @@ class Node:
             "PATH": os.environ["PATH"],
             "STANDFAST_PREFIX": str(self.root),
             "STANDFAST_BOOT_ID": self.boot_id,
+            "STANDFAST_SEQUENCER": str(self._town.sequencer_path),
         }
 
     def power_on(self) -> None:

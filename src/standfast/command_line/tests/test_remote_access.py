@@ -134,7 +134,7 @@ REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
         ("standfast cluster quorum add qnetd", None),
         ("standfast node debug on", Right.NODE_CMD),
         ("standfast storage quorum-disk init /dev/sdb --label q --yes", Right.CONFIG),
-        ("standfast storage quorum-disk list", Right.VIEW),
+        ("standfast storage quorum-disk list", Right.CONFIG),
         ("standfast cluster link add vapp1=10.2.0.1", Right.CONFIG),
         ("standfast cluster link set 1 vapp1@key", None),
         ("standfast cluster link list", Right.VIEW),
