@@ -77,7 +77,10 @@ class Campaign:
 
         kind = self._options.kind
         _print_lines(f"seed {seed}: {Variant.from_seed(seed, kind)}")
-        with open_trial(seed, self._counts, self.interrupt, echo, kind, parent=parent) as trial:
+        console = kind != "commands"  # those commands unpair and remove nodes
+        with open_trial(
+            seed, self._counts, self.interrupt, echo, kind, parent=parent, console=console
+        ) as trial:
             run_rounds(trial, seed, self._options.rounds, self._counts, self._deadline)
         _print_lines(f"seed {seed}: passed")
 
@@ -96,7 +99,7 @@ class Campaign:
             )
         return (
             f"{(time.monotonic() - self._began) / 60:.1f} min: {counts['round']} rounds, {counts['operation']} operations,"
-            f" {results}, {len(self.violations)} violations"
+            f" {results}, {counts['statement']} statements compared, {len(self.violations)} violations"
         )
 
 

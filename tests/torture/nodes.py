@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from subprocess import CompletedProcess
 
+from tests.console.browser import Browser, signed_in
 from tests.corosync.booted import BootedMachine, some_machines
 from tests.corosync.power_strip import power_strip
 from tests.corosync.storm_lab import ask_power_switch
@@ -21,6 +22,7 @@ from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant, Workload
 from standfast.conf.structural_edits import Services
 from standfast.lab.client_protocol import DiskState
 from standfast.lab.cluster import Lab, LabOptions
+from standfast.lab.console import start_console
 from standfast.wire.control import Status
 
 COMMAND_TIMEOUT_S = 120.0
@@ -31,6 +33,7 @@ class Nodes(ABC):
     """The machines of one cluster. Fencing can switch any of them off at any moment."""
 
     power: Path
+    console: Browser | None = None  # signed in to a console that is paired with every node
 
     @abstractmethod
     def run_command(self, node: str, *words: str) -> CompletedProcess[str]:
@@ -166,15 +169,23 @@ class SystemdNodes(Nodes):
 
 
 @contextmanager
-def boot_nodes(workload: Workload, services: Services, log: Callable[[str], None]) -> Iterator[Nodes]:
-    """Boot a cluster with these services as version 1, and remove it when the block ends."""
+def boot_nodes(
+    workload: Workload, services: Services, log: Callable[[str], None], *, console: bool
+) -> Iterator[Nodes]:
+    """Boot a cluster with these services as version 1, and remove it when the block ends.
+
+    Only the lab can have a console.
+    """
     if not workload.variant.systemd:
         directory = workload.directory.with_name("lab")
         config = workload.write_configuration(1, services, directory / "power.sock")
         disks = len(workload.variant.disks)
-        with Lab.up(LabOptions(directory=directory, config=config, corosync=True, disks=disks)) as lab:
+        options = LabOptions(directory=directory, config=config, corosync=True, disks=disks, agents=console)
+        with Lab.up(options) as lab:
             nodes = LabNodes(lab)
             nodes.initialize_disks(workload.variant)
+            if console:
+                nodes.console = signed_in(directory / "console", [start_console(lab)])
             yield nodes
         return
     with some_machines(len(workload.variant.nodes)) as machines, power_strip(machines, log) as power:

@@ -24,13 +24,17 @@ from tests.torture.judge import Violation
 from tests.torture.nodes import boot_nodes
 from tests.torture.operations import NODE_FAULTS, WEIGHTS, apply_operation, slow_down_servers
 from tests.torture.postgresql import operations as database_operations
+from tests.torture.postgresql import trial as database_trial
 from tests.torture.postgresql.trial import DatabaseTrial, create_database
 from tests.torture.postgresql.workload import DatabaseWorkload
 from tests.torture.recovery import await_recovery
+from tests.torture.statements.judge import check_statements
+from tests.torture.statements.lost_node import check_statements_before_fencing
 from tests.torture.trial import Transcript, Trial
 from tests.torture.workload import Variant, Workload
 
 COMMANDS_MAX = 32  # running at the same time
+LOST_NODE_INTERVAL = 2  # in rounds
 
 
 class Kind(NamedTuple):
@@ -40,6 +44,7 @@ class Kind(NamedTuple):
     trial: type[Trial]
     await_start: Callable[[Trial], None]
     run_round: Callable[[Trial, int, int], None]
+    await_recovery: Callable[[Trial], None] | None = None  # if a node can be held lost but not fenced
 
 
 @contextmanager
@@ -51,6 +56,7 @@ def open_trial(
     kind: str = "",
     *,
     parent: str = "/tmp",
+    console: bool = False,
 ) -> Iterator[Trial]:
     """Boot the seed's cluster in a directory below `parent`, and wait for its servers.
 
@@ -65,7 +71,9 @@ def open_trial(
         transcript.add_line(f"{workload.variant}; {workload.describe_services(services)}")
         with (
             ThreadPoolExecutor(COMMANDS_MAX) as executor,
-            boot_nodes(workload, services, lambda text: transcript.add_line(f"      power: {text}")) as nodes,
+            boot_nodes(
+                workload, services, lambda text: transcript.add_line(f"      power: {text}"), console=console
+            ) as nodes,
         ):
             trial = parts.trial(
                 nodes=nodes,
@@ -89,14 +97,24 @@ def open_trial(
 
 def _get_kind(variant: Variant) -> Kind:
     if variant.replication:
-        return Kind(DatabaseWorkload, DatabaseTrial, create_database, database_operations.run_round)
+        return Kind(
+            DatabaseWorkload,
+            DatabaseTrial,
+            create_database,
+            database_operations.run_round,
+            database_trial.await_recovery,
+        )
     if variant.commands:
         return Kind(CommandWorkload, CommandTrial, CommandTrial.await_start, command_rounds.run_round)
     if variant.clones:
         return Kind(
-            CloneWorkload, clone_trial.CloneTrial, clone_trial.await_recovery, clone_operations.run_round
+            CloneWorkload,
+            clone_trial.CloneTrial,
+            clone_trial.await_recovery,
+            clone_operations.run_round,
+            clone_trial.await_recovery,
         )
-    return Kind(Workload, Trial, await_recovery, _run_round)
+    return Kind(Workload, Trial, await_recovery, _run_round, None if variant.disks else await_recovery)
 
 
 def _keep_evidence(trial: Trial, transcript: Transcript, directory: Path) -> None:
@@ -116,9 +134,14 @@ def run_rounds(
 
     Each step has its own generator, so a command that is refused in one run does not change later kinds of operations.
     """
+    kind = _get_kind(trial.workload.variant)
     for number in range(1, rounds + 1):
         trial.log(f"round {number}")
-        _get_kind(trial.workload.variant).run_round(trial, seed, number)
+        kind.run_round(trial, seed, number)
+        check_statements(trial)
+        if number % LOST_NODE_INTERVAL == 0 and kind.await_recovery:
+            check_statements_before_fencing(trial, Random(f"{seed}/{number}/lost"))
+            kind.await_recovery(trial)
         counts["round"] += 1
         if time.monotonic() > deadline:
             return

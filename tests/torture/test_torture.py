@@ -10,7 +10,9 @@ import pytest
 from tests.corosync.storm_lab import need_corosync
 from tests.corosync.waiting import WAIT_S_MAX
 from tests.torture.judge import Violation
+from tests.torture.operations import inject_fault
 from tests.torture.seeds import open_trial, run_rounds
+from tests.torture.statements.judge import check_statements
 from tests.torture.workload import OCF_PROVIDERS
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -18,15 +20,22 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 # Both seeds edit services and crash servers. Seed 8 adds a failed start, and seed 63 a power loss.
 @pytest.mark.parametrize("seed", [8, 63])
-def test_round_passes_and_a_second_copy_of_a_server_is_detected(seed: int) -> None:
+def test_round_passes_and_a_wrong_statement_and_a_second_server_are_detected(seed: int) -> None:
     need_corosync()
     counts = Counter[str]()
-    with open_trial(seed, counts, Event(), lambda _line: None) as trial:
+    with open_trial(seed, counts, Event(), lambda _line: None, console=True) as trial:
         launches = counts["launch"]
         run_rounds(trial, seed, 1, counts)
         assert counts["launch"] > launches
 
         server = f"version-{trial.expected.acknowledged}"
+        # A frozen service is not monitored, so the cluster goes on saying that its dead server runs.
+        assert trial.nodes.run_command(trial.names[0], "clusvcadm", "-Z", "version").returncode == 0
+        inject_fault(trial, server, "crash")
+        trial.watch(WAIT_S_MAX, until=lambda: server not in trial.list_running())
+        with pytest.raises(Violation, match=r"wrong statement: .*status --json says instances: .*'version'"):
+            check_statements(trial, within_s=0)
+
         for node in trial.names:
             trial.start_command(node, node, f"{trial.workload.directory}/server {server}")
         with pytest.raises(Violation, match=f"ran twice: {server}"):

@@ -117,6 +117,10 @@ class Trial:
         since_s = time.time() - 1
         return {one.server: one.node for one in self.judge.last_writes.values() if float(one.time) > since_s}
 
+    def list_members(self) -> list[str]:
+        """Return the nodes that are on and run a daemon."""
+        return [node for node in self.boot_ids if self.nodes.find_daemon(node)]
+
     def start_command(
         self, subject: str, node: str, text: str, on_success: Callable[[], None] = lambda: None
     ) -> None:
