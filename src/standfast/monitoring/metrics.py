@@ -59,7 +59,7 @@ METRICS = {
     "standfast_node_attribute": "the value of a numeric node attribute",
     "standfast_node_capacity": "an amount of the node's capacity",
     "standfast_node_capacity_used": "the demand of the services on the node",
-    "standfast_service_state": "always 1; the state label gives the state shown by clustat",
+    "standfast_service_state": "always 1; the state label gives the RHCS state",
     "standfast_service_owner": "always 1; the node label gives the service's owner",
     "standfast_service_frozen": "1 if the service is frozen",
     "standfast_service_partial": "1 if the service is only partially running",
