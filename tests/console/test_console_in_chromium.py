@@ -122,7 +122,7 @@ def test_page_follows_the_cluster_at_once(page: Chromium, nodes: StandIns) -> No
         took_s.append(monotonic() - began_s)
     assert min(took_s) < SHOWN_S_MAX
     assert page.run("document.querySelector('details.menu').open"), "what a person has opened stays open"
-    assert "vapp3 is down" in page.run("document.querySelector('.problems').innerText")
+    assert "vapp3: offline" in page.run("document.querySelector('.problems').innerText")
 
 
 def test_dialog_shows_consequences_and_then_the_output(page: Chromium, nodes: StandIns) -> None:

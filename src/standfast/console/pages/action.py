@@ -44,7 +44,6 @@ class Action(Struct, frozen=True, kw_only=True):
     verb: str
     title: str
     arguments: tuple[str, ...]
-    replaces: tuple[str, ...] = ()  # the equivalent RHCS command, which problems name as their remedy
     forecast: tuple[str, ...] | None = None
     node: str = ANYWHERE
     fields: tuple[ActionField, ...] = ()
@@ -54,6 +53,7 @@ class Action(Struct, frozen=True, kw_only=True):
     target: str = ""
     oath: str = ""
     is_grave: bool = False  # disruptive or irreversible
+    preset: Values = {}  # the values of `fields` with which its link opens the confirmation
     is_listed: bool = True  # False: no page offers it, but its URL works
 
     @property

@@ -1,4 +1,4 @@
-"""The actions currently available for a node or a cluster, and those that fix a problem. Pure."""
+"""The actions currently available for a node or a cluster. Pure."""
 
 from collections.abc import Iterator, Sequence
 
@@ -17,9 +17,7 @@ from standfast.console.pages.action import (
     supports_protocol,
 )
 from standfast.console.pages.badges import find_node_status
-from standfast.console.pages.service_actions import list_service_actions
 from standfast.wire.control import NodeStatus, Status
-from standfast.wire.health import Problem
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
 from standfast.wire.ricci import Daemon
 
@@ -165,37 +163,6 @@ def build_rollback_action(version: int) -> Action:
         notes=("The rollback creates a new version, so it can be undone.",),
         is_grave=True,
     )
-
-
-def list_remedy_actions(cluster: ClusterPicture, problem: Problem) -> tuple[Action, ...]:
-    """Return the available actions whose command matches a problem's remedy."""
-    name = problem.place.name
-    near = [
-        *list_cluster_actions(cluster),
-        *(
-            action
-            for one in cluster.rows
-            if one.name == name
-            for action in list_service_actions(cluster, one)
-        ),
-        *(action for one in cluster.nodes if one.name == name for action in list_node_actions(cluster, one)),
-    ]
-    return tuple(
-        action
-        for action in near
-        if _is_equivalent_command(action.replaces or action.arguments, problem.cure)
-        or (action.key, problem.about) == ("maintenance-off", "maintenance mode")
-    )
-
-
-def _is_equivalent_command(action: Sequence[str], remedy: Sequence[str]) -> bool:
-    """Whether two commands are equivalent, ignoring confirmation and node selection options."""
-    idle = {"-F", "-O", "-v", "--yes"}
-
-    def core(words: Sequence[str]) -> list[str]:
-        return [word.removeprefix("service:") for word in words if word not in idle]
-
-    return core(action) == core(remedy)
 
 
 def _iter_node_actions(

@@ -4,11 +4,13 @@ Pure.
 """
 
 import re
-from collections.abc import Collection, Iterable
+from collections import Counter
+from collections.abc import Iterable
 
 from msgspec import Struct
 
-from standfast.alerting.problem_causes import find_agent_failure
+from standfast.alerting.problem_builder import shorten_service_name
+from standfast.alerting.service_summary import ServiceSummary, count_running_services, summarize_services
 from standfast.boot.server.boot_overview import NodeBoot
 from standfast.boot.stages import FAILED, JOINED
 from standfast.cli.doctor.findings import Grade
@@ -17,9 +19,9 @@ from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.work.boot_servers import BootServerPicture
 from standfast.console.work.task import TaskState
 from standfast.ids import ServiceName
-from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus
+from standfast.wire.control import NodeStatus, ServiceStatus
 from standfast.wire.fencing import Proof
-from standfast.wire.health import Severity
+from standfast.wire.health import CauseKind, NodeCondition, Problem, ServiceCondition, Severity
 from standfast.wire.ricci import Daemon
 from standfast.wire.storage import Condition
 
@@ -71,16 +73,21 @@ STAGES = {  # of a machine's boot; "" has none yet
 }
 PROGRAMS = {True: Badge("good", "running"), False: Badge("bad", "not running")}
 
-_SERVICES = {
-    "started": "good",
-    "starting": "busy",
-    "stopping": "busy",
-    "migrating": "busy",
-    "recovering": "busy",
-    "recoverable": "busy",
-    "stopped": "warn",
-    "failed": "bad",
-    "disabled": "off",
+_SERVICE_TONES: dict[str, str] = {
+    ServiceCondition.RUNNING: "good",
+    ServiceCondition.STARTING: "busy",
+    ServiceCondition.STOPPING: "busy",
+    ServiceCondition.WAITING: "bad",
+    ServiceCondition.STOPPED: "bad",
+    ServiceCondition.FAILED: "bad",
+    ServiceCondition.DISABLED: "off",
+}
+_NODE_TONES: dict[str, str] = {
+    NodeCondition.ONLINE: "good",
+    NodeCondition.STANDBY: "hint",
+    NodeCondition.MAINTENANCE: "hint",
+    NodeCondition.OFFLINE: "bad",
+    NodeCondition.LOST: "bad",
 }
 _STORAGE: dict[str, str] = {
     Condition.OK: "good",
@@ -89,42 +96,47 @@ _STORAGE: dict[str, str] = {
     Condition.BLOCKED: "bad",
     Condition.FAILED: "bad",
 }
-TONES = ("bad", "warn", "busy", "unknown", "good", "off")  # the most urgent first
+TONES = ("bad", "warn", "busy", "unknown", "good", "hint", "off")  # the most urgent first
 
 
-def get_service_badge(service: ServiceStatus, lost_nodes: Collection[str] = ()) -> Badge:
-    """Return a service's badge. The label of a frozen service shows both its state and that it is frozen."""
-    tone = _SERVICES.get(service.state, "unknown")
-    word = service.state
-    if service.owner in lost_nodes and service.state != "failed":
-        tone, word = "bad", "node lost"
-    elif service.partial and service.state == "started":
-        tone, word = "warn", "partially started"
-    elif service.idle:
-        tone, word = "off", "idle"
-    elif isinstance(service, CloneStatus) and service.state == "started":
-        if service.primaries_wanted and not service.primaries:
-            tone, word = "bad", "no primary"
-        elif len(service.copies) < service.copies_wanted or len(service.primaries) < service.primaries_wanted:
-            tone, word = "warn", "degraded"
-    if service.frozen:
-        tone, word = ("warn" if tone == "good" else tone), f"{word}, frozen"
-    return Badge(tone, word)
+def get_problem_badge(problem: Problem) -> Badge:
+    """Return the badge for a problem's severity. Planned work has one of its own."""
+    return Badge("hint", "Planned") if problem.planned else SEVERITIES[problem.severity]
 
 
-def get_resource_badge(service: ServiceStatus, lost_nodes: Collection[str], kind: str, name: str) -> Badge:
-    """Return a resource's badge. Nodes report whole services, so it follows from the service's state and failure."""
-    is_whole = service.state == "started" and not service.partial
-    failure = None if is_whole else find_agent_failure(service.because)
-    if failure and (failure.type, failure.name) == (kind, name):
+def get_service_badge(service: ServiceSummary | ServiceStatus) -> Badge:
+    """Return the badge of a service or an instance: its condition, followed by the marks "degraded" and "frozen"."""
+    condition = service.condition or ServiceCondition.UNKNOWN.value
+    tone = _SERVICE_TONES.get(condition, "unknown")
+    is_idle = isinstance(service, ServiceStatus) and service.idle
+    is_degraded = (
+        service.degraded if isinstance(service, ServiceSummary) else service.partial and tone == "good"
+    )
+    if condition == ServiceCondition.STOPPED and (service.planned or is_idle):
+        tone = "off"
+    elif condition == ServiceCondition.WAITING and (service.planned or _has_cause(service, CauseKind.PROBE)):
+        tone = "busy"
+    elif tone == "good" and (service.frozen or (is_degraded and not service.planned)):
+        tone = "warn"
+    marks = (mark for mark, is_set in (("degraded", is_degraded), ("frozen", service.frozen)) if is_set)
+    return Badge(tone, ", ".join((condition, *marks)))
+
+
+def _has_cause(service: ServiceSummary | ServiceStatus, kind: CauseKind) -> bool:
+    return service.cause is not None and service.cause.kind == kind
+
+
+def get_resource_badge(service: ServiceStatus, kind: str, name: str) -> Badge:
+    """Return a resource's badge. Nodes report whole services, so it follows from the service's condition and cause."""
+    is_whole, cause = service.condition == ServiceCondition.RUNNING and not service.partial, service.cause
+    if not is_whole and cause and (cause.resource_type, cause.resource) == (kind, name):
         return Badge("bad", "failed")
-    if service.frozen:
-        return Badge("unknown", "not monitored")
-    if is_whole and service.owner not in lost_nodes:
+    if is_whole and not service.frozen:
         return Badge("good", "running")
-    if service.state in ("stopped", "disabled") and not (service.under_way or service.unconfirmed_on):
-        return Badge("off", "stopped")
-    return Badge("unknown", "unknown")
+    is_stopped = service.state in ("stopped", "disabled") and not (
+        service.under_way or service.unconfirmed_on
+    )
+    return Badge("off", "stopped") if is_stopped and not service.frozen else Badge("unknown", "unknown")
 
 
 def get_storage_badge(condition: str) -> Badge:
@@ -133,16 +145,19 @@ def get_storage_badge(condition: str) -> Badge:
 
 
 def get_node_badge(node: NodePicture, status: NodeStatus | None) -> Badge:
-    """Return a node's badge, labelled with its `state` and coloured according to the cluster status."""
+    """Return a node's badge. Without a cluster status, only the node's own report is known."""
     if status is None:
-        return Badge("bad" if node.daemon is Daemon.DOWN else "unknown", node.state)
-    if status.victim:
-        return Badge("bad", node.state)
-    if not status.online or not status.manager:
-        return Badge("off" if status.membership.state == "leaving" else "bad", node.state)
-    if status.silent_s or node.daemon is Daemon.SILENT:
-        return Badge("unknown", node.state)
-    return Badge("warn" if status.drained else "good", node.state)
+        return (
+            Badge("unknown", "unknown") if node.daemon is None else Badge("bad", NodeCondition.OFFLINE.value)
+        )
+    tone = _NODE_TONES.get(status.condition, "unknown")
+    if status.condition == NodeCondition.OFFLINE and status.drained and not status.was_fenced:
+        tone = "off"
+    elif tone == "good" and (status.silent_s or node.daemon is Daemon.SILENT):
+        tone = "unknown"
+    elif tone == "good" and not status.manager:
+        tone = "warn"
+    return Badge(tone, status.condition or "unknown")
 
 
 def find_node_status(cluster: ClusterPicture, node: str) -> NodeStatus | None:
@@ -165,30 +180,19 @@ def get_cluster_badge(cluster: ClusterPicture, now_ms: int) -> Badge:
         return Badge("unknown", "Stale")
     if not cluster.quorate:
         return Badge("bad", "No quorum")
-    if not cluster.problems:
-        return Badge("good", "Healthy")
-    running, enabled = count_running_services(cluster)
-    if cluster.problems[0].severity is not Severity.DOWN or (enabled and not running):
-        return SEVERITIES[cluster.problems[0].severity]
-    return Badge("bad", f"Degraded: {running} of {enabled} running" if running < enabled else "Degraded")
+    worst = cluster.problems[0].severity if cluster.problems else Severity.HINT
+    if worst is Severity.HINT:
+        return Badge("hint", "Maintenance") if cluster.status.maintenance else Badge("good", "Healthy")
+    if worst is Severity.DANGER:
+        return SEVERITIES[worst]
+    running, enabled = count_running_services(summarize_services(cluster.status))
+    down = enabled - running
+    return Badge("bad", f"{down} {'service' if down == 1 else 'services'} down" if down else "Critical")
 
 
-def count_running_services(cluster: ClusterPicture) -> tuple[int, int]:
-    """Return how many services run, and how many are enabled. A clone that lacks its primary does not count as running."""
-    lost = cluster.lost_nodes
-    enabled = [one for one in cluster.configured_services if one.state != "disabled" and not one.idle]
-    running = sum(
-        one.state in ("started", "migrating") and get_service_badge(one, lost).tone != "bad"
-        for one in enabled
-    )
-    return running, len(enabled)
-
-
-def count_badges(badges: Iterable[Badge]) -> tuple[BadgeCount, ...]:
-    """Count identical badges, worst first."""
-    found: dict[Badge, int] = {}
-    for badge in badges:
-        found[badge] = found.get(badge, 0) + 1
+def count_service_badges(services: Iterable[ServiceSummary]) -> tuple[BadgeCount, ...]:
+    """Count the services that have the same badge, worst first."""
+    found = Counter(map(get_service_badge, services))
     return tuple(
         BadgeCount(badge, number)
         for badge, number in sorted(found.items(), key=lambda pair: (TONES.index(pair[0].tone), pair[0].word))
@@ -221,8 +225,3 @@ def label_service(name: str) -> str:
     if node := get_copy_node(name):
         return f"{label} on {node}"
     return f"the primary of {label}" if is_primary(name) and ":" in name else label
-
-
-def shorten_service_name(service: str) -> str:
-    """Return a service's name as people say it: without "service:", but with "vm:"."""
-    return service.removeprefix("service:")

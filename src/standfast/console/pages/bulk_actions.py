@@ -8,12 +8,19 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.alerting.problem_builder import shorten_service_name
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages import actions
 from standfast.console.pages.action import Action, build_preview, supports_protocol
-from standfast.console.pages.badges import find_node_status, label_service, shorten_service_name
+from standfast.console.pages.badges import find_node_status, label_service
 from standfast.console.pages.consequences import PredictedEffects
-from standfast.console.pages.service_actions import PERMANENT_NOTE, TEMPORARY_NOTE, WAIT, list_state_actions
+from standfast.console.pages.service_actions import (
+    PERMANENT_NOTE,
+    RETRY,
+    TEMPORARY_NOTE,
+    WAIT,
+    list_service_actions,
+)
 from standfast.console.work.batches import BatchCommand
 from standfast.console.work.service_batches import ServiceBatch
 from standfast.console.work.tasks import format_names
@@ -99,6 +106,12 @@ BULK_SERVICE_ACTIONS: Mapping[str, BulkActionKind] = {
         note="The services move one at a time. Each is interrupted, unless it is a virtual machine that can migrate.",
         is_grave=True,
     ),
+    "cleanup": BulkActionKind(
+        verb=RETRY,
+        what="retry",
+        title="Retry",
+        note="Failed starts and stops are retried now, and the failure counts are reset.",
+    ),
     "freeze": BulkActionKind(
         verb="Freeze",
         what="freeze",
@@ -183,7 +196,10 @@ def plan_bulk_service_action(
         return None
     chosen = _select_rows(cluster, key, names, node)
     offered = [
-        action for row in chosen for action in list_state_actions(cluster, row, target) if action.key == key
+        action
+        for row in chosen
+        for action in list_service_actions(cluster, row, {"target": target})
+        if action.key == key
     ]
     eligible = [action for action in offered if not target or target in action.targets]
     if not eligible:

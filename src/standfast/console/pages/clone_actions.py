@@ -5,9 +5,13 @@ Pure.
 
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from standfast.cluster.replication.releases import CLONES_SINCE
+from standfast.conf.instances import get_copy_node
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.action import NO_VALUES, Action, ActionField, Values, supports_protocol
+from standfast.console.pages.service_actions import list_service_actions, list_state_actions
 from standfast.wire.control import CloneStatus, ServiceStatus
 from standfast.wire.replicas import ReplicaStatus
 
@@ -55,6 +59,24 @@ def list_clone_actions(
         is_grave=True,
     )
     return (action,)
+
+
+def list_copy_actions(
+    cluster: ClusterPicture, clone: ServiceStatus, copy: ServiceStatus
+) -> tuple[Action, ...]:
+    """Return the actions for one row of a clone's table: those of the copy, and those of the clone for its node."""
+    node = get_copy_node(copy.name) or ""
+    switchover = (
+        replace(action, verb="Make primary")
+        for action in list_state_actions(cluster, clone, node)
+        if action.key == "move" and node in action.targets
+    )
+    recovery = (
+        replace(action, preset={"node": node, "preview": "yes"})
+        for action in list_clone_actions(cluster, clone)
+        if action.has_form and node in action.fields[0].choices
+    )
+    return (*switchover, *list_service_actions(cluster, copy), *recovery)
 
 
 def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node: str) -> Iterator[Action]:

@@ -1,20 +1,22 @@
 """The dashboard and the status pages of each cluster."""
 
+from collections import Counter
 from collections.abc import Mapping
 
-from msgspec.structs import replace
 from starlette.responses import Response
 
-from standfast.alerting.problem_causes import find_agent_failure
+from standfast.alerting.service_summary import summarize_services
+from standfast.conf.instances import get_configured_name
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.http_errors import NodeError, NotFoundError
-from standfast.console.pages.badges import SILENT_MS, count_badges
+from standfast.console.pages.badges import SILENT_MS, get_service_badge
 from standfast.console.pages.cached_queries import get_config_outline, get_node_forecast
 from standfast.console.pages.config_outline import ConfigOutline
 from standfast.console.pages.consequences import build_plan_effects
 from standfast.console.pages.diagram import build_diagram
 from standfast.console.pages.page_rendering import get_requested_cluster, list_visible_clusters, render_page
 from standfast.console.pages.paging import select_page
+from standfast.console.pages.problem_cards import SHOWN_MAX, select_problems, sort_all_problems
 from standfast.console.pages.service_table import (
     DEFAULT_SORT,
     PAGE_SIZE,
@@ -29,10 +31,11 @@ from standfast.console.pages.template_functions import summarize_cluster_sizes, 
 from standfast.console.permissions import AccessRequirement
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.query_cache import CachedResult
+from standfast.ids import ServiceName
 from standfast.wire.capacity import describe_capacity
 from standfast.wire.control import ServiceStatus
 from standfast.wire.forecast import FailureKind
-from standfast.wire.status_rows import collect_node_attributes, list_all_rows
+from standfast.wire.status_rows import collect_node_attributes
 from standfast.wire.storage import DISK_KINDS, StorageKind
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
 
@@ -48,6 +51,7 @@ def show_dashboard(visit: RequestContext, layout: str) -> Response:
         "dashboard.html",
         layout=layout,
         clusters=clusters,
+        problems=sort_all_problems(clusters),
         boot_servers=visit.console.boot_servers.all() if visit.has_permission(AccessRequirement.ADD) else (),
         mail_fault=visit.console.mail.state.fault
         if visit.has_permission(AccessRequirement.ADMINISTRATOR)
@@ -73,6 +77,8 @@ def show_overview(visit: RequestContext, layout: str) -> Response:
         layout,
         "Overview",
         diagram=build_diagram(cluster, outline.link_count, forecast, is_stale=is_stale),
+        problems=(),  # they follow the figures
+        all_problems=sort_all_problems([cluster]),
         failing=failing,
         forecast=forecast,
         forecast_result=result,
@@ -86,25 +92,31 @@ def show_services(visit: RequestContext, layout: str) -> Response:
     entries = _list_services(visit, cluster)
     wanted, order = read_service_filter(query), read_sort_order(query.get("sort", ""))
     matching = sort_services(filter_services(cluster, entries, wanted), order)
+    chosen = [problem for problem in cluster.problems if wanted.cause and problem.key == wanted.cause]
     return _render_cluster_page(
         visit,
         "services.html",
         layout,
         "Services",
         page=select_page(matching, query.get("page", ""), PAGE_SIZE),
+        problems=chosen or select_problems(cluster, pages=["services"])[:SHOWN_MAX],
         total=len(entries),
         wanted=wanted,
         order=order,
         parameters={**wanted.parameters, "sort": "" if order == DEFAULT_SORT else order},
-        states=count_badges(entry.badge for entry in entries),
+        states=Counter(entry.badge.word for entry in sort_services(entries)),
     )
 
 
 def resolve_selected_services(visit: RequestContext, fields: Mapping[str, str]) -> set[str]:
-    """Return the services that the table's form selects: the ticked ones, or with `all`, those that match its filter."""
+    """Return the selected services: the ticked ones, with `all` those that match the filter, or a `remedy`'s targets."""
+    cluster = get_requested_cluster(visit)
+    if key := fields.get("remedy"):
+        return {
+            name for one in cluster.problems if one.key == key and one.remedy for name in one.remedy.targets
+        }
     if not fields.get("all"):
         return {name.removeprefix("on:") for name in fields if name.startswith("on:")}
-    cluster = get_requested_cluster(visit)
     matching = filter_services(cluster, _list_services(visit, cluster), read_service_filter(fields))
     return {entry.service.name for entry in matching}
 
@@ -115,7 +127,8 @@ def _list_services(visit: RequestContext, cluster: ClusterPicture) -> list[Servi
 
 def show_nodes(visit: RequestContext, layout: str) -> Response:
     """Show the table of nodes."""
-    return _render_cluster_page(visit, "nodes.html", layout, "Nodes")
+    problems = select_problems(get_requested_cluster(visit), pages=["nodes", "fencing"])
+    return _render_cluster_page(visit, "nodes.html", layout, "Nodes", problems=problems)
 
 
 def show_storage(visit: RequestContext, layout: str) -> Response:
@@ -133,59 +146,63 @@ def show_storage(visit: RequestContext, layout: str) -> Response:
 
 
 def show_service(visit: RequestContext, layout: str) -> Response:
-    """Show one service, clone or instance."""
+    """Show one service or clone. The URL of an instance shows its clone."""
     try:
-        service = get_requested_service(visit)
+        row = get_requested_service(visit)
     except NodeError:
         return _show_unreported_service(visit, layout)
-    entries = _list_services(visit, get_requested_cluster(visit))
-    entry = next((one for one in entries if one.service.name == (service.service or service.name)), None)
+    cluster, name = get_requested_cluster(visit), row.service or row.name
+    entry = next((one for one in _list_services(visit, cluster) if one.service.name == name), None)
+    if entry is None:
+        raise NotFoundError(f'service "{name}" does not exist', code="service-gone")
     return _render_cluster_page(
         visit,
         "service.html",
         layout,
         "Services",
-        service=service,
+        problems=select_problems(cluster, service=name),
         entry=entry,
-        failure=find_agent_failure(service.because)
-        if service.state != "started" or service.partial
-        else None,
+        instances={one.name: one for one in cluster.services if one.service == name},
     )
 
 
 def _show_unreported_service(visit: RequestContext, layout: str) -> Response:
     """Show a service's last known state, if there is one, while no node reports services."""
     name, last = visit.path_params["service"], visit.console.clusters.find_last_service_report(visit.cluster)
-    rows = list_all_rows(last.status) if last and last.status else ()
+    name = get_configured_name(ServiceName(name))
+    summaries = summarize_services(last.status) if last and last.status else ()
+    known = next((one for one in summaries if one.name == name), None)
     return _render_cluster_page(
         visit,
         "service_unreported.html",
         layout,
         "Services",
         name=name,
-        service=next((row for row in rows if row.name == name), None),
+        service=known,
+        badge=known and get_service_badge(known),
         reported_ms=last.heard_ms if last else 0,
     )
 
 
 def show_node(visit: RequestContext, layout: str) -> Response:
-    """Show one node and its most urgent services."""
+    """Show one node, its most urgent services and its bans."""
     node, cluster = get_requested_node(visit), get_requested_cluster(visit)
-    status = cluster.status
-    local = [
-        replace(entry, instances=tuple(one for one in entry.instances if one.owner == node.name))
-        for entry in _list_services(visit, cluster)
-        if node.name in entry.nodes
-    ]
+    status, entries = cluster.status, _list_services(visit, cluster)
+    owned = {row.service or row.name for row in cluster.services if row.owner == node.name}
+    local = [entry for entry in entries if node.name in entry.nodes or entry.service.name in owned]
     return _render_cluster_page(
         visit,
         "node.html",
         layout,
         "Nodes",
+        problems=select_problems(cluster, node=node.name),
         node=node,
         attributes={} if status is None else collect_node_attributes(status, node.name),
         capacity="" if status is None else describe_capacity(status.capacity, node.name),
         services=select_page(sort_services(local), "", NODE_SERVICES),
+        bans=[
+            (entry.service, ban) for entry in entries for ban in entry.service.bans if ban.node == node.name
+        ],
     )
 
 

@@ -9,8 +9,9 @@ from contextlib import suppress
 from msgspec import Struct, json
 from msgspec.structs import replace
 
+from standfast.alerting.problem_builder import shorten_service_name
 from standfast.conf.instances import get_configured_name, get_copy_node, is_copy, is_primary
-from standfast.console.pages.badges import Badge, shorten_service_name
+from standfast.console.pages.badges import Badge
 from standfast.decoding import UnreadableError, from_json
 from standfast.ids import ServiceName
 from standfast.wire.bulk import StepOutcome, StepState

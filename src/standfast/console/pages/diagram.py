@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.alerting.problem_builder import shorten_service_name
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import badges
 from standfast.text import format_bytes
@@ -114,7 +115,7 @@ def build_diagram(
     )
     for names in groups:
         nodes = sorted((node for node in cluster.nodes if node.name in names), key=lambda node: node.nodeid)
-        is_heard = any(node.hears for node in nodes) or not online.isdisjoint(names)
+        is_heard = any(node.hears and node.daemon for node in nodes) or not online.isdisjoint(names)
         label, tone = _label_partition(cluster, names, is_heard=is_heard)
         if len(groups) == 1 and tone == "good":
             label = ""
@@ -149,7 +150,7 @@ def _place_services(
     cluster: ClusterPicture, fates: Sequence[ServiceForecast]
 ) -> dict[str | None, list[CardService]]:
     """Return the services of each node. A clone appears once on a node, and under None if it has no copy."""
-    lost, leaving = cluster.lost_nodes, {fate.service: fate for fate in fates}
+    leaving = {fate.service: fate for fate in fates}
     replicas = cluster.status.replicas if cluster.status else ()
     copies = {(replica.service, copy.node): copy for replica in replicas for copy in replica.copies}
     promoted = {(row.service, row.owner) for row in cluster.services if row.service and not row.is_copy}
@@ -161,7 +162,7 @@ def _place_services(
                 continue
         elif row.name in running or (row.is_copy and (row.service, row.owner) in promoted):
             continue
-        badge = badges.get_service_badge(row, lost)
+        badge = badges.get_service_badge(row)
         item = _describe_service(row, badge, "" if badge.tone == "good" else badge.word)
         if badge.tone == "good" and (copy := copies.get((row.service, row.owner or ""))):
             item = _add_replication_state(item, copy)
@@ -174,9 +175,7 @@ def _place_services(
 
 def _describe_service(row: ServiceStatus, badge: badges.Badge, note: str) -> CardService:
     name = row.service or row.name
-    return CardService(
-        name=name, label=badges.shorten_service_name(name), badge=badge, role=row.role, note=note
-    )
+    return CardService(name=name, label=shorten_service_name(name), badge=badge, role=row.role, note=note)
 
 
 def _add_replication_state(item: CardService, copy: CopyStatus) -> CardService:
@@ -188,7 +187,7 @@ def _add_replication_state(item: CardService, copy: CopyStatus) -> CardService:
 
 
 def _describe_replication(copy: CopyStatus) -> str:
-    """Describe the replication to a standby, such as "sync, lag 0 B" or "seeding, 40%"."""
+    """Describe the replication to a secondary, such as "sync, lag 0 B" or "seeding, 40%"."""
     report = copy.report
     if report is None:
         return "not replicating"
@@ -209,7 +208,7 @@ def _describe_outcome(fate: ServiceForecast, row: ServiceStatus | None) -> CardS
         badge = badges.Badge("busy", "restarts" if fate.target == fate.source else f"→ {fate.target}")
         note = f"after at least {seconds} s" if fate.is_bound else f"after about {seconds} s"
     if row is None:
-        label = badges.shorten_service_name(fate.service)
+        label = shorten_service_name(fate.service)
         return CardService(name="", label=label, badge=badge, note=note)
     return _describe_service(row, badge, note)
 
@@ -229,7 +228,7 @@ def _shorten_list(services: Sequence[CardService], limit: int) -> ServiceList:
 
 def _group_into_partitions(cluster: ClusterPicture, online: set[str]) -> list[tuple[str, ...]]:
     """Group the nodes into partitions, with that of the status source first and unreachable nodes last."""
-    ears = {node.name: frozenset(node.hears) for node in cluster.nodes}
+    ears = {node.name: frozenset(node.hears if node.daemon else ()) for node in cluster.nodes}
     groups: list[list[str]] = []
     for node in sorted(cluster.nodes, key=lambda node: (node.name != cluster.spokesman, node.nodeid)):
         for group in groups:

@@ -3,11 +3,16 @@
 Pure.
 """
 
+from collections.abc import Iterator
+
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.badges import PROOFS, TONES, Badge
-from standfast.wire.fencing import FenceRecord, FenceReport, PathReport
+from standfast.wire.control import Status
+from standfast.wire.fencing import FenceRecord, FenceReport, PathReport, Proof
+from standfast.wire.health import ProblemKind
 
 LATELY_S = 24 * 3600
 _POWERED_OFF = frozenset({"agent", "external", "override"})  # the others came back by themselves, or had left
@@ -25,8 +30,12 @@ class FenceDeviceStatusRow(Struct, frozen=True, kw_only=True):
     text: str = ""
 
 
-def fence_rows(report: FenceReport) -> tuple[FenceDeviceStatusRow, ...]:
-    """Return a line for each device, and for each node that has none."""
+def fence_rows(report: FenceReport, status: Status | None = None) -> tuple[FenceDeviceStatusRow, ...]:
+    """Return a row for each device, and for each node that has none.
+
+    A failure that `status` reports overrides the checks, which may be older. Its cause is left to the problem.
+    """
+    failing = set(_list_failing_devices(status)) if status else set()
     found: dict[tuple[str, str], list[PathReport]] = {}
     for path in report.paths:
         found.setdefault((path.victim, path.path.device), []).append(path)
@@ -35,19 +44,24 @@ def fence_rows(report: FenceReport) -> tuple[FenceDeviceStatusRow, ...]:
     return (
         *(FenceDeviceStatusRow(node=name, badge=Badge("bad", "cannot be fenced")) for name in bare),
         *(FenceDeviceStatusRow(node=name, badge=Badge("unknown", "not checked yet")) for name in unasked),
-        *(_build_device_row(node, device, paths) for (node, device), paths in sorted(found.items())),
+        *(
+            replace(row, badge=PROOFS[Proof.FAILED], text="") if (row.node, row.device) in failing else row
+            for row in (
+                _build_device_row(node, device, paths) for (node, device), paths in sorted(found.items())
+            )
+        ),
     )
 
 
 def summarize_fencing(cluster: ClusterPicture) -> Badge:
     """Return the state of fencing in the whole cluster, which is that of its worst node or device."""
+    if cluster.status and cluster.status.maintenance:
+        return Badge("hint", "Suspended")
     if cluster.lost_nodes:
         return Badge("bad", f"{len(cluster.lost_nodes)} pending")
-    rows = fence_rows(cluster.fencing) if cluster.fencing else ()
+    rows = fence_rows(cluster.fencing, cluster.status) if cluster.fencing else ()
     if len(cluster.nodes) == 1:
         return Badge("off", "Not needed")
-    if cluster.status and cluster.status.maintenance:
-        return Badge("unknown", "Suspended")
     if not rows:
         return Badge("unknown", "Not checked yet")
     worst = min((row.badge for row in rows), key=lambda badge: TONES.index(badge.tone))
@@ -61,6 +75,14 @@ def list_recent_fencings(cluster: ClusterPicture, now_ms: int) -> list[FenceReco
     history = cluster.fencing.history if cluster.fencing else ()
     since_s = now_ms // 1000 - LATELY_S
     return [one for one in reversed(history) if one.how in _POWERED_OFF and one.ended_s >= since_s]
+
+
+def _list_failing_devices(status: Status) -> Iterator[tuple[str, str]]:
+    """Yield each node together with a device that has failed to fence it, or has failed its check."""
+    yield from ((node.name, node.fencing.device) for node in status.nodes if node.fencing)
+    yield from (
+        (one.node, one.about) for one in status.problems or () if one.kind == ProblemKind.FENCE_DEVICE_FAILED
+    )
 
 
 def _build_device_row(node: str, device: str, paths: list[PathReport]) -> FenceDeviceStatusRow:

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
+from standfast.alerting.problem_builder import shorten_service_name
 from standfast.cli.fencing.fence_text import HOW
-from standfast.console.pages.badges import shorten_service_name
 from standfast.ledger.fencing_timeline import Attempt, FencingTimeline
 from standfast.text import format_duration
 from standfast.wire.fencing import FenceRecord, VictimReport

@@ -33,7 +33,12 @@ async def explain_placement(visit: RequestContext) -> Response:
     found, error = await run_json_query(
         visit, ("standfast", "why", service.name, "--json"), ServiceExplanation
     )
-    return render_cluster_tab(visit, "why.html", "Services", service=service, why=found, error=error)
+    alternatives: dict[tuple[bool, str], list[str]] = {}
+    for place in found.not_on if found else ():
+        alternatives.setdefault((place.could, place.because), []).append(place.node)
+    return render_cluster_tab(
+        visit, "why.html", "Services", service=service, why=found, alternatives=alternatives, error=error
+    )
 
 
 async def show_resources(visit: RequestContext) -> Response:
@@ -46,7 +51,7 @@ async def show_resources(visit: RequestContext) -> Response:
         places = {f"{one.kind}:{one.label}": one.place for one in list_resource_groups(document)}
         place = places.get(service.service or service.name)
         root = None if place is None else build_resource_tree(document, place)
-    badge = partial(get_resource_badge, service, get_requested_cluster(visit).lost_nodes)
+    badge = partial(get_resource_badge, service)
     return render_cluster_tab(
         visit, "resources.html", "Services", service=service, root=root, get_resource_badge=badge, error=error
     )

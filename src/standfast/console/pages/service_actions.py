@@ -18,6 +18,7 @@ from standfast.console.pages.badges import label_service
 from standfast.wire.bans import list_bans
 from standfast.wire.bulk import BULK_SINCE
 from standfast.wire.control import CloneStatus, ServiceStatus
+from standfast.wire.health import CauseKind, ServiceCondition
 from standfast.wire.operations import CONFIRMATION_SINCE, PERMANENT_SINCE
 
 RETRY = "Retry"
@@ -69,7 +70,7 @@ def _use_service_command(cluster: ClusterPicture, action: Action) -> Action:
     node = (*(() if verb == "move" else ("--node",)), action.target) if action.target else ()
     wait = _list_wait_options(cluster) if verb in ("enable", "restart", "move") else ()
     arguments = ("standfast", "service", verb, name, *node, *wait)
-    return replace(action, arguments=arguments, replaces=action.arguments)
+    return replace(action, arguments=arguments)
 
 
 def _list_wait_options(cluster: ClusterPicture) -> tuple[str, ...]:
@@ -142,7 +143,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             arguments=("clusvcadm", "-R", name),
             is_grave=True,
         )
-    if service.state != "disabled":
+    if service.state != "disabled" or service.condition == ServiceCondition.FAILED:
         yield Action(
             key="stop",
             name=name,
@@ -179,14 +180,18 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
         arguments=("standfast", "service", "cleanup", name),
         notes=("The failure and restart counts are reset.",),
     )
-    if has_cleanup and (service.state == "failed" or service.waits_for == "retry"):
+    rows = [service]
+    if isinstance(service, CloneStatus):
+        rows += (row for row in cluster.services if row.service == name)
+    is_failed = any(row.state == "failed" for row in rows)
+    if has_cleanup and (is_failed or any(map(_has_failed_to_start, rows))):
         step = "The stop is repeated, and the service starts only if it succeeds."
         yield replace(
             cleanup,
             verb=RETRY,
             title=f"Retry {label}",
             arguments=(*cleanup.arguments, *_list_wait_options(cluster)),
-            notes=(step if service.state == "failed" else "The start is retried now.", *cleanup.notes),
+            notes=(step if is_failed else "The start is retried now.", *cleanup.notes),
         )
     else:
         if service.partial:
@@ -197,7 +202,7 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
                 title=f"Start the failed resources of {label}",
                 arguments=("clusvcadm", "-c", name),
             )
-        if has_cleanup and (service.fail_count or service.restarts):
+        if has_cleanup and any(row.fail_count or row.restarts for row in rows):
             yield cleanup
     if service.state == "failed":
         where = f" on {service.last_owner}" if service.last_owner and not service.is_copy else ""
@@ -238,6 +243,11 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
             oath=f"I have verified that no resource of {label} is active on {where}",
             is_grave=True,
         )
+
+
+def _has_failed_to_start(row: ServiceStatus) -> bool:
+    has_failed = row.cause is not None and row.cause.kind == CauseKind.FAILURE and not row.idle
+    return row.waits_for == "retry" or (has_failed and row.condition == ServiceCondition.STOPPED)
 
 
 def _iter_ban_actions(cluster: ClusterPicture, service: ServiceStatus, values: Values) -> Iterator[Action]:

@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from starlette.responses import Response
 
 from standfast.console.http_errors import NodeError
-from standfast.console.pages.badges import shorten_service_name
 from standfast.console.pages.cached_queries import get_config_outline
 from standfast.console.pages.page_rendering import get_requested_cluster
 from standfast.console.pages.service_table import (
@@ -39,7 +38,7 @@ async def export_services(visit: RequestContext) -> Response:
     )
     rows = [
         (
-            shorten_service_name(entry.service.name),
+            entry.service.label,
             entry.badge.word,
             " ".join(entry.nodes),
             " ".join(entry.config.addresses),

@@ -1,4 +1,4 @@
-"""Filters and sorts a cluster's services. A clone is one entry, together with its instances.
+"""Filters and sorts a cluster's services. A clone is one entry.
 
 Pure.
 """
@@ -8,30 +8,34 @@ from collections.abc import Callable, Mapping
 from msgspec import Struct
 from msgspec.structs import asdict
 
+from standfast.alerting.service_summary import ServiceSummary, summarize_services
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages import badges
 from standfast.console.pages.config_outline import ConfigOutline, ServiceOutline
-from standfast.console.pages.problem_groups import group_problems
-from standfast.wire.control import CloneStatus, ServiceStatus
+from standfast.wire.control import ServiceStatus
 
 PAGE_SIZE = 50
 WORDS_MAX = 20  # of a search; further ones are ignored
 NEEDS_ATTENTION = "attention"  # as a state filter: every state that is neither healthy nor intentional
+_RELEASED_STATES = {"started": "running", "node lost": "waiting", "degraded": "running, degraded"}
 
 
 class ServiceEntry(Struct, frozen=True, kw_only=True):
-    """An ordinary service or a clone. `tone` is the worst among it and its `instances`."""
+    """An ordinary service or a clone. It has no `row` while the cluster has no quorum."""
 
-    service: ServiceStatus
+    service: ServiceSummary
+    row: ServiceStatus | None
     badge: badges.Badge
-    tone: str
-    nodes: tuple[str, ...]
     config: ServiceOutline
-    instances: tuple[ServiceStatus, ...] = ()
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """The nodes on which the service runs or has failed, those with a primary first."""
+        return tuple(sorted(self.service.nodes, key=lambda node: node not in self.service.primaries))
 
 
 class ServiceFilter(Struct, frozen=True, kw_only=True):
-    """The query parameters that select services. `cause` is the ID of a group of problems."""
+    """The query parameters that select services. `cause` is the key of a problem."""
 
     q: str = ""
     state: str = ""
@@ -45,8 +49,8 @@ class ServiceFilter(Struct, frozen=True, kw_only=True):
 
 
 _SORT_KEYS: Mapping[str, Callable[[ServiceEntry], str]] = {
-    "name": lambda entry: badges.shorten_service_name(entry.service.name),
-    "state": lambda entry: f"{badges.TONES.index(entry.tone)} {entry.badge.word}",
+    "name": lambda entry: entry.service.label,
+    "state": lambda entry: f"{badges.TONES.index(entry.badge.tone)} {entry.badge.word}",
     "node": lambda entry: " ".join(entry.nodes),
     "address": lambda entry: " ".join(entry.config.addresses),
     "domain": lambda entry: entry.config.domain,
@@ -66,56 +70,45 @@ def read_sort_order(text: str) -> str:
 
 def list_service_entries(cluster: ClusterPicture, outline: ConfigOutline) -> list[ServiceEntry]:
     """Return an entry for each ordinary service and each clone."""
-    lost, instances = cluster.lost_nodes, dict[str, list[ServiceStatus]]()
-    for row in cluster.services:
-        if row.service:
-            instances.setdefault(row.service, []).append(row)
-    entries = []
-    for service in cluster.configured_services:
-        own = sorted(instances.get(service.name, ()), key=lambda row: (row.is_copy, row.name))
-        badge = badges.get_service_badge(service, lost)
-        tones = [badge.tone, *(badges.get_service_badge(row, lost).tone for row in own)]
-        nodes = service.copies if isinstance(service, CloneStatus) else (service.owner,)
-        entries.append(
-            ServiceEntry(
-                service=service,
-                badge=badge,
-                tone=min(tones, key=badges.TONES.index),
-                nodes=tuple(filter(None, nodes)),
-                config=outline.get_service(service.name),
-                instances=tuple(own),
-            )
+    rows = {str(row.name): row for row in cluster.configured_services}
+    return [
+        ServiceEntry(
+            service=service,
+            row=rows.get(service.name),
+            badge=badges.get_service_badge(service),
+            config=outline.get_service(service.name),
         )
-    return entries
+        for service in (summarize_services(cluster.status, outline.services) if cluster.status else ())
+    ]
+
+
+def find_copy(cluster: ClusterPicture, service: ServiceSummary, node: str) -> ServiceStatus | None:
+    """Return the row of a clone's copy on a node, or None if there is none."""
+    name = next((copy.name for copy in service.copies if copy.node == node), None)
+    return next((row for row in cluster.services if row.name == name), None) if name else None
 
 
 def filter_services(
     cluster: ClusterPicture, entries: list[ServiceEntry], wanted: ServiceFilter
 ) -> list[ServiceEntry]:
     """Return the entries that match. Each search word must occur in the name, an address or the failover domain."""
-    words = wanted.q.casefold().split()[:WORDS_MAX]
-    groups = group_problems([cluster]) if wanted.cause else ()
+    words, state = wanted.q.casefold().split()[:WORDS_MAX], _RELEASED_STATES.get(wanted.state, wanted.state)
     affected = {
-        name
-        for group in groups
-        if group.id == wanted.cause
-        for one in group.problems
-        for name in one.subjects
+        name for one in cluster.problems if one.key == wanted.cause for name in (*one.subjects, *one.affected)
     }
 
     def matches(entry: ServiceEntry) -> bool:
-        name, config = entry.service.name, entry.config
-        text = " ".join((badges.shorten_service_name(name), *config.addresses, config.domain)).casefold()
+        text = " ".join((entry.service.label, *entry.config.addresses, entry.config.domain)).casefold()
         is_in_state = (
-            entry.tone not in ("good", "off")
-            if wanted.state == NEEDS_ATTENTION
-            else wanted.state in ("", entry.badge.word)
+            entry.badge.tone not in ("good", "off")
+            if state == NEEDS_ATTENTION
+            else state in ("", entry.badge.word)
         )
         return (
             is_in_state
             and all(word.removeprefix("service:") in text for word in words)
-            and (not wanted.node or wanted.node in entry.nodes)
-            and (not wanted.cause or any(row.name in affected for row in (entry.service, *entry.instances)))
+            and (not wanted.node or wanted.node in entry.service.nodes)
+            and (not wanted.cause or entry.service.name in affected)
         )
 
     return [entry for entry in entries if matches(entry)]

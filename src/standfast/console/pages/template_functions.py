@@ -3,7 +3,6 @@
 Pure.
 """
 
-import shlex
 from collections.abc import Iterable, Mapping
 from shlex import join
 from time import gmtime, localtime, strftime
@@ -11,7 +10,8 @@ from urllib.parse import quote, urlencode
 
 from msgspec import json
 
-from standfast.alerting.problem_causes import find_root_cause
+from standfast.alerting.problem_builder import format_names, shorten_service_name
+from standfast.alerting.service_summary import ServiceSummary, count_running_services, summarize_services
 from standfast.cli.fencing.fence_text import HOW
 from standfast.cli.times import LOCAL_TIME
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
@@ -21,23 +21,29 @@ from standfast.console.pages.bulk_actions import (
     BULK_NODE_ACTIONS,
     BULK_SERVICE_ACTIONS,
 )
-from standfast.console.pages.clone_actions import list_clone_actions
+from standfast.console.pages.clone_actions import list_clone_actions, list_copy_actions
 from standfast.console.pages.consequences import summarize_interruptions
 from standfast.console.pages.diagram import truncate_text
 from standfast.console.pages.fence_table import fence_rows, list_recent_fencings, summarize_fencing
 from standfast.console.pages.paging import build_query_url
-from standfast.console.pages.problem_groups import group_problems
+from standfast.console.pages.problem_cards import (
+    SHOWN_MAX,
+    collect_explained,
+    find_remedy_action,
+    list_remedy_keys,
+    pair_problems,
+    select_problems,
+)
 from standfast.console.pages.service_actions import list_service_actions
+from standfast.console.pages.service_table import find_copy
 from standfast.console.pages.storage_actions import list_storage_actions
 from standfast.text import format_bytes
-from standfast.wire.control import CloneStatus, ServiceStatus
-from standfast.wire.health import Place, Problem, Severity
-from standfast.wire.remedy_names import PRIMARY_NAMES_SINCE, rename_commands
+from standfast.wire.health import Problem, Severity
+from standfast.wire.remedy_names import PRIMARY_NAMES_SINCE
 from standfast.wire.ricci import Daemon, Right
 from standfast.wire.storage import describe_kind
 from standfast.wire.storage_overview import describe_locks, describe_properties
 
-PROBLEMS_MAX = 3  # groups at once on the overview; the others can be unfolded
 _TABS = ("Overview", "Services", "Nodes", "Constraints", "Fencing", "Storage", "Configuration", "History")
 _TAB_PATHS = {"Overview": "", "History": "story"}
 
@@ -62,25 +68,26 @@ def service_url(cluster: str, name: str) -> str:
     return f"{cluster_url(cluster, 'services')}/{quote_path_segment(name)}"
 
 
-def problem_page_url(cluster: str, place: Place) -> str:
-    """Return the URL of the page on which a problem can be fixed."""
+def problem_url(cluster: str, problem: Problem) -> str:
+    """Return the URL of the page that has the details of a problem."""
+    place = problem.place
     if place.name and place.page == "nodes":
         return node_url(cluster, place.name)
     if place.name and place.page == "services":
         return service_url(cluster, place.name)
+    if problem.subjects and place.page == "services":
+        return affected_url(cluster, problem)
     return cluster_url(cluster, place.page)
 
 
-def get_link_label(place: Place) -> str:
-    """Return the label of the link to a problem's page."""
-    if place.name:
-        return f"View {badges.shorten_service_name(place.name)}"
-    return f"View {place.page}"
+def affected_url(cluster: str, problem: Problem) -> str:
+    """Return the URL of the list of services that a problem affects."""
+    return f"{cluster_url(cluster, 'services')}?{urlencode({'cause': problem.key})}"
 
 
 def action_url(cluster: str, action: Action) -> str:
     """Return the URL of an action's confirmation dialog."""
-    wanted = {"name": action.name, "target": action.target}
+    wanted = {"name": action.name, "target": action.target, **action.preset}
     query = urlencode({key: value for key, value in wanted.items() if value})
     return f"{cluster_url(cluster, 'do')}/{action.key}{f'?{query}' if query else ''}"
 
@@ -112,27 +119,16 @@ def format_iso_time(at_ms: int) -> str:
     return strftime("%Y-%m-%dT%H:%M:%SZ", gmtime(at_ms // 1000))
 
 
-def list_service_warnings(service: ServiceStatus) -> list[str]:
-    """Return the warnings that explain a service's unexpected state, or the summary of a clone."""
-    texts = (
-        []
-        if service.state == "started" and not service.partial and not isinstance(service, CloneStatus)
-        else [service.because]
-    )
-    return [text for text in (*texts, service.remark) if text]
-
-
 def explain_missing_services(cluster: ClusterPicture) -> str:
     """Explain why there are no services to show."""
     if cluster.status is None:
         return "No node is reporting service status."
-    return cluster.status.unavailable or "This cluster has no services."
+    return "The services are unknown." if cluster.status.services is None else "This cluster has no services."
 
 
-def list_service_badges(cluster: ClusterPicture) -> tuple[badges.Badge, ...]:
-    """Return the badge of each service."""
-    lost = cluster.lost_nodes
-    return tuple(badges.get_service_badge(service, lost) for service in cluster.configured_services)
+def summarize_cluster_services(cluster: ClusterPicture) -> list[ServiceSummary]:
+    """Return a summary of each service that the user created."""
+    return summarize_services(cluster.status) if cluster.status else []
 
 
 def filter_allowed_actions(offered: Iterable[Action], rights: frozenset[Right]) -> list[Action]:
@@ -157,7 +153,7 @@ def summarize_health(clusters: Iterable[ClusterPicture]) -> str:
 def summarize_cluster_sizes(clusters: Iterable[ClusterPicture]) -> str:
     """Summarize the number and size of the clusters."""
     known = list(clusters)
-    nodes, services = sum(len(c.nodes) for c in known), sum(len(c.configured_services) for c in known)
+    nodes, services = sum(len(c.nodes) for c in known), sum(len(summarize_cluster_services(c)) for c in known)
     return (
         f"{_pluralize(len(known), 'cluster')}, {_pluralize(nodes, 'node')}, {_pluralize(services, 'service')}"
     )
@@ -192,16 +188,24 @@ def describe_daemon_state(node: NodePicture) -> str:
 
 def format_remedy(cluster: ClusterPicture, problem: Problem) -> str:
     """Return a problem's command as it is typed: by its primary name, unless a node may be too old to know that."""
-    command = shlex.join(problem.cure)
-    return rename_commands(command) if supports_protocol(cluster, PRIMARY_NAMES_SINCE) else command
+    if problem.remedy and supports_protocol(cluster, PRIMARY_NAMES_SINCE):
+        return join(problem.remedy.command)
+    return join(problem.cure)
 
 
 TEMPLATE_GLOBALS: Mapping[str, object] = {
     "ago": format_age,
     "get_boot_server_badge": badges.get_boot_server_badge,
     "build_query_url": build_query_url,
-    "count_running_services": badges.count_running_services,
-    "find_root_cause": find_root_cause,
+    "count_running_services": count_running_services,
+    "format_names": format_names,
+    "affected_url": affected_url,
+    "collect_explained": collect_explained,
+    "pair_problems": pair_problems,
+    "list_remedy_keys": list_remedy_keys,
+    "find_copy": find_copy,
+    "select_problems": select_problems,
+    "list_copy_actions": list_copy_actions,
     "summarize_fencing": summarize_fencing,
     "describe_time_zone": describe_time_zone,
     "split_at_local_times": LOCAL_TIME.split,
@@ -214,8 +218,8 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "list_cluster_actions": actions.list_cluster_actions,
     "get_cluster_badge": badges.get_cluster_badge,
     "cluster_url": cluster_url,
-    "count_badges": badges.count_badges,
-    "list_remedy_actions": actions.list_remedy_actions,
+    "count_service_badges": badges.count_service_badges,
+    "find_remedy_action": find_remedy_action,
     "truncate_text": truncate_text,
     "describe_daemon_state": describe_daemon_state,
     "describe_kind": describe_kind,
@@ -228,7 +232,6 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "list_recent_fencings": list_recent_fencings,
     "list_fencing_actions": actions.list_fencing_actions,
     "grades": badges.GRADES,
-    "group_problems": group_problems,
     "headline": summarize_health,
     "is_silent": badges.is_silent,
     "iso": format_iso_time,
@@ -238,25 +241,23 @@ TEMPLATE_GLOBALS: Mapping[str, object] = {
     "node_url": node_url,
     "bulk_node_actions": BULK_NODE_ACTIONS,
     "path": quote_path_segment,
-    "problem_page_url": problem_page_url,
-    "problems_max": PROBLEMS_MAX,
+    "problem_url": problem_url,
+    "problems_max": SHOWN_MAX,
     "program_badges": badges.PROGRAMS,
     "query": urlencode,
-    "get_link_label": get_link_label,
-    "list_service_warnings": list_service_warnings,
     "build_rollback_action": actions.build_rollback_action,
     "find_node_status": badges.find_node_status,
     "list_service_actions": list_service_actions,
     "get_service_badge": badges.get_service_badge,
-    "list_service_badges": list_service_badges,
+    "summarize_services": summarize_cluster_services,
     "service_url": service_url,
     "bulk_service_actions": BULK_SERVICE_ACTIONS,
-    "severities": badges.SEVERITIES,
+    "get_problem_badge": badges.get_problem_badge,
     "silent_ms": badges.SILENT_MS,
     "shell": join,
     "label_service": badges.label_service,
     "summarize_interruptions": summarize_interruptions,
-    "short": badges.shorten_service_name,
+    "short": shorten_service_name,
     "get_boot_stage_badge": badges.get_boot_stage_badge,
     "tabs": list_tabs,
     "task_badges": badges.TASKS,

@@ -7,8 +7,9 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
+from standfast.alerting.problem_builder import shorten_service_name
 from standfast.console.config.review import shorten_change
-from standfast.console.pages.badges import Badge, get_storage_badge, make_natural_key, shorten_service_name
+from standfast.console.pages.badges import Badge, get_storage_badge, make_natural_key
 from standfast.console.pages.service_table import WORDS_MAX
 from standfast.ledger.absences import Absence
 from standfast.ledger.incidents import merge_repeated_outages

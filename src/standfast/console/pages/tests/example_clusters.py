@@ -1,5 +1,8 @@
 """Clusters as the console may find them, for tests of its pages."""
 
+from msgspec.structs import replace
+
+from standfast.alerting.status_problems import assess_status
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.control import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
@@ -56,11 +59,11 @@ def cluster(
     name: str,
     nodes: tuple[NodeStatus, ...],
     services: tuple[ServiceStatus, ...],
-    problems: tuple[Problem, ...] = (),
+    problems: tuple[Problem, ...] | None = None,
     fencing: FenceReport | None = None,
     **more: object,
 ) -> ClusterPicture:
-    """A cluster of which all that are online hear each other."""
+    """A cluster of which all that are online hear each other. `problems` default to those of its status."""
     online = tuple(one.name for one in nodes if one.online)
     votes = election(len(online), len(nodes) // 2 + 1, two_node=len(nodes) == 2)
     status = Status(
@@ -76,6 +79,7 @@ def cluster(
         time_s=NOW_S,
         election=votes,
     )
+    status = assess_status(status)
     pictures = tuple(
         NodePicture(
             name=one.name,
@@ -101,9 +105,9 @@ def cluster(
     values = {
         "id": name,
         "name": name,
-        "problems": problems,
+        "problems": status.problems if problems is None else problems,
         "nodes": pictures,
-        "services": services,
+        "services": status.services,
         "quorate": True,
         "config_version": 20261222,
         "spokesman": nodes[0].name,
@@ -113,6 +117,18 @@ def cluster(
         **more,
     }
     return ClusterPicture(**values)
+
+
+def change_status(picture: ClusterPicture, **fields: object) -> ClusterPicture:
+    """Return a cluster with other fields in its status, and with the conditions and problems that follow from them."""
+    status = assess_status(replace(picture.status, problems=None, **fields))
+    return replace(
+        picture,
+        status=status,
+        services=status.services or (),
+        problems=status.problems,
+        quorate=status.quorate,
+    )
 
 
 def fencing(*found: tuple[str, int, str, Proof], bare: tuple[str, ...] = ()) -> FenceReport:
@@ -160,50 +176,26 @@ IN_TROUBLE = cluster(
             online=False,
             manager=False,
             victim=True,
-            note="being fenced, attempt 3: ipmi3 did not answer within 20 s",
+            note="vapp3 could not be fenced in 3 attempts: ipmi3 did not answer within 20 s",
             membership=Membership(state=NodeState.DEAD, votes=1),
         ),
     ),
     (
         service("service:web", "started", "vapp1"),
         service("service:mail", "started", "vapp1"),
-        service("service:db", "stopped", None, "it may still run on vapp3, which is not fenced yet"),
+        service("service:db", "started", "vapp3"),
         service(
             "service:reports",
             "failed",
             None,
-            "its stop on vapp2 failed: /srv/reports is busy (pid 4711, rsync)",
+            'stop on fs "reports" returned 1 (generic error): /srv/reports is busy (pid 4711, rsync)',
         ),
         service("vm:guest1", "started", "vapp2"),
         service("service:backup", "started", "vapp2", frozen=True),
         service("service:wiki", "disabled", None, "disabled by root on vapp1: clusvcadm -d wiki"),
         service(NASTY, "starting", "vapp2"),
     ),
-    (
-        Problem(
-            severity=Severity.DOWN,
-            text="db waits until vapp3 is certainly off; fencing failed 3 times: ipmi3 did not answer within 20 s",
-            place=Place("nodes", "vapp3"),
-            cure=("fence_ack_manual", "vapp3"),
-        ),
-        Problem(
-            severity=Severity.DOWN,
-            text="reports failed: its stop on vapp2 did not end well, since /srv/reports is busy (pid 4711, rsync)",
-            place=Place("services", "service:reports"),
-            cure=("clusvcadm", "-d", "service:reports"),
-        ),
-        Problem(
-            severity=Severity.DANGER,
-            text="quorum is one vote from its loss: 2 votes are there, and 2 are needed",
-            place=Place("nodes"),
-        ),
-        Problem(
-            severity=Severity.HINT,
-            text="backup is frozen since 6 minutes: nobody restarts it when it fails",
-            place=Place("services", "service:backup"),
-            cure=("clusvcadm", "-U", "backup"),
-        ),
-    ),
+    None,
     fencing(
         ("vapp1", 1, "ipmi1", Proof.PROVEN),
         ("vapp2", 2, "ipmi2", Proof.PROVEN),

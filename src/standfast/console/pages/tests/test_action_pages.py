@@ -6,7 +6,6 @@ import pytest
 from lxml import html
 from msgspec.structs import replace
 
-from standfast.alerting.status_problems import find_status_problems
 from standfast.command_line.declaration import Invocation, load_command
 from standfast.command_line.dispatch import _CommandLineParser
 from standfast.command_line.remote_access import get_required_permission
@@ -123,12 +122,6 @@ def test_no_node_of_the_cluster_test_fences_itself(skip: str, parts: list[tuple[
     assert [(part.node, part.command) for part in (test, *test.followed_by)] == [
         (name, f"standfast cluster test {options} --yes") for name, options in parts
     ]
-
-
-def test_maintenance_problem_offers_to_leave_the_mode() -> None:
-    shop = make_cluster(maintenance=Maintenance())
-    (problem,) = (one for one in find_status_problems(shop.status, None) if "maintenance" in one.text)
-    assert [action.key for action in actions.list_remedy_actions(shop, problem)] == ["maintenance-off"]
 
 
 def test_node_can_leave_during_maintenance_although_a_drain_is_refused() -> None:

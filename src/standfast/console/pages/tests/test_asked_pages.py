@@ -30,7 +30,7 @@ def shown(answer: tuple[int, str]) -> str:
     [
         (
             "/services/service:web/why",
-            ("vapp1 is preferred", "it runs on vapp1", "Other nodes", "vapp3"),
+            ("vapp1 is preferred", "it runs on vapp1", "Why not on other nodes", "vapp3"),
         ),
         ("/nodes/vapp2/forecast", ("If vapp2 fails now", "2 services are interrupted")),
         ("/nodes/vapp2/log", ("vapp1 member.lost its machine does not answer",)),

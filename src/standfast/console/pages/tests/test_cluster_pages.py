@@ -39,22 +39,8 @@ def test_first_page_tells_what_is_wrong_in_all_clusters_worst_first(visitor: Vis
     page = look(visitor, "/")
     assert page.findtext(".//h1") == "3 critical problems"
     words = [text.split()[0] for text in texts(page, "head")]
-    assert words == ["Down", "Down", "Down", "At", "Notice"]
+    assert words == ["Down", "Down", "Down", "At", "Planned"]
     assert [text.split()[0] for text in texts(page, "tile")] == ["billing", "harbour", "votus"]
-
-
-def test_problem_leads_to_where_it_is_mended_and_offers_the_cure(visitor: Visitor) -> None:
-    page = look(visitor, "/clusters/votus")
-    failed = next(one for one in page.xpath("//li[@data-key]") if "reports failed" in one.text_content())
-    links = {" ".join(a.text_content().split()): a.get("href") for a in failed.iter("a")}
-    assert links == {
-        "Retry": "/clusters/votus/do/retry?name=service%3Areports",
-        "Disable": "/clusters/votus/do/clear?name=service%3Areports",
-        "View reports": "/clusters/votus/services/service%3Areports",
-    }
-    assert texts(failed, "command") == [
-        "clusvcadm -d service:reportsCopy the command clusvcadm -d service:reports"
-    ]
 
 
 def test_who_may_only_look_is_offered_nothing_else(tmp_path: Path) -> None:

@@ -67,8 +67,8 @@ def test_everything_is_collected_and_planned_together(visitor: Visitor) -> None:
 
 def test_page_of_a_service_leads_to_its_form(visitor: Visitor) -> None:
     status, text = visitor.get("/clusters/votus/services/service:web")
-    (link,) = html.fromstring(text).xpath("//a[starts-with(., 'Edit resources')]/@href")
-    assert (status, link) == (200, f"{HERE}/service?{urlencode({'at': WEB})}")
+    (link,) = html.fromstring(text).xpath("//a[. = 'Edit']/@href")
+    assert (status, link) == (200, f"{HERE}/service?service=web")
 
 
 def test_plan_tells_what_is_doubtful(visitor: Visitor) -> None:

@@ -4,11 +4,16 @@ import re
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
-from standfast.alerting.problem_causes import find_root_cause
-from standfast.alerting.status_problems import find_status_problems, sort_problems_by_severity
-from standfast.console.pages.tests.example_clusters import IN_TROUBLE, NOW_MS, cluster, node, service
+from standfast.alerting.problem_causes import find_failure_cause
+from standfast.console.pages.tests.example_clusters import (
+    IN_TROUBLE,
+    NOW_MS,
+    change_status,
+    cluster,
+    node,
+    service,
+)
 from standfast.console.pages.tests.test_cluster_pages import look, texts
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.resources.agent_call import describe_exit
@@ -30,7 +35,7 @@ def make_service(number):
 
 def make_cluster(services):
     built = cluster("large", tuple(node(f"vapp{number}", number) for number in (1, 2, 3)), tuple(services))
-    return replace(built, problems=sort_problems_by_severity(find_status_problems(built.status, None)))
+    return change_status(built, protocol=4)
 
 
 @pytest.fixture(scope="module")
@@ -59,7 +64,7 @@ def name_range(*numbers):
         ("sort=name&page=99", name_range(951, 1001)),
         ("sort=colour&page=%D9%A2", name_range(701, 751)),
         ("sort=-node", name_range(2, 150, 3)),
-        ("q=APP10&state=started", ["app10", *name_range(100, 110)]),
+        ("q=APP10&state=running", ["app10", *name_range(100, 110)]),
         ("q=app10&state=attention", ["app1000"]),
         ("q=app10&node=vapp1", ["app102", "app105", "app108"]),
         ("q=vapp1", []),
@@ -83,13 +88,13 @@ def test_failover_domain_is_listed_and_searched(visitor):
 
 def test_problems_are_grouped_by_cause_with_true_counts(visitor):
     page = look(visitor, ONE)
-    assert texts(page, "state")[0] == "Degraded: 700 of 1000 running"
+    assert texts(page, "state")[0] == "300 services down"
     assert texts(page, "cause") == [MISSING, "the licence has expired"]
-    assert "299 services: cannot start: app701, app702, app703, app704, app705 and 294 more" in texts(
-        page, "soft"
-    )
-    (link,) = page.xpath("//a[. = 'View 299 services']/@href")
+    assert texts(page, "headline")[0] == "299 services: cannot start"
+    (link,) = page.xpath("//a[. = '299 services: cannot start']/@href")
     assert "Select all 299 matching" in texts(look(visitor, link), "tick")
+    retry = look(visitor, page.xpath("//p[@class='remedy']/a/@href")[0])
+    assert retry.findtext(".//h1") == "Retry app701, app702, app703, app704, app705, app706 and 293 more"
 
 
 def test_many_different_problems_are_counted_but_not_all_listed(tmp_path: Path):
@@ -97,7 +102,7 @@ def test_many_different_problems_are_counted_but_not_all_listed(tmp_path: Path):
         service(f"service:app{n}", "stopped", None, f"service:db{n} is not started") for n in range(300)
     )
     page = look(Visitor(tmp_path, (make_cluster(stopped),), NOW_MS), ONE)
-    assert texts(page, "state")[0] == "Down"
+    assert texts(page, "state")[0] == "300 services down"
     assert (len(texts(page, "problem")), len(page.xpath("//details[@class='others']/ul/li"))) == (50, 47)
     assert texts(page, "others")[0].startswith("297 more problems")
     assert "250 less severe or similar problems are not listed" in texts(page, "others")[0]
@@ -124,4 +129,4 @@ def test_page_size_does_not_grow_with_the_cluster(visitor, path):
 )
 def test_cause_is_found_in_every_reason_that_quotes_an_agent(reason, error, cause):
     fields = dict.fromkeys(("nodes", "command", "disable", "enable", "service"), "x")
-    assert find_root_cause(reason.format(reason=f"stop failed: {error}", **fields)) == cause
+    assert find_failure_cause(reason.format(reason=f"stop failed: {error}", **fields), "x").text == cause

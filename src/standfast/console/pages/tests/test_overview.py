@@ -1,5 +1,6 @@
 """The overview's diagram, the forecast on it, and the constraint graphs."""
 
+import re
 from itertools import combinations
 from random import Random
 
@@ -18,7 +19,14 @@ from standfast.console.pages.constraint_graph import (
     lay_out_graph,
 )
 from standfast.console.pages.diagram import build_diagram
-from standfast.console.pages.tests.example_clusters import IN_TROUBLE, NOW_MS, cluster, node, service
+from standfast.console.pages.tests.example_clusters import (
+    IN_TROUBLE,
+    NOW_MS,
+    change_status,
+    cluster,
+    node,
+    service,
+)
 from standfast.console.pages.tests.test_cluster_pages import look, texts
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.pages.timeline import TimelineReport, build_chart, list_events
@@ -63,17 +71,48 @@ def make_replicated_cluster():
         failover=FailoverRisk.SAFE, text="", copies=copies,
     )  # fmt: skip
     built = cluster("shop", NODES, rows)
-    return replace(built, status=replace(built.status, clones=(clone,), replicas=(replica,)))
+    return change_status(built, clones=(clone,), replicas=(replica,), protocol=4)
 
 
 def test_each_node_shows_its_role_and_replication_lag(tmp_path):
     visitor = Visitor(tmp_path, (make_replicated_cluster(),), NOW_MS)
     assert texts(look(visitor, "/clusters/shop"), "placed") == [
-        "pg primary started",
+        "pg primary running",
         "pg secondary sync, lag 1.5 MiB",
         "pg secondary seeding, 40%",
     ]
-    assert "1,572,864 B" in texts(look(visitor, "/clusters/shop/services/service:pg"), "replicas")[0]
+
+
+@pytest.mark.parametrize("name", ["service:pg", "copy:pg@vapp2", "primary:pg"])
+def test_clone_has_one_table_with_a_menu_in_each_row(tmp_path, name):
+    page = look(Visitor(tmp_path, (make_replicated_cluster(),), NOW_MS), f"/clusters/shop/services/{name}")
+    (table,) = page.xpath("//main//table")
+    assert [[cell.text_content().strip() for cell in row[:-1]] for row in table.find("tbody")] == [
+        ["vapp1", "running", "primary", "", "", ""],
+        ["vapp2", "running", "secondary", "synchronous", "", "1.5 MiB"],
+        ["vapp3", "running", "secondary", "seeding 40%", "", ""],
+    ]
+    menu = {link.text: link.get("href") for link in table.xpath(".//tr[@data-key='vapp2']//details//a")}
+    assert list(menu) == ["Make primary", "Restart", "Disable", "Freeze", "Reseed"]
+    assert menu["Make primary"] == "/clusters/shop/do/move?name=service%3Apg&target=vapp2"
+    assert menu["Reseed"] == "/clusters/shop/do/reseed?name=service%3Apg&node=vapp2&preview=yes"
+
+
+@pytest.mark.parametrize(
+    ("path", "subject"),
+    [
+        ("services", "service%3Apg"),
+        ("services?node=vapp2", "copy%3Apg%40vapp2"),
+        ("nodes/vapp2", "copy%3Apg%40vapp2"),
+    ],
+)
+def test_clone_is_one_row_whose_menu_acts_on_what_the_page_is_about(tmp_path, path, subject):
+    page = look(Visitor(tmp_path, (make_replicated_cluster(),), NOW_MS), f"/clusters/shop/{path}")
+    (row,) = page.xpath("//main//tbody/tr")
+    cells = [" ".join(cell.text_content().split()) for cell in row[:3]]
+    assert cells == ["pg 3 of 3 copies", "running", "vapp1 primary, vapp2, vapp3"]
+    assert row.xpath(".//a[. = 'Disable']/@href") == [f"/clusters/shop/do/stop?name={subject}"]
+    assert not re.search(r"(copy|primary|service):pg", page.text_content())
 
 
 def test_links_quorum_and_load_are_shown(tmp_path):
@@ -98,7 +137,7 @@ def test_service_on_a_lost_node_does_not_count_as_running(tmp_path):
     )
     page = look(Visitor(tmp_path, (lost,), NOW_MS), "/clusters/shop")
     assert texts(page, "figure")[0] == "Services1 of 2 running"
-    assert "db node lost" in texts(page, "placed")
+    assert "db waiting" in texts(page, "placed")
 
 
 def test_selected_node_shows_where_its_services_would_go(tmp_path):

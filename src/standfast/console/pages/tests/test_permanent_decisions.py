@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from standfast.console.pages.actions import list_remedy_actions
+from standfast.console.pages.problem_cards import find_remedy_action
 from standfast.console.pages.service_actions import PERMANENT_NOTE, TEMPORARY_NOTE
 from standfast.console.pages.tests.example_clusters import IN_TROUBLE, NOW_MS
 from standfast.console.pages.tests.visitor import Visitor
@@ -31,7 +31,9 @@ def test_dialog_shows_command_and_lifetime(tmp_path: Path, protocol: int, page: 
 
 
 def test_problems_keep_their_buttons() -> None:
-    commands = {
-        action.command for problem in UPGRADED.problems for action in list_remedy_actions(UPGRADED, problem)
+    assert {find_remedy_action(UPGRADED, problem).command for problem in UPGRADED.problems} == {
+        "fence_ack_manual -O vapp3",
+        "standfast service cleanup service:reports",
+        "standfast service unfreeze service:backup",
+        "standfast service enable service:wiki",
     }
-    assert {"standfast service unfreeze service:backup", "clusvcadm -d service:reports"} <= commands

@@ -13,7 +13,9 @@ from standfast.console.pages.tests.visitor import Visitor
 from standfast.wire.ricci import Daemon, NodeReport
 
 PAGE = "/clusters/billing/services/service:ledger"
-INQUORATE = replace(WELL.status, quorate=False, services=None, unavailable="The cluster has no quorum")
+INQUORATE = replace(
+    WELL.status, problems=None, quorate=False, services=None, unavailable="The cluster has no quorum"
+)
 
 
 def record_report(visitor, name, status):
@@ -44,15 +46,14 @@ def test_page_shows_the_latest_known_state_until_a_node_reports_again(tmp_path, 
         record_report(visitor, name, status)
     code, text = visitor.get(PAGE)
     assert (code, "current state is unknown" in text) == (200, True)
-    assert ("The cluster has no quorum" in text) == bool(status)
+    assert ("No quorum (" in text) == bool(status)
     subject = html.fromstring(text).find_class("subject")[0]
-    assert [one.text for one in subject.iter("dd")][:2] == ["started", "bill-b"]
+    assert [one.text for one in subject.iter("dd")][:2] == ["running", "bill-b"]
     assert subject.find(".//time").get("data-at") == str(NOW_MS + 1000)
-    assert [link.text for link in subject.iter("a")] == ["Go to overview"]
     assert "no earlier state" in visitor.get("/clusters/billing/services/service:other")[1]
 
     record_report(visitor, "bill-a", WELL.status)
-    assert "Runs on" in visitor.get(PAGE)[1]
+    assert "Last change" in visitor.get(PAGE)[1]
 
 
 @pytest.mark.parametrize(("services", "shown"), [(None, "service status unknown"), ((), "no services")])

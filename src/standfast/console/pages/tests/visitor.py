@@ -46,6 +46,7 @@ RECORDED = {
     "ccs --json --lsresourceopts": "resource-agents.json",
     "standfast boot status": "boot-status.json",
     "standfast why ": "why.json",
+    "standfast why service:mail": "why-failed.json",
     "standfast doctor": "doctor.json",
     "standfast why-fenced": "why-fenced.json",
     "standfast history": "history.json",

@@ -1,0 +1,176 @@
+"""Every page shows a problem once, with one button, in each of the states that operators meet."""
+
+import pytest
+from msgspec.structs import replace
+
+from standfast.alerting.status_problems import complete_status
+from standfast.console.cluster_view import build_cluster_status_view
+from standfast.console.pages.tests.example_clusters import (
+    NOW_MS,
+    NOW_S,
+    cluster,
+    election,
+    fencing,
+    node,
+    service,
+)
+from standfast.console.pages.tests.test_cluster_pages import look, texts
+from standfast.console.pages.tests.visitor import Visitor
+from standfast.console.status_source import NodeObservation
+from standfast.wire.bans import Ban, build_ban_write
+from standfast.wire.fencing import Proof
+from standfast.wire.health import FencingPhase, FencingProgress
+from standfast.wire.maintenance import Maintenance
+from standfast.wire.ricci import Daemon, NodeReport
+
+ONE = "/clusters/shop"
+NODES = tuple(node(f"vapp{number}", number) for number in (1, 2, 3))
+MAIL, DB, APP = (service(f"service:{name}", "started", "vapp3") for name in ("mail", "db", "app"))
+HEALTHY = replace(cluster("shop", NODES, (MAIL, DB, APP)).status, protocol=4, problems=None)
+CHECKS = fencing(*((one.name, one.nodeid, "power", Proof.PROVEN) for one in NODES))
+BUSY = 'stop on script "mail" returned 1 (generic error): umount: /srv/mail: target is busy'
+PAGES = ("", "/services", "/services/service:mail", "/nodes", "/nodes/vapp3", "/fencing", "/constraints")
+
+
+def go_offline(one, **more):
+    return replace(one, online=False, manager=False, **more)
+
+
+LOST = go_offline(
+    NODES[2],
+    victim=True,
+    note="vapp3 could not be fenced in 9 attempts: login failed",
+    fencing=FencingProgress(phase=FencingPhase.FAILED, cause="login failed", failures=9, device="power"),
+)
+STATES = {
+    "lost node": complete_status(
+        replace(HEALTHY, nodes=(*NODES[:2], LOST), election=election(2, 2)), (), None
+    ),
+    "failed stop": replace(
+        HEALTHY, services=(replace(MAIL, state="failed", owner=None, because=BUSY, fail_count=1), DB, APP)
+    ),
+    "no quorum": replace(
+        HEALTHY,
+        quorate=False,
+        services=None,
+        unknown_services=(MAIL.name, DB.name, APP.name),
+        nodes=(NODES[0], *map(go_offline, NODES[1:])),
+        election=election(1, 2),
+    ),
+    "maintenance": replace(HEALTHY, maintenance=Maintenance()),
+    "crash loop": replace(
+        HEALTHY,
+        services=(replace(MAIL, fail_count=3), DB, APP),
+        worries=("service:mail: it has failed 3 times in 2 min",),
+    ),
+}
+
+
+def visit(tmp_path, status):
+    """Return a visitor of a console to which the online nodes report this status, and the others nothing."""
+    heard = [
+        NodeObservation(
+            name=one.name,
+            heard_ms=NOW_MS,
+            report=NodeReport(
+                nodename=one.name,
+                cluster="shop",
+                config_version=1,
+                daemon=Daemon.RUNNING,
+                status=status,
+                time_ms=NOW_MS,
+            ),
+        )
+        if one.online
+        else NodeObservation(name=one.name, fault="no route to host")
+        for one in status.nodes
+    ]
+    return Visitor(tmp_path, (build_cluster_status_view("shop", "shop", heard, CHECKS, NOW_MS),), NOW_MS)
+
+
+def read_page(visitor, path):
+    """Return what is visible of a page, with the sections that it loads by itself."""
+    page = look(visitor, path)
+    parts = [page.find(".//main")]
+    parts += (look(visitor, url).find_class("loaded")[0] for url in page.xpath("//@data-load"))
+    for part in parts:
+        for folded in part.xpath(".//details[not(@open)]/*[not(self::summary)]"):
+            folded.drop_tree()
+    return " ".join(part.text_content() for part in parts)
+
+
+@pytest.mark.parametrize(
+    ("state", "cause", "pages"),
+    [
+        ("lost node", "login failed", PAGES[:6]),
+        ("failed stop", "target is busy", ("", "/services", "/services/service:mail", "/nodes/vapp3")),
+        ("no quorum", "vapp2, vapp3 are unreachable", PAGES),
+        ("maintenance", "not monitored or recovered", PAGES),
+    ],
+)
+def test_cause_appears_once_on_the_pages_that_it_concerns_and_on_no_other(tmp_path, state, cause, pages):
+    visitor = visit(tmp_path, STATES[state])
+    assert {page: read_page(visitor, ONE + page).count(cause) for page in PAGES} == {
+        page: int(page in pages) for page in PAGES
+    }
+    assert read_page(visitor, "/").count(cause) == 1
+
+
+@pytest.mark.parametrize(
+    ("state", "page", "headline", "link", "button", "action"),
+    [
+        ("lost node", "", "vapp3: lost, fencing failed 9 times", "fencing", "Confirm power-off", "acknowledge?name=vapp3"),
+        ("lost node", "/fencing", "vapp3: lost, fencing failed 9 times", "fencing", "Confirm power-off",
+         "acknowledge?name=vapp3"),
+        ("failed stop", "/services/service:mail", "mail: stop failed on vapp3", "services/service%3Amail", "Retry",
+         "cleanup?name=service%3Amail"),
+        ("crash loop", "", "mail: failed 3 times", "services/service%3Amail", "Reset failure count",
+         "cleanup?name=service%3Amail"),
+        ("maintenance", "/nodes", "Maintenance mode", "services", "Leave maintenance mode", "maintenance-off"),
+    ],
+)  # fmt: skip
+def test_problem_is_one_card_with_one_button_and_no_command(
+    tmp_path, *, state, page, headline, link, button, action
+):
+    shown = look(visit(tmp_path, STATES[state]), ONE + page)
+    (card,) = shown.find_class("problem")
+    assert [(one.text, one.get("href")) for one in card.find_class("headline")[0]] == [
+        (headline, f"{ONE}/{link}")
+    ]
+    assert [(one.text, one.get("href")) for one in card.find_class("button")] == [
+        (button, f"{ONE}/do/{action}")
+    ]
+    assert (texts(card, "command"), texts(shown, "button").count(button)) == ([], 1)
+
+
+def test_node_that_the_console_cannot_reach_is_started_by_a_command(tmp_path):
+    (card,) = look(visit(tmp_path, STATES["no quorum"]), ONE).find_class("problem")
+    assert (card.xpath(".//dt/text()")[-1], card.findtext(".//code")) == ("On vapp2", "standfast node start")
+
+
+def test_device_that_failed_to_fence_is_not_shown_as_responding(tmp_path):
+    page = look(visit(tmp_path, STATES["lost node"]), f"{ONE}/fencing")
+    assert texts(page, "state-cell") == ["responding", "responding", "would fail"]
+
+
+def test_services_stay_listed_without_quorum(tmp_path):
+    visitor = visit(tmp_path, STATES["no quorum"])
+    assert texts(look(visitor, f"{ONE}/services"), "state-cell") == ["unknown"] * 3
+    assert texts(look(visitor, "/"), "sums") == ["3 unknown"]
+
+
+def test_maintenance_is_shown_as_planned(tmp_path):
+    page = look(visit(tmp_path, STATES["maintenance"]), ONE)
+    assert (texts(page, "state")[0], texts(page, "head")) == ("Maintenance", ["Planned"])
+
+
+def test_bans_are_listed_with_the_service_and_on_the_nodes_page(tmp_path):
+    bans = (Ban("service:db", "vapp1", NOW_S + 7200), Ban("service:db", "vapp2"))
+    visitor = visit(tmp_path, replace(HEALTHY, attributes=tuple(map(build_ban_write, bans))))
+    page = look(visitor, f"{ONE}/services")
+    assert [text.partition(" until")[0] for text in texts(page, "ban")] == [
+        "Banned from vapp1",
+        "Banned from vapp2",
+    ]
+    assert page.xpath("//p[@class='because ban']/time/@data-clock") == [str((NOW_S + 7200) * 1000)]
+    assert look(visitor, f"{ONE}/nodes/vapp2").xpath("string(//*[@id='bans']//li)") == "db until removed"
