@@ -164,10 +164,11 @@ async def _render_review(
         plan=plan,
         effects=sorted(effects, key=lambda one: _URGENCY.get(one.badge.tone, len(_URGENCY))),
         not_starting=sum(one.badge == _WILL_NOT_START for one in effects),
-        interrupted=sum(
-            step.what != "start" and effect.badge.tone in {"warn", "bad"}
+        changed=[
+            effect
             for step, effect in zip(plan.services if plan else (), effects, strict=True)
-        ),
+            if step.what != "start"
+        ],
         changes=[*map(shorten_change, plan.changes)] if plan else (),
         diff=await to_thread(
             compare_texts, mask_secrets(parse_draft_text(draft.base)), mask_secrets(document)
