@@ -19,7 +19,7 @@ from tests.machines.pacemaker_cluster import (
     run_script,
 )
 
-from standfast.cli.migration.takeover_session import REVERT_STAGES, TAKEOVER_STAGES
+from standfast.operations.takeover.session import REVERT_STAGES, TAKEOVER_STAGES
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 

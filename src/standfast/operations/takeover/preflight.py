@@ -5,12 +5,12 @@ import secrets
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 
-from standfast.cli.migration.takeover_session import TakeoverSession, refuse_problems
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.load import load, load_cluster
 from standfast.conf.model import Cluster
 from standfast.errors import StandfastError
 from standfast.operations.cluster.preflight import assess_nodes
+from standfast.operations.takeover.session import TakeoverSession, refuse_problems
 from standfast.pacemaker import handover
 from standfast.pacemaker.cib import Cib
 from standfast.pacemaker.corosync import parse_corosync_conf
@@ -30,17 +30,17 @@ _SBD = "sbd watches Pacemaker and holds the watchdog, and only a restart of coro
 
 def run_preflight(session: TakeoverSession) -> Journal:
     """Return the first journal of a takeover. Raises StandfastError with everything that prevents it."""
-    operation = session.operation
-    if not shutil.which("cibadmin", path=f"{operation.args.environ.get('PATH', '')}:/usr/sbin"):
+    context = session.context
+    if not shutil.which("cibadmin", path=f"{context.environ.get('PATH', '')}:/usr/sbin"):
         refuse_problems(REFUSAL, ["Pacemaker is not installed here; run this command on a cluster node"])
-    operation.report("Reading Pacemaker's configuration and state")
+    context.reporter.report("Reading Pacemaker's configuration and state")
     facts, cib = session.inspect_pacemaker()
     refuse_problems(REFUSAL, list(handover.list_cluster_problems(cib)))
     translation = translate_running_cluster(facts, cib)
     _refuse_unsupported(session, translation)
     cluster = load_cluster("cluster.conf", translation.text.encode())
     nodes = tuple(node.name for node in cluster.nodes)
-    operation.report(f"Checking names, agents and fence devices on {', '.join(nodes)}")
+    context.reporter.report(f"Checking names, agents and fence devices on {', '.join(nodes)}")
     session.inspect_nodes(nodes, translation.text)
     refuse_live_takeover(cluster, session.facts)
     problems, _ = assess_nodes(session.nodes, {}, needs_same_release=True)
@@ -49,9 +49,9 @@ def run_preflight(session: TakeoverSession) -> Journal:
     refuse_problems(REFUSAL, problems or list(handover.list_takeover_problems(cib, translation)))
     differences = (one for one in translation.findings if one.verdict is Verdict.DIFFERENT)
     for line in describe_findings(one for one in differences if not _TRANSFERRED.search(one.text)):
-        operation.warn(line)
+        context.reporter.warn(line)
     for line in dict.fromkeys(line for found in session.facts.values() for line in found.warnings):
-        operation.warn(line.replace(" warning:", "", 1))
+        context.reporter.warn(line.replace(" warning:", "", 1))
     return Journal(
         stage=Stage.PAUSE_PACEMAKER,
         nodes=nodes,

@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.cli.migration import takeover, takeover_revert
-from standfast.cli.migration.takeover_preflight import refuse_live_takeover
 from standfast.conf.edit.node_edits import render_initial_conf
 from standfast.conf.load import load_cluster
 from standfast.errors import StandfastError
+from standfast.operations.takeover import revert, take_over
+from standfast.operations.takeover.preflight import refuse_live_takeover
 from standfast.wire.control import Status
 from standfast.wire.maintenance import Maintenance
 from standfast.wire.node_steps import NodeFacts
@@ -42,7 +42,7 @@ PAUSED_BY_OPERATOR = replace(PAUSED, status=replace(STATUS, maintenance=Maintena
     ],
 )
 def test_takeover_repeats_the_interrupted_stage(last, runs, first) -> None:
-    stages = takeover.list_remaining_stages(last, pacemaker_runs_everywhere=runs)
+    stages = take_over.list_remaining_stages(last, pacemaker_runs_everywhere=runs)
     assert (stages[0], stages[-1]) == (first, Stage.ADOPT_UNITS)
 
 
@@ -63,7 +63,7 @@ def test_takeover_repeats_the_interrupted_stage(last, runs, first) -> None:
     ],
 )
 def test_revert_asks_standfast_for_its_state_if_it_may_have_managed(last, node, first) -> None:
-    stages = takeover_revert.list_remaining_stages(last, [node])
+    stages = revert.list_remaining_stages(last, [node])
     assert (stages[0], stages[-1]) == (first, Stage.RESUME_PACEMAKER)
 
 

@@ -1,21 +1,23 @@
-"""standfast cluster import pacemaker --revert: hands the cluster back to Pacemaker while its resources keep running."""
+"""Hands the cluster back to Pacemaker while its resources keep running."""
 
 import time
 from collections.abc import Collection
 
+from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cli.cluster.operation import CommandRun
-from standfast.cli.migration.takeover_session import (
-    DESCRIPTIONS,
-    REVERT,
-    REVERT_STAGES,
-    TakeoverSession,
-    refuse_problems,
-)
 from standfast.conf.load import load_cluster
 from standfast.errors import StandfastError
 from standfast.operations.cluster import maintenance
+from standfast.operations.cluster.context import ClusterContext, ClusterResult
+from standfast.operations.takeover.session import (
+    DESCRIPTIONS,
+    REVERT,
+    REVERT_STAGES,
+    StagesPlan,
+    TakeoverSession,
+    refuse_problems,
+)
 from standfast.pacemaker import handover
 from standfast.pacemaker.cib import Cib
 from standfast.wire.bans import list_bans
@@ -52,54 +54,68 @@ def _may_have_managed(last: Stage, nodes: Collection[NodeFacts]) -> bool:
     )
 
 
-def revert_takeover(operation: CommandRun) -> str:
-    """Undo a complete or partial takeover, or resume doing so, and return a summary. Raises StandfastError."""
-    session = TakeoverSession(operation)
-    if session.journal.stage is not Stage.REVERTED:
-        session.inspect_nodes(session.journal.nodes)
-    if session.journal.stage is Stage.REVERTED:
-        return "There is no takeover to revert"
-    stages = list_remaining_stages(session.journal.stage, session.nodes.values())
-    if stages[0] is Stage.PAUSE_STANDFAST:
-        _check_standfast(session)
-    if not operation.approve([DESCRIPTIONS[stage] for stage in stages], _CONSEQUENCE):
-        return ""
-    with session.explain_failure(f"Continue with: {REVERT}"):
-        for stage in session.run_stages(stages):
-            if stage is Stage.PAUSE_STANDFAST:
-                _pause_standfast(session)
-            elif stage is Stage.RESUME_PACEMAKER:
-                _resume_pacemaker(session)
-        session.journal = Journal(
-            stage=Stage.REVERTED, nodes=session.journal.nodes, serial=session.journal.serial
+class RevertTakeover(Struct, frozen=True):
+    """Undo a complete or partial takeover, or resume doing so."""
+
+    def plan(self, context: ClusterContext) -> StagesPlan:
+        """Inspect the nodes, and check that Pacemaker can manage the services. Raises StandfastError."""
+        session = TakeoverSession(context)
+        if session.journal.stage is not Stage.REVERTED:
+            session.inspect_nodes(session.journal.nodes)
+        if session.journal.stage is Stage.REVERTED:
+            return StagesPlan(summary="There is no takeover to revert", session=session)
+        stages = list_remaining_stages(session.journal.stage, session.nodes.values())
+        if stages[0] is Stage.PAUSE_STANDFAST:
+            _check_standfast(session)
+        return StagesPlan(
+            summary="Pacemaker manages the cluster again",
+            changes=tuple(DESCRIPTIONS[stage] for stage in stages),
+            consequence=_CONSEQUENCE,
+            session=session,
+            stages=tuple(stages),
         )
-        session.enter_stage(Stage.REVERTED)
-    return "Pacemaker manages the cluster again"
+
+    def execute(self, _context: ClusterContext, plan: StagesPlan, /) -> ClusterResult:
+        """Run the stages. Nothing is rolled back, because the journal lets either direction continue."""
+        session, stages = plan.session, list(plan.stages)
+        if not stages:
+            return ClusterResult(plan.summary)
+        with session.explain_failure(f"Continue with: {REVERT}"):
+            for stage in session.run_stages(stages):
+                if stage is Stage.PAUSE_STANDFAST:
+                    _pause_standfast(session)
+                elif stage is Stage.RESUME_PACEMAKER:
+                    _resume_pacemaker(session)
+            session.journal = Journal(
+                stage=Stage.REVERTED, nodes=session.journal.nodes, serial=session.journal.serial
+            )
+            session.enter_stage(Stage.REVERTED)
+        return ClusterResult(plan.summary)
 
 
 def _check_standfast(session: TakeoverSession) -> None:
-    operation, status = session.operation, session.nodes[session.local].status
+    context, status = session.context, session.nodes[session.local].status
     if status is None:
         refuse_problems(_REFUSAL, ["Standfast is not running here; run: standfast cluster start"])
         return
     imported, current = (
         load_cluster("cluster.conf", session.journal.conf.encode()),
-        operation.context.coordinator.read_cluster(),
+        context.coordinator.read_cluster(),
     )
     problems = list(handover.list_revert_problems(imported, current, status))
     if status.maintenance is not None and status.maintenance.purpose != MAINTENANCE_PURPOSE:
         problems.append("Standfast is in maintenance mode; end it with: standfast cluster maintenance off")
     refuse_problems(_REFUSAL, problems)
     if current.config_version != imported.config_version:
-        operation.warn(
+        context.reporter.warn(
             "changes to cluster.conf since the takeover, such as to fence devices or timeouts, are not copied to the CIB"
         )
     for ban in list_bans(status.attributes):
-        operation.warn(f"the ban of {ban.service} from {ban.node} is not copied to the CIB")
+        context.reporter.warn(f"the ban of {ban.service} from {ban.node} is not copied to the CIB")
 
 
 def _pause_standfast(session: TakeoverSession) -> None:
-    context, journal = session.operation.context, session.journal
+    context, journal = session.context, session.journal
     maintenance.enter_maintenance(context, MAINTENANCE_PURPOSE)
     session.inspect_nodes(journal.nodes)
     imported = load_cluster("cluster.conf", journal.conf.encode())
@@ -122,7 +138,7 @@ def _resume_pacemaker(session: TakeoverSession) -> None:
     if pins := handover.choose_pins(cib, facts.planned):
         session.edit_pacemaker(PacemakerEdit.PIN, pins)
         for resource, node in pins.items():
-            session.operation.warn(
+            session.context.reporter.warn(
                 f"Pacemaker would have moved {resource}, so the constraint cli-prefer-{resource} keeps it on "
                 f"{node}, in place of any earlier manual move; remove it with: "
                 f"crm_resource --clear --resource {resource}"
@@ -137,7 +153,7 @@ def _resume_pacemaker(session: TakeoverSession) -> None:
 
 def _wait_for_pacemaker(session: TakeoverSession) -> tuple[PacemakerFacts, Cib]:
     """Wait until all nodes are online, and have probed all resources."""
-    timeout_s = session.operation.args.timeout
+    timeout_s = session.context.timeout_s
     deadline, shown = time.monotonic() + timeout_s, ""
     while True:
         try:
@@ -152,6 +168,6 @@ def _wait_for_pacemaker(session: TakeoverSession) -> tuple[PacemakerFacts, Cib]:
             text = f"timed out after {timeout_s} s: {pending}{detail}; see: crm_mon -1"
             raise StandfastError(text, code="step-failed")
         if pending != shown:
-            session.operation.report(f"Waiting: {pending}")
+            session.context.reporter.report(f"Waiting: {pending}")
         shown = pending
         time.sleep(POLL_S)

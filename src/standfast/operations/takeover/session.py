@@ -8,8 +8,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from standfast.cli.cluster.operation import CommandRun
 from standfast.errors import StandfastError
+from standfast.operations.cluster.context import ClusterContext, ClusterPlan
 from standfast.pacemaker.cib import Cib
 from standfast.pacemaker.parse import parse_cib
 from standfast.this_machine.node_settings import find_node_name
@@ -42,12 +42,12 @@ STAGE_S_MAX = 900.0
 
 
 class TakeoverSession:
-    """One command's access to the nodes and to the journal. Methods raise StandfastError."""
+    """One operation's access to the nodes and to the journal. Methods raise StandfastError."""
 
-    def __init__(self, operation: CommandRun) -> None:
-        self.operation = operation
-        self.state_directory = Path(paths_under(operation.args.environ.get(PREFIX_VARIABLE, "")).state_dir)
-        self.local = find_node_name(operation.args.environ)
+    def __init__(self, context: ClusterContext) -> None:
+        self.context = context
+        self.state_directory = Path(paths_under(context.environ.get(PREFIX_VARIABLE, "")).state_dir)
+        self.local = find_node_name(context.environ)
         self.journal = self._read_local_journal()
         self.nodes: dict[str, NodeFacts] = {}
         self.facts: dict[str, TakeoverFacts] = {}
@@ -61,7 +61,7 @@ class TakeoverSession:
 
     def inspect_nodes(self, nodes: Collection[str], conf: str = "") -> None:
         """Fetch the state of the nodes, and before the first stage also the newest journal that any has."""
-        access = self.operation.access
+        access = self.context.access
         access.connect(nodes)
         results = access.map(
             nodes, lambda node: access.run_step(node, takeover_steps.InspectTakeover(node, conf), STAGE_S_MAX)
@@ -77,7 +77,7 @@ class TakeoverSession:
 
     def inspect_pacemaker(self, wait_s: int = 0) -> tuple[PacemakerFacts, Cib]:
         """Return the state of the local Pacemaker, and its parsed CIB."""
-        access, step = self.operation.access, takeover_steps.InspectPacemaker(wait_s)
+        access, step = self.context.access, takeover_steps.InspectPacemaker(wait_s)
         access.connect([self.local])
         facts = access.run_step(self.local, step, STAGE_S_MAX + wait_s).pacemaker
         assert facts is not None
@@ -88,7 +88,7 @@ class TakeoverSession:
         self.journal = replace(
             self.journal, stage=stage, serial=self.journal.serial + 1, base=self._base, owner=self._owner
         )
-        access, step = self.operation.access, takeover_steps.RunTakeoverStage(self.journal, store_only)
+        access, step = self.context.access, takeover_steps.RunTakeoverStage(self.journal, store_only)
         access.map(self.journal.nodes, lambda node: access.run_step(node, step, STAGE_S_MAX))
 
     def run_stages(self, stages: list[Stage]) -> Iterator[Stage]:
@@ -97,14 +97,14 @@ class TakeoverSession:
         all_stages = TAKEOVER_STAGES if stages[0] in TAKEOVER_STAGES else REVERT_STAGES
         for stage in stages:
             number = all_stages.index(stage) + 1
-            self.operation.report(f"Step {number} of {len(all_stages)}: {DESCRIPTIONS[stage]}")
+            self.context.reporter.report(f"Step {number} of {len(all_stages)}: {DESCRIPTIONS[stage]}")
             self.enter_stage(stage)
             yield stage
 
     def edit_pacemaker(self, edit: PacemakerEdit, pins: Mapping[str, str] | None = None) -> None:
         """Change the running Pacemaker."""
         step = takeover_steps.EditPacemaker(self.journal, edit, dict(pins or {}))
-        self.operation.access.run_step(self.local, step, STAGE_S_MAX)
+        self.context.access.run_step(self.local, step, STAGE_S_MAX)
 
     @contextmanager
     def explain_failure(self, advice: str) -> Iterator[None]:
@@ -129,6 +129,13 @@ class TakeoverSession:
             return Journal(stage=Stage.REVERTED, nodes=())
         except OSError as error:
             raise StandfastError(f"could not read {path}: {error.strerror}", code="step-failed") from error
+
+
+class StagesPlan(ClusterPlan, frozen=True, kw_only=True):
+    """The remaining stages of a takeover or revert, and the session whose inspection they rest on."""
+
+    session: TakeoverSession
+    stages: tuple[Stage, ...] = ()
 
 
 def refuse_problems(summary: str, problems: Collection[str], code: str = "nodes-unfit") -> None:
