@@ -153,13 +153,11 @@ def test_console_groups_instances_and_offers_only_secondaries_for_a_switchover(t
     status = get_status(Scene(CLONE))
     visitor = Visitor(tmp_path, (replace(WELL, status=status, services=status.services),), NOW_MS)
     page = html.fromstring(visitor.get(f"/clusters/{WELL.id}/services")[1])
-    assert page.xpath("//tr/@data-key") == [
-        "service:web",
-        "primary:web",
-        *(f"copy:web@node{n}" for n in (1, 2, 3)),
-    ]
-    assert page.xpath("//tr[@class!='tone-good']/@data-key") == ["copy:web@node3"]
+    assert page.xpath("//tr/@data-key") == ["service:web"]
     for name in ("service:web", "primary:web", "copy:web@node3"):
-        assert visitor.get(f"/clusters/{WELL.id}/services/{name}")[0] == 200
+        page = html.fromstring(visitor.get(f"/clusters/{WELL.id}/services/{name}")[1])
+        assert page.xpath("//tr/@data-key") == ["node1", "node2", "node3"]
+        assert page.xpath("//tr[@class='tone-off']/th/p/text()") == ["Spare"]
+        assert page.xpath("//tr[.//a = 'Make primary']/@data-key") == ["node2"]
     dialog = html.fromstring(visitor.get(f"/clusters/{WELL.id}/do/move?name=service:web")[1])
     assert dialog.xpath("//option[not(@value)]/text()") == ["node2"]

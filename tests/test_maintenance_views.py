@@ -30,4 +30,4 @@ def test_mode_is_shown_until_it_ends(tmp_path, is_on):
     visitor = Visitor(tmp_path, (picture,), NOW_MS)
     for page in ("", "/services", "/services/service:web"):
         code, text = visitor.get(f"/clusters/{WELL.id}{page}")[:2]
-        assert (code, "The cluster is in maintenance mode" in text) == (200, is_on), page
+        assert (code, "services are not monitored or recovered" in text) == (200, is_on), page

@@ -33,6 +33,7 @@ def cluster():
             f"<failoverdomains>{domains}</failoverdomains><clone>{service('cache')}</clone>"
             + service("db", 'domain="vapp2"')
             + service("web", 'domain="vapp1" depend="service:db" depend_mode="hard"')
+            + '<service name="flaky" domain="vapp1" autostart="0"><process name="flaky" command="/bin/sleep 1.5"/></service>'
             + "".join(f'<service name="{name}" domain="vapp2"/>' for name in EMPTY)
         )
         made.start(made.conf(services, join_s=120))
@@ -83,6 +84,13 @@ def list_effects(dialog):
     }
 
 
+def test_restart_of_a_clone_interrupts_no_service(admin):
+    await_state(admin, "service:web", "started")
+    dialog = open_dialog(admin, "do/restart", name="service:cache")
+    assert dialog.find_class("verdict")[0].text_content() == "No service is interrupted"
+    assert dialog.find_class("available")[0].text == "cache stays available; 2 copies restart in turn."
+
+
 def test_node_filter_stops_only_that_nodes_copies_and_can_be_cancelled(admin, cluster):
     first, second = cluster.nodes
     await_state(admin, "service:web", "started")
@@ -112,7 +120,10 @@ def test_node_filter_stops_only_that_nodes_copies_and_can_be_cancelled(admin, cl
     steps = {step["subjects"][0]: step["state"] for step in ended["steps"]}
     states = {row.name: row.state for row in first.status().services}
     assert ended["text"].startswith("cancelled by admin; not completed: db")
-    assert {name for name in states if states[name] == "disabled"} == {name for name in steps if steps[name]}
+    assert {name for name in states if states[name] == "disabled"} == {
+        "service:flaky",
+        *(name for name in steps if steps[name]),
+    }
     assert {"done", "lost", None} == set(steps.values())
     assert states["copy:cache@vapp1"] == "started"
     assert admin.call(f"/api/tasks/{task}/cancel").status == 409
@@ -125,6 +136,19 @@ def test_start_is_previewed_on_the_node_where_it_happens(admin, cluster):
     assert list_effects(dialog)["db"] == "on vapp2"  # the command runs on vapp1
     assert await_end(admin, confirm(admin, dialog))["state"] == "done"
     assert cluster.owner("db").name == "vapp2"
+
+
+@pytest.mark.parametrize(
+    ("path", "query"),
+    [("do/start", {"name": "service:flaky"}), ("several", {"do": "start", "on:service:flaky": "yes"})],
+)
+def test_task_fails_if_its_service_starts_but_keeps_crashing(admin, cluster, path, query):
+    await_state(admin, "service:flaky", "disabled")
+    task = confirm(admin, open_dialog(admin, path, **query))
+    ended = await_end(admin, task)
+    run(cluster.nodes[0], "service disable flaky")
+    printed = "".join(one["text"] for one in admin.get(f"/api/tasks/{task}/output").json)
+    assert (ended["state"], "flaky keeps failing" in printed) == ("failed", True), printed
 
 
 def test_failed_stop_is_confirmed_with_a_button(admin, cluster):
