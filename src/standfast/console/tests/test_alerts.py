@@ -13,12 +13,12 @@ from msgspec.structs import replace
 from standfast.alerting.alerts import Alert, News, update_alerts
 from standfast.alerting.incidents import Incident, add_notifications
 from standfast.alerting.mail_message import format_body, format_subject
-from standfast.alerting.status_problems import find_status_problems, sort_problems_by_severity
+from standfast.alerting.status_problems import find_status_problems
 from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import RequestError
-from standfast.console.pages.tests.example_clusters import NOW_MS, WELL, service
+from standfast.console.pages.tests.example_clusters import NOW_MS, WELL, change_status, service
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.store.database import Database
 from standfast.console.store.records import Records
@@ -183,10 +183,7 @@ def stop_services(count: int) -> ClusterPicture:
     rows = tuple(
         service(f"service:app{number}", "stopped", None, f"cause {number}") for number in range(count)
     )
-    status = replace(WELL.status, services=rows)
-    return replace(
-        WELL, status=status, problems=sort_problems_by_severity(find_status_problems(status, None))
-    )
+    return change_status(WELL, services=rows)
 
 
 def test_many_problems_displace_none_and_are_all_counted() -> None:
