@@ -14,6 +14,7 @@ from standfast.cli.config.ccs_usage import OTHER_VERBS
 from standfast.command_line.declaration import load_command
 from standfast.conf.grammar import SHAPES
 from standfast.conf.settings_without_effect import OBSOLETE, RENAMED, UNIMPLEMENTED
+from standfast.manual.command_page import read_examples
 from standfast.manual.conf_elements import ELEMENTS, LEGACY_NETWORK_SETTINGS
 from standfast.resources.builtin import BUILTIN_AGENTS
 
@@ -59,8 +60,13 @@ def test_page_says_what_the_command_says(share) -> None:
 
 
 def test_examples_are_those_of_the_manual(share) -> None:
-    page = shown(share / "man/man8/standfast-config.8")
-    assert "standfast config example Print a complete example" in page
+    examples = shown(share / "man/man8/standfast-constraint.8").partition("EXAMPLES")[2]
+    assert re.search(r"standfast constraint add \w+ prefer vapp", examples)
+
+
+def test_example_is_described_by_its_comment_or_its_heading() -> None:
+    page = "## 2. Go\n```bash\n# no\na \\\n  b\nc  # why\n```\n```console\n$ d\noutput\n$ e  # exit 1\n```\n```xml\nf\n```\n"
+    assert read_examples([page]) == {"a b": "Go", "c": "why", "d": "Go"}
 
 
 def test_every_setting_is_explained() -> None:

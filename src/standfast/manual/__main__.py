@@ -16,11 +16,21 @@ from standfast.manual.completion import render_completion_files
 from standfast.release import release
 from standfast.resources.builtin import BUILTIN_AGENTS
 
+# A man page shows the first examples that it finds, so the pages with the most basic ones come first.
+_GUIDES = (
+    "operate/services.md",
+    "operate/clusters.md",
+    "operate/*.md",
+    "start/*.md",
+    "workloads/*.md",
+    "migrate/*.md",
+)
+
 
 def render_man_pages(commands: Sequence[Command], docs: Path) -> Iterator[tuple[str, str]]:
     """Yield the path of each page relative to `man`, and its text."""
     examples = command_page.read_examples(
-        page.read_text(encoding="utf-8") for page in sorted(docs.glob("*/*.md"))
+        page.read_text(encoding="utf-8") for pattern in _GUIDES for page in sorted(docs.glob(pattern))
     )
     version = release()
     for name in (

@@ -16,15 +16,28 @@ from standfast.manual import roff
 from standfast.manual.commands import walk_commands
 
 SECTION = 8
-EXAMPLES_MAX = 8  # per page
-_SHELL_BLOCK = re.compile(r"^```(?:bash|sh|console)\n(.*?)^```", re.DOTALL | re.MULTILINE)
-_COMMENTED_LINE = re.compile(r"^(?:[#$] )?(\S.*?) +# (?!exit \d)(\S.*)$", re.MULTILINE)
+EXAMPLES_MAX = 12  # per page
+_HEADING_OR_BLOCK = re.compile(r"(?ms)^#+ (?:\d+\. )?([^\n]+)|^```(\w*)\n(.*?)^```")
+_COMMAND_LINE = {
+    "bash": re.compile(r"(?m)^(\w.*?)(?: +# (.*))?$"),
+    "console": re.compile(r"(?m)^\$ (.*?)(?: +# (.*))?$"),
+}
 
 
 def read_examples(pages: Iterable[str]) -> dict[str, str]:
-    """Return the commented command lines in the manual's shell code blocks, with their comments."""
-    blocks = (block for page in pages for block in _SHELL_BLOCK.findall(page))
-    return dict(example for block in blocks for example in _COMMENTED_LINE.findall(block))
+    """Return the command lines in the manual's shell code blocks, each with its comment or else its section's heading."""
+    examples: dict[str, str] = {}
+    for page in pages:
+        section = ""
+        for heading, kind, block in _HEADING_OR_BLOCK.findall(page):
+            section = heading or section
+            lines = (
+                _COMMAND_LINE[kind].findall(re.sub(r" *\\\n *", " ", block)) if kind in _COMMAND_LINE else ()
+            )
+            for line, comment in lines:
+                if not comment.startswith("exit "):  # an example of a refusal
+                    examples.setdefault(line, comment or section)
+    return examples
 
 
 def render_command_page(name: str, examples: Mapping[str, str], release: str) -> str:
@@ -40,9 +53,10 @@ def render_command_page(name: str, examples: Mapping[str, str], release: str) ->
         subcommands = [_format_subcommand(one) for one in walk_commands(name) if one != name]
         related = [MAIN_PROGRAM]
     own_examples = [
-        roff.format_list_entry(roff.format_literal_input(line), comment[0].upper() + comment[1:])
-        for line, comment in examples.items()
-        if f"{line} ".startswith(f"{name} ")
+        roff.format_list_entry(
+            roff.format_literal_input(line), examples[line][0].upper() + examples[line][1:]
+        )
+        for line in _choose_examples(name, examples)
     ]
     sections: dict[str, Iterable[str]] = {
         "NAME": [roff.format_name_line(page, summary)],
@@ -51,7 +65,7 @@ def render_command_page(name: str, examples: Mapping[str, str], release: str) ->
         "OPTIONS": _format_entries((one.syntax, one.text) for one in list_visible_parameters(command)),
         "COMMANDS": subcommands,
         "EXIT STATUS": [command.exit_status and roff.format_paragraph(command.exit_status)],
-        "EXAMPLES": own_examples[:EXAMPLES_MAX],
+        "EXAMPLES": own_examples,
         "SEE ALSO": [
             roff.format_references([*((one, SECTION) for one in related), ("cluster.conf", 5)]),
             roff.format_paragraph("The full manual is in /usr/share/doc/standfast."),
@@ -60,6 +74,15 @@ def render_command_page(name: str, examples: Mapping[str, str], release: str) ->
     return roff.format_title(page, SECTION, release) + "".join(
         roff.format_section(title, *parts) for title, parts in sections.items()
     )
+
+
+def _choose_examples(name: str, lines: Iterable[str]) -> list[str]:
+    """Return the first example of each subcommand in the order of the help, and then further ones."""
+    own = [line for line in lines if f"{line} ".startswith(f"{name} ")]
+    by_command = (
+        [line for line in own if f"{line} ".startswith(f"{name} {word} ")] for word in list_subcommands(name)
+    )
+    return list(dict.fromkeys((*(found[0] for found in by_command if found), *own)))[:EXAMPLES_MAX]
 
 
 def _format_subcommand(name: str) -> str:

@@ -124,6 +124,9 @@ def main(
         f"environment variable {WATCHDOG_VARIABLE}, and no watchdog if that is unset",
         default=AUTO,
     ),
+    exit_status="0 after leaving the cluster; 1 after an internal error, the loss of the engine, or a failed stop without "
+    "quorum; 2 for invalid options; 3 if the configuration, the machine or the cluster prevents it from running; 4 if a "
+    "signal or a kill request ended it before it had stopped its services.",
     usage_status=exits.ExitStatus.USAGE,
 )
 def _start_daemon(options: Invocation, open_watchdog: Callable[[Path], Watchdog]) -> int:
