@@ -70,14 +70,12 @@ def make_cluster(page: Chromium, machines: list[BootedMachine]) -> None:
     page.press("Create")
     finish(page)
     page.press("shop")
-    page.until("document.querySelectorAll('table.nodes tr.tone-good').length === 3", TASK_S_MAX)
+    page.until("document.querySelectorAll('.node-card.tone-good').length === 3", TASK_S_MAX)
 
 
 def compose(page: Chromium, machines: list[BootedMachine], power: Path) -> None:
     """A fence device, by which every node is fenced, and a service with an address."""
-    page.press("Configuration")
-    page.press("Edit cluster.conf")
-    page.press("Fencing", ".composer")
+    page.press("Fencing", ".tabs")
     page.press("Set up fencing", ".composer")
     page.until("document.querySelector('.agent-list')")
     page.click("a[href$='agent=fence_lab']")
@@ -93,7 +91,7 @@ def compose(page: Chromium, machines: list[BootedMachine], power: Path) -> None:
     )
     page.press("Add")
     page.until("document.querySelector('.fenced')")
-    page.press("Services", ".composer")
+    page.press("Services", ".tabs")
     page.press("Add a service")
     page.press("Virtual IP with a process")
     page.type_in({"a:address": machines[2].address})
@@ -118,7 +116,7 @@ def test_new_user_makes_a_cluster_whose_service_outlives_its_node(tmp_path: Path
             compose(page, machines, power)
             page.press("Services", ".tabs")
             page.press("web")
-            runs_on = "document.querySelector('.facts-list dd')?.innerText"
+            runs_on = "document.querySelector('.facts-list dd')?.innerText.trim()"
             page.until(f"{runs_on}?.startsWith('vapp')")
             if page.run(runs_on) != "vapp3":
                 page.press("Move")
@@ -130,7 +128,7 @@ def test_new_user_makes_a_cluster_whose_service_outlives_its_node(tmp_path: Path
             page.run("window.isSamePage = true")
             third.close()
             page.until(f"['vapp1', 'vapp2'].includes({runs_on})", TASK_S_MAX)
-            page.until("document.querySelector('.steps')?.innerText.includes('does not answer')")
+            page.until("document.querySelector('.steps')?.textContent.includes('does not answer')")
             assert page.run("window.isSamePage")
             page.press("Nodes", ".tabs")
             page.until("document.querySelectorAll('table.nodes tr.tone-good').length === 3", TASK_S_MAX)
