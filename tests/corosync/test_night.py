@@ -57,7 +57,7 @@ QUESTIONS = (
     Question(
         "who moved it, and by which command?",
         lambda n: (n.dead, "report"),
-        lambda n: (f"root asked to relocate {WEB} to {n.dead}", f"clusvcadm -r {SERVICE} -m {n.dead}"),
+        lambda n: (f"root asked to move {WEB} to {n.dead}", f"clusvcadm -r {SERVICE} -m {n.dead}"),
     ),
     Question(
         "why is it here, and not on the others?",
@@ -174,7 +174,7 @@ QUESTIONS = (
     Question(
         "who has emptied that node?",
         lambda n: (n.dead, "report"),
-        lambda n: (rf"root on vapp.: drain {n.drained} \(standfast drain {n.drained}\)",),
+        lambda n: (rf"root on vapp.: put {n.drained} in standby \(standfast drain {n.drained}\)",),
     ),
     Question(
         "has this one been interrupted before?",

@@ -5,7 +5,10 @@ from collections import defaultdict
 import pytest
 from msgspec.structs import replace
 
+from standfast.conf.instances import is_copy
 from standfast.ledger.causes import trace_causes
+from standfast.ledger.report import build_report
+from standfast.ledger.service_location import describe_state_cause, locate_service
 from standfast.simulation.ledgers import SimulatedEventLogs
 from standfast.simulation.rules.outage_reporting import check_outages_reported
 from standfast.simulation.rules.verdict import Verdict
@@ -14,22 +17,20 @@ from standfast.simulation.world import World
 from standfast.wire.ledger import LedgerLine
 
 SEEDS = {
-    ScenarioFamily.ANY: range(200, 212),
-    ScenarioFamily.STRUCTURE: range(0),
-    ScenarioFamily.FAILOVERS: range(0),
-    ScenarioFamily.CLONES: range(0),
-    ScenarioFamily.OPERATIONS: range(0),
-    ScenarioFamily.REPLICATION: range(0),
+    ScenarioFamily.ANY: range(200, 204),
+    ScenarioFamily.STRUCTURE: (3, 4),
+    ScenarioFamily.FAILOVERS: (3,),
+    ScenarioFamily.CLONES: (2, 4),
+    ScenarioFamily.OPERATIONS: (2, 4),
+    ScenarioFamily.REPLICATION: (6,),
 }
-OTHER_SEEDS = range(1, 3)  # of each other kind
+OTHER_SEEDS = (1,)  # of each other kind
 
 
 @pytest.fixture(scope="module")
 def worlds() -> list[World]:
     found = []
     for kind in ScenarioFamily:
-        if kind is ScenarioFamily.MAINTENANCE:  # outages go undetected there by design
-            continue
         for seed in SEEDS.get(kind, OTHER_SEEDS):
             world = World(draw_family_scenario(seed, kind))
             world.ledgers.is_kept = True
@@ -53,6 +54,15 @@ def test_every_interruption_is_told_with_its_length_and_none_that_was_none(world
     assert wrong == []
 
 
+def test_shares_of_each_outage_add_up_to_its_length(worlds: list[World]) -> None:
+    reports = [build_report(world.ledgers.merged_log(), 0, world.time.now_ms) for world in worlds]
+    periods = [one for report in reports for one in (*report.outages, *report.degraded)]
+
+    assert sum(len(one.shares) > 1 for one in periods) > 5
+    assert [one for one in periods if sum(share.ms for share in one.shares) != one.ms] == []
+    assert [one for one in periods if any(share.ms < 0 for share in one.shares)] == []
+
+
 def test_every_node_writes_down_the_same(ledgers: list[SimulatedEventLogs]) -> None:
     differing = total = 0
     for one in ledgers:
@@ -73,11 +83,18 @@ def test_every_node_writes_down_the_same(ledgers: list[SimulatedEventLogs]) -> N
 def test_whatever_happens_to_a_service_has_its_reason(ledgers: list[SimulatedEventLogs]) -> None:
     lines = [line for one in ledgers for of_node in one.lines.values() for line in of_node]
     services = [line for line in lines if line.event.startswith("service.")]
-    starts = [line for line in services if line.event == "service.starting"]
+    # A copy has only one possible node.
+    starts = [line for line in services if line.event == "service.starting" and not is_copy(line.subject)]
 
     assert len(starts) > 100
     assert [line for line in services if not (line.cause or line.text or line.words)] == []
     assert [line for line in starts if not line.passed or not all(node.because for node in line.passed)] == []
+
+
+def has_disable_expired(start: LedgerLine, lines: list[LedgerLine]) -> bool:
+    """Whether `why` explains a start by a disable that lasted only until the cluster was restarted."""
+    found = locate_service(lines[: lines.index(start) + 1], start.subject)
+    return found is not None and "until a full cluster stop" in describe_state_cause(found)
 
 
 def test_whatever_happens_goes_back_to_what_explains_it(ledgers: list[SimulatedEventLogs]) -> None:
@@ -95,7 +112,8 @@ def test_whatever_happens_goes_back_to_what_explains_it(ledgers: list[SimulatedE
                 line.event == "service.starting" and line.subject in have_run
             ):
                 seen += 1
-                unexplained.extend([line] if trace_causes(line, lines)[0].event == line.event else [])
+                is_root = trace_causes(line, lines)[0].event == line.event
+                unexplained.extend([line] if is_root and not has_disable_expired(line, lines) else [])
 
     assert seen > 100
     assert unexplained == []

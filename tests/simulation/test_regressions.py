@@ -30,12 +30,6 @@ def test_core_passes_the_schedule_and_its_ledger_tells_each_interruption(breakag
     world = World(regression_of(breakage).scenario)
     world.ledgers.is_kept = True
     assert run_world(world).violations == ()
-    if world.scenario.maintenance:  # outages go undetected there by design
-        return
-    if (
-        world.scenario.structural or world.scenario.replication
-    ):  # the rule knows no interruptions of single resources
-        return
     assert (
         check_outages_reported(world.chronicle, world.ledgers.merged_log(), world.time.now_ms).because == ""
     )

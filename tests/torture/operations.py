@@ -48,6 +48,7 @@ def _choose_service(trial: Trial, rng: Random) -> str:
 
 def inject_fault(trial: Trial, subject: str, fault: str) -> None:
     trial.log(f"inject {fault} into {subject}")
+    trial.note_injection(fault, subject)
     trial.workload.inject_fault(subject, fault)
 
 
@@ -97,6 +98,7 @@ def crash_server(trial: Trial, rng: Random) -> None:
 def crash_daemon(trial: Trial, rng: Random) -> None:
     node = choose_node(trial, rng)
     trial.log(f"kill the daemon of {node}")
+    trial.note_injection("kill daemon", node)
     trial.nodes.kill_daemon(node)
     trial.watch(rng.choice((0.3, 1, 3)))
     if rng.random() < 0.7:
@@ -161,6 +163,8 @@ def cut_links(trial: Trial, rng: Random) -> None:
         inject_fault(trial, "fencing", "outage")
     for other in rng.choice((others, others, others[:1])):
         trial.log(f"cut the link between {node} and {other}")
+        trial.note_injection("cut link", node)
+        trial.note_injection("cut link", other)
         trial.nodes.cut_link(node, other)
     trial.watch(rng.choice((0, 4, 10)))
 

@@ -28,6 +28,7 @@ from tests.torture.postgresql import trial as database_trial
 from tests.torture.postgresql.trial import DatabaseTrial, create_database
 from tests.torture.postgresql.workload import DatabaseWorkload
 from tests.torture.recovery import await_recovery
+from tests.torture.report_check import check_report
 from tests.torture.statements.judge import check_statements
 from tests.torture.statements.lost_node import check_statements_before_fencing
 from tests.torture.trial import Transcript, Trial
@@ -149,7 +150,7 @@ def run_rounds(
 
 def _run_round(trial: Trial, seed: int, number: int) -> None:
     rng = Random(f"{seed}/{number}")
-    steps = rng.randint(4, 9)
+    began_s, steps = time.time(), rng.randint(4, 9)
     weights = WEIGHTS | NODE_FAULTS
     slow_down_servers(trial, rng)
     if trial.workload.variant.disks:
@@ -159,4 +160,6 @@ def _run_round(trial: Trial, seed: int, number: int) -> None:
         apply_operation(trial, Random(f"{seed}/{number}/{step}"), weights)
     if trial.workload.variant.disks:
         disk_faults.restore_disks(trial, rng)
+    versions = dict(trial.expected.versions)  # the recovery forgets the earlier ones
     await_recovery(trial)
+    check_report(trial, began_s, versions | trial.expected.versions)

@@ -51,6 +51,14 @@ class Command(NamedTuple):
     on_success: Callable[[], None]
 
 
+class Injection(NamedTuple):
+    """A fault or a command, and the node or server that it was applied to."""
+
+    time_s: float
+    action: str
+    subject: str
+
+
 class Trial:
     def __init__(
         self,
@@ -74,6 +82,7 @@ class Trial:
         self.is_idle = False  # nothing has happened since the last recovery
         self.crashed: set[str] = set()  # servers, since the last recovery
         self.boot_ids: dict[str, str] = {}  # of the nodes that are on, and neither stopped nor fenced
+        self.injections: list[Injection] = []
         self.counts = counts
         self._executor = executor
         self._interrupt = interrupt
@@ -121,12 +130,16 @@ class Trial:
         """Return the nodes that are on and run a daemon."""
         return [node for node in self.boot_ids if self.nodes.find_daemon(node)]
 
+    def note_injection(self, action: str, subject: str) -> None:
+        self.injections.append(Injection(time.time(), action, subject))
+
     def start_command(
         self, subject: str, node: str, text: str, on_success: Callable[[], None] = lambda: None
     ) -> None:
         """Run a command in the background, unless one about the same subject is still running."""
         if subject not in self.pending:
             self.log(f"{node}# {text}")
+            self.note_injection(text, node)
             result = self._executor.submit(self.nodes.run_command, node, *text.split())
             self.pending[subject] = Command(f"{node}# {text}", result, on_success)
 
@@ -177,6 +190,7 @@ class Trial:
 
     def switch_power(self, node: str, action: str) -> None:
         self.log(f"power {action} {node}")
+        self.note_injection(f"power {action}", node)
         self.nodes.switch_power(node, action)
 
     def start_node(self, node: str) -> None:

@@ -1,21 +1,46 @@
-"""Traces an event in the event log back to its root cause."""
+"""Traces an event in the event log back to its root cause, by the causes that the lines record."""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from itertools import takewhile
 
-from standfast.ledger.line_fields import get_reason
+from standfast.conf.instances import get_configured_name
+from standfast.ids import ServiceName
+from standfast.ledger.legacy_causes import infer_service_cause
 from standfast.ledger.service_state import STATES
-from standfast.wire.ledger import DAEMON_STARTED, PARTS_STOP, STOPPED_ALONE, Cause, CauseKind, LedgerLine
+from standfast.wire.ledger import (
+    DAEMON_STARTED,
+    PARTS_STOP,
+    STOPPED_ALONE,
+    WAIT_ENDED,
+    Cause,
+    CauseKind,
+    LedgerLine,
+    WaitKind,
+    find_last_index,
+)
 
 STEPS_MAX = 50
 NEARBY_MS = 2000  # maximum time between a daemon's exit and its peers losing contact with it
-NEW_MS = 30_000  # a service that first appears this soon after a new cluster.conf was added by it
+REACTION_MS = 30_000  # maximum time between a change and the move that it causes
 SAME_MS = 100  # events of one node that are this close are simultaneous
 OPERATOR_EVENTS = frozenset(
     {"operator.asked", "config.activated", "node.drained", "node.manager-stopped", "cluster.halting"}
 )
 """The root causes that are an operator's decision."""
+NODE_RETURNS = frozenset({"member.online", "node.undrained", "node.manager-started"})
+_FENCING_CAUSES = frozenset(
+    {
+        "member.lost",
+        "member.left",
+        "member.away",
+        "member.missed",
+        "daemon.ended",
+        "quorum.lost",
+        "operator.asked",
+    }
+)
+_DELAYS = frozenset({WaitKind.FENCING, WaitKind.PROBE, WaitKind.PROMOTION})
 _NODE_EVENT_PREFIXES = ("member.", "node.", "daemon.", "quorum.")
 
 
@@ -32,7 +57,7 @@ def trace_causes(line: LedgerLine, lines: Sequence[LedgerLine]) -> tuple[LedgerL
     if found[0].event == "operator.asked" and len(found) > 1 and found[1].event == "fence.done":
         # A manual acknowledgement is not the root cause: the loss of the node is.
         node = found[1].subject
-        loss = _find_last_index(
+        loss = find_last_index(
             lines, at, lambda earlier: earlier.event == "member.lost" and earlier.subject == node
         )
         found[:0] = [] if loss is None else [lines[loss]]
@@ -53,51 +78,93 @@ def _find_direct_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -
     if line.event == STOPPED_ALONE:
         return _find_quorum_loss(line, lines)
     if line.event == PARTS_STOP:
-        return _find_last_index(lines, at, lambda earlier: earlier.event == "config.activated")
-    cause = line.cause
-    # An activation is logged after the service changes that it causes, with the same timestamp.
-    config_end = bisect_right(lines, line.at_ms, key=lambda one: one.at_ms)
-    end = config_end if cause is not None and cause.kind == CauseKind.CONFIG else at
-    meant = (
-        None
-        if cause is None
-        else _find_last_index(lines, end, lambda earlier: _matches_cause(cause, earlier, line))
+        return find_last_index(lines, at, lambda earlier: earlier.event == "config.activated")
+    if line.event.startswith("service."):
+        return _find_service_cause(line, lines, at)
+    recorded = _resolve_cause(line, lines, at)
+    if not line.event.startswith("fence.") or (recorded is not None and _explains_fencing(lines[recorded])):
+        return recorded
+    # The node has rejoined, or was absent when the cluster started.
+    return find_last_index(
+        lines, at, lambda one: one.event in ("member.lost", "fence.awaited") and one.subject == line.subject
     )
-    if cause is not None and cause.kind == CauseKind.SERVICE and line.event == "service.stopping":
-        # Services that stop in one decision are logged in any order.
-        later = (n for n in range(at + 1, config_end) if lines[n].event == line.event)
-        meant = next((n for n in later if lines[n].subject == cause.subject), meant)
-    if meant is None and line.event.startswith("fence."):
-        return _find_last_index(
-            lines, at, lambda one: one.event == "fence.awaited" and one.subject == line.subject
-        )
-    if not line.event.startswith("service."):
-        return meant
-    # The cause is the service's previous state change, unless that was a start or a later cause is known.
-    own = _find_last_index(
+
+
+def _explains_fencing(line: LedgerLine) -> bool:
+    return line.event in _FENCING_CAUSES or (line.event == DAEMON_STARTED and line.unsure_ms > 0)
+
+
+def _find_service_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -> int | None:
+    """Find the cause of a service event. All steps of a request name the request, and the chain includes each of them."""
+    kind = None if line.cause is None else line.cause.kind
+    if kind == CauseKind.FAILURE:
+        return None
+    own = find_last_index(
         lines, at, lambda earlier: earlier.subject == line.subject and earlier.event in STATES
     )
-    if own is None and meant is None:
-        return _find_last_index(
-            lines,
-            config_end,
-            lambda earlier: earlier.event == "config.activated" and _is_added_by_config(line, earlier),
-        )
-    if own is None or (meant is not None and meant > own):
-        return meant
-    if _is_unrequested_start(line, lines[own]):
+    recorded = _resolve_cause(line, lines, at)
+    if recorded is None and line.event == "service.starting":
+        recorded = _find_start_trigger(line, lines, at, own)
+    if recorded is not None and (own is None or recorded > own):
+        return recorded
+    if kind is not None and own is not None and lines[own].event != "service.started":
+        return own
+    return infer_service_cause(line, lines, at, own)
+
+
+def _find_start_trigger(
+    start: LedgerLine, lines: Sequence[LedgerLine], at: int, own: int | None
+) -> int | None:
+    """Find the end of the last wait that made a start possible, as opposed to one that only delayed it."""
+    for n in range(at - 1, -1 if own is None else own, -1):
+        one = lines[n]
+        if one.subject == start.subject and one.wait and one.wait not in _DELAYS:
+            return n if one.event == WAIT_ENDED and _resolve_cause(one, lines, n) is not None else None
+    return None
+
+
+def _resolve_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -> int | None:
+    """Return the index of the event that the line's `cause` refers to, or None if the log lacks it."""
+    cause = line.cause
+    if cause is None or cause.kind == CauseKind.PREVIOUS:
         return None
-    return _find_unobserved_stop_cause(line, lines, own, at) if lines[own].event == "service.started" else own
+    if cause.kind in (CauseKind.REQUIREMENT, CauseKind.PREFERENCE):
+        return _find_placement_change(cause, line, lines, at)
+    end = bisect_right(lines, line.at_ms, key=lambda one: one.at_ms)
+    if cause.kind == CauseKind.SERVICE and line.event == "service.stopping":
+        # Services that stop in one decision are logged in any order.
+        for n in range(at + 1, end):
+            if (lines[n].event, lines[n].subject) == (line.event, cause.subject):
+                return n
+    # An activation is logged after the service changes that it causes, with the same timestamp.
+    before = end if cause.kind == CauseKind.CONFIG else at
+    return find_last_index(lines, before, lambda earlier: _matches_cause(cause, earlier, line))
 
 
-def _is_unrequested_start(line: LedgerLine, before: LedgerLine) -> bool:
-    """Whether a service starts unasked after a disable or a stop: that request has expired, and is not the cause."""
-    was_stopped = (
-        before.event == "service.stopped" and get_reason(before).arguments.get("operation") == "stop"
-    )
-    if line.cause is not None or line.event == before.event:
-        return False
-    return (was_stopped and line.event == "service.starting") or before.event == "service.disabled"
+def _find_placement_change(
+    cause: Cause, line: LedgerLine, lines: Sequence[LedgerLine], at: int
+) -> int | None:
+    """Find the change to which the scheduler reacted: a configuration, a ban, an attribute or a node's return."""
+    subjects = (cause.subject, line.subject, get_configured_name(ServiceName(line.subject)))
+    attribute = None
+    for n in range(at - 1, -1, -1):
+        one = lines[n]
+        if one.subject == line.subject and one.event in STATES:
+            break
+        is_recent = line.at_ms - one.at_ms <= REACTION_MS
+        # The return of any node makes the scheduler look for better ones.
+        is_return = one.event in NODE_RETURNS and (is_recent or one.subject == cause.subject)
+        if is_return and cause.kind == CauseKind.PREFERENCE:
+            return n
+        if not is_recent:
+            continue
+        # Bans and attributes are not requests of the replicated log, so only the node that was asked records them.
+        is_setting = one.event == "operator.asked" and one.told_by and one.subject in subjects
+        if is_setting or one.event == "config.activated":
+            return n
+        if attribute is None and one.event == "attribute.changed" and cause.subject in ("", one.subject):
+            attribute = n
+    return attribute
 
 
 def _find_daemon_exit(loss: LedgerLine, lines: Sequence[LedgerLine], at: int) -> int | None:
@@ -117,38 +184,6 @@ def _find_quorum_loss(stop: LedgerLine, lines: Sequence[LedgerLine]) -> int | No
     return next((n for n in near if (lines[n].event, lines[n].subject) == ("quorum.lost", stop.node)), None)
 
 
-def _is_added_by_config(line: LedgerLine, activated: LedgerLine) -> bool:
-    """Return True if this cluster.conf introduced a previously unknown service."""
-    return line.event == "service.stopped" and line.at_ms - activated.at_ms < NEW_MS
-
-
-def _find_unobserved_stop_cause(
-    line: LedgerLine, lines: Sequence[LedgerLine], started: int, at: int
-) -> int | None:
-    """Find what stopped a service that was believed to run: quorum loss, power loss, or all daemons being down."""
-    node = lines[started].node
-    return next(
-        (n for n in range(started + 1, at) if lines[n].subject == node and _is_stop_cause(lines[n], line)),
-        None,
-    )
-
-
-def _is_stop_cause(earlier: LedgerLine, line: LedgerLine) -> bool:
-    """Return True if a node event stopped a service that was later found stopped or started elsewhere."""
-    match line.event:
-        case "service.stopped":
-            was_off = earlier.event == DAEMON_STARTED and earlier.unsure_ms > 0
-            return was_off or earlier.event == "quorum.lost"
-        case "service.starting":
-            return earlier.event in (DAEMON_STARTED, "fence.done")
-        case _:
-            return False
-
-
-def _find_last_index(lines: Sequence[LedgerLine], at: int, is_it: Callable[[LedgerLine], bool]) -> int | None:
-    return next((place for place in range(at - 1, -1, -1) if is_it(lines[place])), None)
-
-
 def _matches_cause(cause: Cause, earlier: LedgerLine, line: LedgerLine) -> bool:
     match cause.kind:
         case CauseKind.REQUEST:
@@ -164,6 +199,8 @@ def _matches_cause(cause: Cause, earlier: LedgerLine, line: LedgerLine) -> bool:
         case CauseKind.CONFIG:
             return earlier.event == "config.activated"
         case CauseKind.SERVICE:
-            return earlier.subject == cause.subject
+            return earlier.subject == cause.subject and not earlier.wait
+        case CauseKind.EVENT:
+            return earlier.id == cause.subject
         case _:
             return False  # a kind from a later release

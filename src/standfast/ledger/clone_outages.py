@@ -1,7 +1,7 @@
 """Derives the outages of clones from the interruptions of their instances.
 
 A clone is down while none of its copies runs, and its primary role while no copy is promoted. A single copy has an
-outage only if it fails, until it runs again or a spare has replaced it.
+outage only if it fails, until it runs again or a spare has replaced it. clone_shortfalls.py counts the copies.
 """
 
 from collections import defaultdict
@@ -19,7 +19,7 @@ from standfast.wire.ledger import LedgerLine
 _FORGOTTEN = "service.forgotten"
 
 
-class _Change(NamedTuple):
+class InstanceChange(NamedTuple):
     """An instance begins to run on `node`, begins an `interruption` or, with neither, is removed."""
 
     at_ms: int
@@ -39,52 +39,62 @@ def merge_clone_outages(
     interruptions: Sequence[Interruption], lines: Iterable[LedgerLine]
 ) -> Sequence[Interruption]:
     """Replace the interruptions of copies and primaries with outages, ordered by start time."""
-    changes: dict[str, list[_Change]] = {
-        get_outage_subject(one.service): [] for one in interruptions if _is_instance(one.service)
-    }
-    if not changes:
+    if not any(_is_instance(one.service) for one in interruptions):
         return interruptions
+    found = [one for one in interruptions if not _is_instance(one.service)]
+    for subject, own in group_instance_changes(interruptions, lines).items():
+        found += _iter_outages(subject, own)
+    return sorted(found, key=attrgetter("from_ms", "service"))
+
+
+def group_instance_changes(
+    interruptions: Iterable[Interruption], lines: Iterable[LedgerLine]
+) -> dict[str, list[InstanceChange]]:
+    """Return the changes of each clone's copies and of its primaries, ordered by time."""
+    changes: dict[str, list[InstanceChange]] = defaultdict(list)
     last_ms: dict[str, int] = defaultdict(int)
     for change in sorted(_iter_changes(interruptions, lines), key=attrgetter("line.at_ms")):
         # The estimated time of a failure can precede the instance's start.
         at_ms = last_ms[change.instance] = max(last_ms[change.instance], change.at_ms)
-        changes.get(get_outage_subject(change.instance), []).append(change._replace(at_ms=at_ms))
-    found = [one for one in interruptions if not _is_instance(one.service)]
-    for subject, own in changes.items():
-        found += _iter_outages(subject, sorted(own, key=attrgetter("at_ms")))
-    return sorted(found, key=attrgetter("from_ms", "service"))
+        changes[get_outage_subject(change.instance)].append(change._replace(at_ms=at_ms))
+    return {subject: sorted(own, key=attrgetter("at_ms")) for subject, own in changes.items()}
 
 
 def _is_instance(name: str) -> bool:
     return is_copy(name) or is_primary(name)
 
 
-def _iter_changes(interruptions: Iterable[Interruption], lines: Iterable[LedgerLine]) -> Iterator[_Change]:
+def _iter_changes(
+    interruptions: Iterable[Interruption], lines: Iterable[LedgerLine]
+) -> Iterator[InstanceChange]:
     has_run: set[str] = set()
     for line in lines:
         if line.event in UP and _is_instance(line.subject) and line.subject not in has_run:
             has_run.add(line.subject)
-            yield _Change(line.at_ms, line.subject, line, line.node)
+            yield InstanceChange(line.at_ms, line.subject, line, line.node)
         elif line.event == _FORGOTTEN and _is_instance(line.subject):
             has_run.discard(line.subject)
-            yield _Change(line.at_ms, line.subject, line)
+            yield InstanceChange(line.at_ms, line.subject, line)
     for one in interruptions:
         if _is_instance(one.service):
-            yield _Change(one.from_ms, one.service, one.first, interruption=one)
+            yield InstanceChange(one.from_ms, one.service, one.first, interruption=one)
             if one.until_ms is not None and one.target:
-                yield _Change(one.until_ms, one.service, one.lines[-1], one.target)
+                yield InstanceChange(one.until_ms, one.service, one.lines[-1], one.target)
 
 
-def _iter_outages(subject: str, changes: Iterable[_Change]) -> Iterator[Interruption]:
+def _iter_outages(subject: str, changes: Iterable[InstanceChange]) -> Iterator[Interruption]:
     runs: dict[str, bool] = {}
     # Each outage is stored with the number of running instances that ends it.
     ongoing: dict[str, tuple[Interruption, int]] = {}
+    may_run_ms = 0  # until when an instance that was told to stop may have kept running
     for at_ms, instance, line, node, begun in changes:
         runs[instance] = bool(node)
         count = sum(runs.values())
         if begun is not None:
+            may_run_ms = max(may_run_ms, begun.from_ms + begun.less_ms)
             if not count:
-                ongoing.setdefault(subject, (replace(begun, service=subject), 1))
+                less_ms = max(begun.less_ms, may_run_ms - at_ms)
+                ongoing.setdefault(subject, (replace(begun, service=subject, less_ms=less_ms), 1))
             elif is_copy(instance) and begun.first.event in FAILURE_EVENTS:
                 ongoing[instance] = begun, count + 1
             continue

@@ -7,7 +7,8 @@ from itertools import takewhile
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.line_fields import get_fence_failure, get_fencing_node, get_observation
+from standfast.ledger.legacy_text import get_observation
+from standfast.ledger.line_fields import get_fence_failure, get_fencing_node
 from standfast.ledger.sentences import describe_event, strip_daemon_prefix
 from standfast.wire.ledger import DAEMON_STARTED, LedgerLine
 

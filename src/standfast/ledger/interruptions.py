@@ -6,6 +6,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from standfast.ledger.freezes import find_maintenance_periods
 from standfast.ledger.last_alive import SOON_MS, LastAliveIndex, ServiceEndTime
 from standfast.ledger.line_fields import get_reason
 from standfast.ledger.log_continuity import LogContinuityTracker, get_founding_view
@@ -52,6 +53,9 @@ class _OutageTracker:
         self._found = {(_get_log_entry_id(line), line.subject) for line in lines if line.event in UP}
         self._ended: list[Interruption] = []
         self._now: dict[str, State] = {}
+        self._successors: dict[str, str] = {}  # the new names of renamed services
+        self._daemon_start_ms: dict[str, int] = {}
+        self._maintenance = find_maintenance_periods(lines)
         self._last_ms = 0
         self._log = LogContinuityTracker()
         # the latest stall, which may have delayed the detection of a loss
@@ -62,7 +66,11 @@ class _OutageTracker:
 
     def list_outages(self) -> tuple[Interruption, ...]:
         """Return all finished and ongoing outages, ordered by start time."""
-        still = [state.begun for state in self._now.values() if isinstance(state, ServiceDown)]
+        still = [
+            replace(state.begun, less_ms=max(state.begun.less_ms, _compute_stop_wait_ms(state.begun)))
+            for state in self._now.values()
+            if isinstance(state, ServiceDown)
+        ]
         for service, state in self._now.items():
             if isinstance(state, ServiceUp) and state.absent_ms is not None and not state.is_recorded:
                 still.append(
@@ -79,7 +87,7 @@ class _OutageTracker:
         known = self._now.get(line.subject)
         if line.event == "service.migrating" and isinstance(known, ServiceDown):
             return  # a migration does not prove that the service is running
-        if isinstance(known, ServiceDown) and _is_overtaken_by_failure(known, line):
+        if isinstance(known, ServiceDown) and self._is_overtaken_by_failure(known, line):
             return
         if line.event in UP or (line.event in _LOCAL_UP_EVENTS and isinstance(known, ServiceDown)):
             if isinstance(known, ServiceDown) and known.has_run:
@@ -105,11 +113,9 @@ class _OutageTracker:
             else:
                 self._now[line.subject] = self._begin_unobserved_outage(known, line)
         elif line.event == "service.forgotten":
-            self._now.pop(line.subject, None)
-            if isinstance(known, ServiceUp) and not known.is_recorded:
-                known = self._begin_unobserved_outage(known, line)
-            if isinstance(known, ServiceDown) and not _is_service_removal(known.begun.first):
-                self._end_outage(known.begun, line, line.at_ms, "")
+            self._handle_removal(line)
+        elif line.event == ledger.RENAMED:
+            self._successors[line.source] = line.subject
         elif line.event in (ledger.STOPPED_ALONE, ledger.PARTS_STOP, ledger.PART_DOWN, ledger.FAILED_ALONE):
             if isinstance(known, ServiceUp) and line.node in (known.node, known.source):
                 self._now[line.subject] = ServiceDown(begin_interruption(line.subject, line, line.node))
@@ -122,6 +128,35 @@ class _OutageTracker:
         else:
             self._apply_node_event(line)
         self._last_ms = line.at_ms
+
+    def _is_overtaken_by_failure(self, known: ServiceDown, line: ledger.LedgerLine) -> bool:
+        """Return True if a start or an adoption is logged after the node saw the service fail, and so ends no outage."""
+        last = known.begun.lines[-1]
+        if (line.event, last.node) != ("service.started", line.node):
+            return False
+        if last.event == ledger.PART_DOWN and get_reason(line).code is ReasonCode.FOUND_RUNNING:
+            return self._is_from_current_daemon(last)
+        return last.event == ledger.FAILED_ALONE
+
+    def _is_from_current_daemon(self, line: ledger.LedgerLine) -> bool:
+        return line.at_ms > self._daemon_start_ms.get(line.node, line.at_ms)
+
+    def _handle_removal(self, line: ledger.LedgerLine) -> None:
+        """Forget a service. If it was renamed, its outage continues under the new name."""
+        known, name = self._now.pop(line.subject, None), self._successors.pop(line.subject, None)
+        if isinstance(known, ServiceUp) and not known.is_recorded:
+            known = self._begin_unobserved_outage(known, line)
+        if not isinstance(known, ServiceDown):
+            return
+        if name is None or not known.has_run:
+            if not _is_service_removal(known.begun.first):
+                self._end_outage(known.begun, line, line.at_ms, "")
+            return
+        begun, successor = replace(known.begun, service=name), self._now.get(name)
+        if isinstance(successor, ServiceUp):
+            self._end_outage(begun, line, successor.since_ms, successor.node)
+        elif not isinstance(successor, ServiceDown) or not successor.has_run:
+            self._now[name] = ServiceDown(begun)
 
     def _begin_unobserved_outage(self, known: ServiceUp, line: ledger.LedgerLine) -> ServiceDown:
         """Begin the outage of a service that stopped while all daemons were down."""
@@ -272,6 +307,7 @@ class _OutageTracker:
 
     def _handle_daemon_start(self, line: ledger.LedgerLine) -> None:
         """Handle a daemon start: the node's services may have stopped since the previous daemon exited."""
+        self._daemon_start_ms[line.subject] = line.at_ms
         since_ms = line.at_ms - line.took_ms if line.took_ms else self._last_ms
         if line.subject in self._online:
             self._online.discard(line.subject)
@@ -301,6 +337,7 @@ class _OutageTracker:
                 continue
             if (
                 state.begun.lines[-1].event == ledger.PART_DOWN
+                and not self._is_from_current_daemon(state.begun.lines[-1])
                 and (_get_log_entry_id(line), service) not in self._gone
             ):
                 self._end_outage(state.begun, line, line.at_ms, line.subject)
@@ -372,6 +409,15 @@ class _OutageTracker:
         lines = begun.lines if begun.lines[-1] is line else (*begun.lines, line)
         from_ms = min(begun.from_ms, until_ms)
         late_ms = max(begun.less_ms, _compute_stop_wait_ms(begun))
+        if (
+            begun.lines[-1].event == ledger.STOPPED_ALONE
+            and get_reason(line).code is ReasonCode.FOUND_RUNNING
+        ):
+            late_ms += until_ms - begun.lines[-1].at_ms  # its daemon exited before the stop took effect
+        for period in self._maintenance if begun.first.event in ("member.lost", ledger.WOKE) else ():
+            # An operator may have moved the service away from that node.
+            if period.from_ms <= from_ms:
+                late_ms = max(late_ms, (period.until_ms or until_ms) - from_ms)
         less_ms = min(late_ms + estimate_unreported_uptime_ms(lines, self._signs), until_ms - from_ms)
         told = replace(begun, from_ms=from_ms, until_ms=until_ms, target=target, lines=lines, less_ms=less_ms)
         self._ended.append(told)
@@ -387,7 +433,9 @@ def _compute_stop_wait_ms(outage: Interruption) -> int:
         or not later[0].took_ms
     ):
         return 0
-    if decided.cause is None:  # the service itself had failed
+    if (
+        decided.cause is None or decided.cause.kind == ledger.CauseKind.FAILURE
+    ):  # the service itself had failed
         return 0
     waited_ms = later[0].at_ms - later[0].took_ms - decided.at_ms
     return waited_ms if waited_ms >= STOP_WAIT_MS_MIN else 0
@@ -460,9 +508,3 @@ def estimate_unreported_uptime_ms(lines: Iterable[ledger.LedgerLine], signs: Las
             end_ms = signs.estimate_stop_time("", start.node, assumed, start.at_ms).at_ms
         found += end_ms - start.at_ms
     return found
-
-
-def _is_overtaken_by_failure(known: ServiceDown, line: ledger.LedgerLine) -> bool:
-    """Return True if a start or an adoption is logged after the node has seen the service fail, and so ends no outage."""
-    last = known.begun.lines[-1]
-    return (line.event, last.event, last.node) == ("service.started", ledger.FAILED_ALONE, line.node)

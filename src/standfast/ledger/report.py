@@ -1,21 +1,24 @@
 """Builds the data of `standfast report`: outages and their causes, fencings, and operator changes."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence, find_absences
-from standfast.ledger.causes import OPERATOR_EVENTS, trace_causes
+from standfast.ledger.causes import trace_causes
 from standfast.ledger.clone_outages import get_outage_subject, merge_clone_outages
+from standfast.ledger.clone_shortfalls import Shortfall, clip_interruption, find_shortfalls
 from standfast.ledger.interruptions import find_interruptions
+from standfast.ledger.legacy_text import rename_operation
 from standfast.ledger.line_fields import get_fence_failure, get_fence_outcome
-from standfast.ledger.sentences import describe_event, describe_root_cause, get_requester, strip_daemon_prefix
+from standfast.ledger.outage_shares import OutageDivider, OutageShare
+from standfast.ledger.sentences import describe_event, get_requester, strip_daemon_prefix
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.ledger.storage_periods import StoragePeriod, find_storage_periods
-from standfast.ledger.unknown_time import UnknownPeriod, find_unknown_periods
+from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod, find_unknown_periods
 from standfast.wire.ledger import CauseKind, LedgerLine, join_operator, split_operator
 
 
@@ -45,8 +48,19 @@ class Outage(Struct, frozen=True, kw_only=True):
     steps: tuple[Step, ...]
     restored_ms: int | None = None  # when the outage ended, if that was after the end of the report
     is_failure: bool = False  # the service itself failed, as opposed to a node failure or a planned stop
-    is_planned: bool = False  # an operator's action or a failback, during which nothing failed
+    is_planned: bool = (
+        False  # all of its time was planned: an operator's action or a failback, and nothing failed
+    )
     count: int = 1  # the number of outages that were merged into this incident
+    shares: tuple[OutageShare, ...] = ()  # `ms` by cause, the root cause first
+    planned_ms: int = 0
+    running: int = 0  # of a degraded clone: how many copies ran, of `wanted`
+    wanted: int = 0
+
+    @property
+    def later_shares(self) -> tuple[OutageShare, ...]:
+        """The causes that prolonged the outage."""
+        return self.shares[1:]
 
 
 class Fencing(Struct, frozen=True, kw_only=True):
@@ -81,6 +95,12 @@ class OperatorAction(Struct, frozen=True, kw_only=True):
     refusal: str = ""
     previous: str = ""
     node: str = ""  # where the command ran
+    is_config_change: bool = False  # the report also has it as a configuration change
+
+    @property
+    def operation(self) -> str:
+        """The request in the words of today's commands."""
+        return rename_operation(self.text)
 
     @property
     def requester(self) -> str:
@@ -90,7 +110,7 @@ class OperatorAction(Struct, frozen=True, kw_only=True):
     @property
     def description(self) -> str:
         """The request with the old value."""
-        return f"{self.text}, was {self.previous}" if self.previous else self.text
+        return f"{self.operation}, was {self.previous}" if self.previous else self.operation
 
 
 class NewConfig(Struct, frozen=True, kw_only=True):
@@ -124,13 +144,12 @@ class Report(Struct, frozen=True, kw_only=True):
     unknown: tuple[UnknownPeriod, ...] = ()
     storage: tuple[StoragePeriod, ...] = ()
     lost_locks: tuple[Step, ...] = ()
+    degraded: tuple[Outage, ...] = ()  # periods in which a clone ran some copies, but too few
 
 
 _LOCK_LOSSES = frozenset({"lock.lost", "lock.killed"})
 _TROUBLES = frozenset({"service.recoverable", "service.failed"})
 UNRECORDED_FENCING = "it rejoined, and no result of the fencing is recorded"
-_PLANNED_CAUSES = OPERATOR_EVENTS | {"member.online", "node.undrained"}
-_UNPLANNED_STEPS = FAILURE_EVENTS | _TROUBLES | {"member.lost", "fence.done"}
 
 
 def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, service: str = "") -> Report:
@@ -142,11 +161,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
     told = find_interruptions(lines)
     outages = merge_clone_outages(told, lines)
     found = [
-        one
-        for one in outages
-        if one.from_ms <= until_ms
-        and (one.until_ms is None or one.until_ms >= since_ms)
-        and is_selected(one.service, service)
+        one for one in outages if _overlaps(one, since_ms, until_ms) and is_selected(one.service, service)
     ]
     end_ms = max(until_ms, lines[-1].at_ms) if lines else until_ms
     away = tuple(one for one in find_absences(lines, since_ms, end_ms, told) if one.from_ms <= until_ms)
@@ -168,11 +183,20 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
         if event != "service.forgotten" and is_selected(name, service)
     }
     listed = services | {one.service for one in found}
+    divider = OutageDivider(lines)
+    degraded = (
+        _build_degradation(one, divider, lines, until_ms)
+        for one in find_shortfalls(told, lines)
+        if _overlaps(one, since_ms, until_ms) and is_selected(one.missing.service, service)
+    )
+    activations = [line for line in recent if line.event == "config.activated"]
+    activated = {line.cause.subject for line in activations if line.cause is not None}
     return Report(
         since_ms=since_ms,
         until_ms=until_ms,
         services=tuple(sorted(services)),
-        outages=tuple(_build_outage(one, lines, until_ms) for one in found),
+        outages=tuple(_build_outage(one, divider, lines, until_ms) for one in found),
+        degraded=tuple(one for one in degraded if one.ms >= UNSURE_MS or one.is_failure),
         fencings=tuple(one for one in fencings if one.from_ms <= until_ms),
         blackouts=tuple(one for one in blackouts if one.from_ms <= until_ms),
         absences=away,
@@ -181,11 +205,12 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
         ),
         storage=find_storage_periods(lines, since_ms, until_ms),
         unknown=tuple(one for one in unknown if get_outage_subject(one.service) in listed),
-        configs=tuple(
-            _build_config_change(line, asked) for line in recent if line.event == "config.activated"
-        ),
+        configs=tuple(_build_config_change(line, asked) for line in activations),
         deeds=tuple(
-            _build_operator_action(line, refusals.get(line.request, ""))
+            replace(
+                _build_operator_action(line, refusals.get(line.request, "")),
+                is_config_change=line.request in activated,
+            )
             for line in recent
             if line.event == "operator.asked" and is_selected(line.subject, service)
         ),
@@ -197,14 +222,38 @@ def is_selected(name: str, service: str) -> bool:
     return not service or service in (name, get_configured_name(ServiceName(name)))
 
 
-def _build_outage(one: Interruption, lines: Sequence[LedgerLine], until_ms: int) -> Outage:
+def list_downtimes(outages: Iterable[Outage], degraded: Sequence[Outage]) -> list[Outage]:
+    """Return the outages and the degraded periods in order, without the failures of copies that the latter include."""
+    clones = {one.service for one in degraded}
+    whole = (
+        one for one in outages if not (is_copy(one.service) and get_outage_subject(one.service) in clones)
+    )
+    return sorted((*whole, *degraded), key=lambda one: one.from_ms)
+
+
+def _overlaps(period: Interruption | Shortfall, since_ms: int, until_ms: int) -> bool:
+    return period.from_ms <= until_ms and (period.until_ms is None or period.until_ms >= since_ms)
+
+
+def _build_degradation(
+    one: Shortfall, divider: OutageDivider, lines: Sequence[LedgerLine], until_ms: int
+) -> Outage:
+    outage = _build_outage(clip_interruption(one), divider, lines, until_ms)
+    return replace(outage, service=get_outage_subject(outage.service), running=one.running, wanted=one.wanted)
+
+
+def _build_outage(
+    one: Interruption, divider: OutageDivider, lines: Sequence[LedgerLine], until_ms: int
+) -> Outage:
     restored_ms = None
     if one.until_ms is not None and one.until_ms > until_ms:
         one, restored_ms = replace(one, until_ms=None, target=""), one.until_ms
     causes = trace_causes(one.first, lines)
+    shares = divider.divide_outage(one, causes, one.from_ms + one.compute_duration_ms(until_ms))
     return Outage(
-        is_planned=causes[0].event in _PLANNED_CAUSES
-        and _UNPLANNED_STEPS.isdisjoint(line.event for line in (*causes, *one.lines)),
+        is_planned=all(share.is_planned for share in shares),
+        shares=shares,
+        planned_ms=sum(share.ms for share in shares if share.is_planned),
         restored_ms=restored_ms,
         is_failure=one.first.event in FAILURE_EVENTS,
         service=one.service,
@@ -215,7 +264,7 @@ def _build_outage(one: Interruption, lines: Sequence[LedgerLine], until_ms: int)
         less_ms=one.less_ms,
         source=one.source,
         target=one.target,
-        why=describe_root_cause(causes),
+        why=shares[0].why,
         troubles=tuple(
             Step(line.at_ms, describe_event(line)) for line in one.lines[1:] if line.event in _TROUBLES
         ),

@@ -3,11 +3,13 @@
 import re
 from collections.abc import Sequence
 
-from standfast.ledger.line_fields import get_fence_outcome, get_migration_route, get_problem, get_reason
+from standfast.ledger.legacy_text import get_problem, rename_operation
+from standfast.ledger.line_fields import get_fence_outcome, get_migration_route, get_reason
 from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine, split_operator
 
 # rgmanager's log line for a failed agent call, a frozen format that resources/agent_call.py writes
 _AGENT = re.compile(r"^(?:[\w ]+ failed: )?\w+ on .+? returned \d+ \([^)]*\): (?:[\w-]+:[^\s:]+: )?")
+_ORIGIN = re.compile(r" (?:from|by the console at) ")  # in the stored form of a caller
 _EVENT_TEMPLATES = {
     "member.lost": "{subject} was lost: {text}",
     "member.missed": "{node} lost contact with {subject}",
@@ -57,7 +59,14 @@ _EVENT_TEMPLATES = {
     "fail.alone": "{it} failed on {node}: {words}",
     "stop.alone": "{node} stopped it while isolated: {text}",
     "daemon.ended": "the daemon of {subject} exited: {text}",
+    "wait.began": "{it} waits {text}",
+    "wait.ended": "{it} no longer waits {text}",
+    "clone.resized": "{subject} now has {text}",
     "operator.refused": "the request failed: {text}",
+}
+_STANDBY_TEMPLATES = {
+    "node.drained": "{} was put in standby",
+    "node.undrained": "{} was taken out of standby",
 }
 _FENCED = {
     "member": "{subject} rejoined and was not fenced",
@@ -109,6 +118,13 @@ def get_requester(line: LedgerLine) -> str:
     return split_operator(line.operator)[0] or f"an operator on {line.node}"
 
 
+def split_requester(line: LedgerLine) -> tuple[str, str]:
+    """Return the user behind a request, and how that user connected, such as "from 10.1.4.9"."""
+    requester = get_requester(line)
+    found = _ORIGIN.search(requester)
+    return (requester, "") if found is None else (requester[: found.start()], requester[found.start() + 1 :])
+
+
 def strip_daemon_prefix(text: str) -> str:
     """Return an agent's message without the prefix that the daemon added."""
     return _AGENT.sub("", text)
@@ -117,6 +133,10 @@ def strip_daemon_prefix(text: str) -> str:
 def describe_root_cause(chain: Sequence[LedgerLine]) -> str:
     """Describe the root cause of the last event in a chain."""
     first = chain[0]
+    if first.event == "operator.asked":
+        return f"{get_requester(first)} asked to {rename_operation(first.text)}"
+    if first.event in _STANDBY_TEMPLATES:
+        return _STANDBY_TEMPLATES[first.event].format(first.subject)
     if not first.event.startswith("service.") or first.subject != chain[-1].subject:
         return describe_event_for_service(first, chain[-1].subject)
     return get_service_reason(first) or f"it was {first.event.removeprefix('service.')}"
@@ -156,6 +176,8 @@ def _describe_service_event(line: LedgerLine) -> str:
             return f"failed on {line.node}, and may still run there{since}"
         case "migrating":
             return f"migrates {get_migration_route(line)}"
+        case "renamed":
+            return f"is the new name of {line.source}"
         case "forgotten":
             return "is no longer in cluster.conf"
         case _:

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.freezes import list_active_freezes
+from standfast.ledger.legacy_text import rename_operation
 from standfast.ledger.line_fields import get_fence_outcome, get_reason
 from standfast.ledger.sentences import describe_root_cause, get_requester, get_service_reason
 from standfast.ledger.service_state import STATES, UP
@@ -14,8 +15,11 @@ from standfast.wire.ledger import (
     DAEMON_STARTED,
     PART_DOWN,
     PARTS_RUN,
+    WAIT_BEGAN,
+    WAIT_ENDED,
     LedgerLine,
     RejectedNode,
+    WaitKind,
     split_operator,
 )
 from standfast.wire.reasons import ReasonCode
@@ -45,6 +49,7 @@ class ServiceLocation(Struct, frozen=True, kw_only=True):
     passed: tuple[RejectedNode, ...] = ()
     chosen_ms: int = 0
     in_place: tuple[LedgerLine, ...] = ()
+    waits: tuple[LedgerLine, ...] = ()  # that began since the first step
     follows_disable: bool = False  # it was disabled before the first step
 
     @property
@@ -68,6 +73,11 @@ def locate_service(lines: Sequence[LedgerLine], service: str) -> ServiceLocation
         state=last.event.removeprefix("service."),
         node=node,
         steps=steps,
+        waits=tuple(
+            line
+            for line in lines
+            if line.event == WAIT_BEGAN and line.subject == service and line.at_ms >= steps[0].at_ms
+        ),
         follows_disable=any(a.event == "service.disabled" and b is steps[0] for a, b in pairwise(own)),
         lost=_find_unresolved_node_loss(lines, last, node) if node else None,
         passed=() if choice is None else choice.passed,
@@ -79,16 +89,22 @@ def locate_service(lines: Sequence[LedgerLine], service: str) -> ServiceLocation
 def describe_state_cause(found: ServiceLocation) -> str:
     """Return a short reason for the service's state: an operator request, a failure or a node event."""
     first, last = found.steps[0], found.steps[-1]
+    if replaced := _find_replaced_copy(found):
+        chain = found.steps[: found.steps.index(replaced) + 1]
+        return f"it replaces {replaced.subject}: {describe_root_cause(chain)}"
     if first.event == "operator.asked":
         _, command = split_operator(first.operator)
         is_indirect = any(line.event in STATES and line.subject != found.service for line in found.steps)
-        what = f"to {first.text}" if is_indirect else "for it"
+        is_indirect |= bool(first.told_by) or any(line.event == WAIT_ENDED for line in found.steps)
+        what = f"to {rename_operation(first.text)}" if is_indirect else "for it"
         asked = f"{get_requester(first)} asked {what}{f' with: {command}' if command else ''}"
         failures = (line for line in found.steps if line.event == "service.recoverable")
         failed = next((line.node for line in failures if line.subject == found.service), "")
         return f"{asked}, and it failed on {failed}" if failed and found.node else asked
     if first.event in STATES and first.subject != found.service:
         return describe_root_cause(found.steps)
+    if found.node and found.waits and found.waits[-1].wait == WaitKind.RETRY and first.event in STATES:
+        return f"it was retried after a failure: {describe_root_cause(found.steps)}"
     own = get_service_reason(last)
     # BEST_NODE and NEVER_STARTED do not explain why the service had to start.
     is_automatic = not last.words and get_reason(last).code is ReasonCode.BEST_NODE
@@ -98,9 +114,20 @@ def describe_state_cause(found: ServiceLocation) -> str:
         first.event == "service.starting" or get_reason(first).code is ReasonCode.NEVER_STARTED
     ):
         return f"it was enabled, and {last.node} was the best node for it"
-    if first.event.startswith("service.") or is_automatic or not own:
+    if first.event.startswith("service.") or is_automatic or not own or any(one.wait for one in found.steps):
         return describe_root_cause(found.steps)
     return own
+
+
+def describe_wait(lines: Sequence[LedgerLine], found: ServiceLocation) -> str:
+    """Return a clause for what a stopped service is waiting for after these events; "" if it is not waiting."""
+    own = (
+        line
+        for line in reversed(lines)
+        if line.subject == found.service and (line.wait or line.event in STATES)
+    )
+    last = next(own)
+    return f"it was waiting {last.text}" if last.event == WAIT_BEGAN else ""
 
 
 def explain_not_on_node(lines: Sequence[LedgerLine], found: ServiceLocation, node: str) -> str:
@@ -108,7 +135,10 @@ def explain_not_on_node(lines: Sequence[LedgerLine], found: ServiceLocation, nod
     if (absent := _explain_node_unavailable(lines, node)) is not None:
         return absent
     if not found.node:
-        return f"it was not running: it was {found.state} because {describe_state_cause(found)}"
+        return (
+            describe_wait(lines, found)
+            or f"it was not running: it was {found.state} because {describe_state_cause(found)}"
+        )
     return next((one.because for one in found.passed if one.node == node), "")
 
 
@@ -136,6 +166,14 @@ def list_known_services(lines: Sequence[LedgerLine]) -> tuple[str, ...]:
 
 
 _STILL_THERE = frozenset({"service.starting", "service.stopping", "service.recoverable", "service.failed"})
+
+
+def _find_replaced_copy(found: ServiceLocation) -> LedgerLine | None:
+    """Return the last event of the copy whose place a spare has taken."""
+    for before, line in pairwise(found.steps):
+        if (line.subject, line.wait) == (found.service, WaitKind.SPARE) and before.event in STATES:
+            return before
+    return None
 
 
 def _find_in_place_recovery(lines: Sequence[LedgerLine], last: LedgerLine) -> tuple[LedgerLine, ...]:
@@ -185,4 +223,4 @@ def _explain_node_unavailable(lines: Sequence[LedgerLine], node: str) -> str | N
         )
     if is_there is not None and is_there.event in _ABSENT:
         return _ABSENT[is_there.event]
-    return "it was drained" if drained is not None and drained.event == "node.drained" else None
+    return "it was in standby" if drained is not None and drained.event == "node.drained" else None

@@ -5,7 +5,8 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.line_fields import get_fence_outcome, get_storage_detail
+from standfast.ledger.legacy_text import get_storage_detail
+from standfast.ledger.line_fields import get_fence_outcome
 from standfast.wire.ledger import DAEMON_STARTED, LedgerLine
 from standfast.wire.storage import EVENT_PREFIX, PROBLEM_CONDITIONS
 

@@ -24,6 +24,7 @@ class TimelineSegment(Struct, frozen=True, kw_only=True):
     label: str
     text: str = ""
     is_planned: bool = False  # of an outage
+    planned_ms: int = 0  # the planned part of the whole outage
 
 
 class TimelineRow(Struct, frozen=True):
@@ -107,7 +108,13 @@ def _build_service_segments(
 def _build_outage_segment(one: Outage, until_ms: int) -> TimelineSegment:
     end_ms = until_ms if one.until_ms is None else one.until_ms
     return TimelineSegment(
-        from_ms=one.from_ms, until_ms=end_ms, is_up=False, label="", text=one.why, is_planned=one.is_planned
+        from_ms=one.from_ms,
+        until_ms=end_ms,
+        is_up=False,
+        label="",
+        text=one.why,
+        is_planned=one.is_planned,
+        planned_ms=one.planned_ms,
     )
 
 

@@ -4,7 +4,7 @@ Cluster events derive from the replicated log and are identical on every node. O
 which reports them to the rest. An event has the same id wherever it is stored.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from enum import StrEnum
 
 from msgspec import Struct, json
@@ -31,6 +31,10 @@ PARTS_RUN = "parts.started"  # all resources are running again
 STOPPED_ALONE = "stop.alone"  # a service is stopping while this node cannot report it
 CALL_RECEIVED = "operator.called"  # a daemon was asked for a change; see ledger/operator_calls.py
 CALL_FAILED = "operator.call-failed"
+WAIT_BEGAN = "wait.began"  # a stopped service cannot start; `cause` is the node or service that it waits for
+WAIT_ENDED = "wait.ended"  # that obstacle is gone; `cause` is what removed it
+RENAMED = "service.renamed"  # the service replaces `source`, which had the same resources
+CLONE_RESIZED = "clone.resized"  # a new cluster.conf asks for `wanted` copies
 
 
 class CauseKind(StrEnum):
@@ -40,6 +44,27 @@ class CauseKind(StrEnum):
     REQUEST = "request"  # an operator's request, by ID
     CONFIG = "config"  # a version of cluster.conf
     SERVICE = "service"
+    EVENT = "event"  # the line with this ID
+    PREVIOUS = "previous"  # the service's previous state, whose operation continues; no subject
+    FAILURE = "failure"  # the service itself failed, which is a root cause; no subject
+    REQUIREMENT = (
+        "requirement"  # a ban, an attribute or a rule has changed whether this node may run the service
+    )
+    PREFERENCE = "preference"  # this node has become a better place for the service
+
+
+class WaitKind(StrEnum):
+    """The kinds of obstacle that keep a stopped service from starting."""
+
+    MAINTENANCE = "maintenance"
+    OPERATOR = "operator"  # it is frozen or stopped on request, or the services are locked
+    NODE = "node"  # no node can run it
+    SPARE = "spare"  # its clone has enough copies
+    DEPENDENCY = "dependency"
+    RETRY = "retry"
+    FENCING = "fencing"
+    PROBE = "probe"
+    PROMOTION = "promotion"
 
 
 class Cause(Struct, frozen=True, array_like=True):
@@ -80,6 +105,13 @@ class LedgerLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
     passed: tuple[RejectedNode, ...] = ()
     told_by: str = ""
     reason: str = ""  # the encoded Reason of a service's state or a node's loss; earlier releases have none
+    # Earlier releases have none of the following; ledger/line_fields.py then reads the values from `text`.
+    wait: str = ""  # a WaitKind or a later release's value
+    wanted: int = 0  # of a copy: how many copies its clone should run
+    source: str = ""  # the node that fences or that a guest migrates from, or a service's old name
+    attempt: int = 0  # the number of a fencing attempt
+    outcome: str = ""  # how a fencing ended, as in `Fencing.how`
+    detail: str = ""  # the failure of a fencing attempt, or the details of an outcome
 
 
 class Gap(Struct, frozen=True, kw_only=True):
@@ -157,6 +189,13 @@ def merge_log_lines(lines: Iterable[LedgerLine]) -> list[LedgerLine]:
         if known is None or line.at_ms < known.at_ms:
             by_id[line.id] = line
     return sorted(by_id.values(), key=lambda line: (line.at_ms, _parse_log_position(line.id)))
+
+
+def find_last_index(
+    lines: Sequence[LedgerLine], end: int, is_match: Callable[[LedgerLine], bool]
+) -> int | None:
+    """Return the index of the last matching line before the index `end`."""
+    return next((n for n in range(end - 1, -1, -1) if is_match(lines[n])), None)
 
 
 def _parse_log_position(name: str) -> tuple[int, ...]:

@@ -144,8 +144,8 @@ def list_gap_and_skew_caveats(lines: Iterable[LedgerLine], gap: Gap | None, at_m
     )
 
 
-def resolve_instances(known: FactsAtTime, name: str) -> list[str]:
-    """Return the named instance, or those of the named clone. Raises QueryError, listing the known services."""
+def resolve_instances(known: FactsAtTime, name: str, *, may_be_node: bool = False) -> list[str]:
+    """Return the named instance, or those of the named clone. Raises QueryError, listing the names that are valid."""
     names = set(known.services)
     if known.status is not None and known.status.services is not None:
         names = {service.name for service in known.status.services}
@@ -155,18 +155,17 @@ def resolve_instances(known: FactsAtTime, name: str) -> list[str]:
     if not found:
         names = set(map(get_outage_subject, names))
         trouble = f"{known.status_error}; " if known.status_error else ""
-        raise QueryError(f'{trouble}no service "{name}"; known services: {_join_names(names)}')
+        nodes = f"; known nodes: {_join_names(_list_nodes(known))}" if may_be_node else ""
+        raise QueryError(f'{trouble}no service "{name}"; known services: {_join_names(names)}{nodes}')
     return sorted(found, key=lambda one: (is_copy(one), len(one), one))
 
 
 def resolve_node_name(known: FactsAtTime, text: str) -> str:
     """Return a node's full name. Raises QueryError, listing the known nodes, if it cannot be resolved."""
-    names = set(list_known_nodes(known.lines))
-    if known.status is not None:
-        names = {node.name for node in known.status.nodes}
-    found = match_node_name(text, sorted(names))
+    names = _list_nodes(known)
+    found = match_node_name(text, names)
     if found is None:
-        raise QueryError(describe_unknown_node(text, sorted(names)))
+        raise QueryError(describe_unknown_node(text, names))
     return found
 
 
@@ -177,6 +176,14 @@ def elide_middle_lines(lines: Sequence[str]) -> list[str]:
         return [*lines]
     half = LINES_SHOWN_MAX // 2
     return [*lines[:half], f"  … {left_out} more, which --json shows", *lines[half + left_out :]]
+
+
+def _list_nodes(known: FactsAtTime) -> Sequence[str]:
+    return (
+        list_known_nodes(known.lines)
+        if known.status is None
+        else sorted(one.name for one in known.status.nodes)
+    )
 
 
 def _join_names(names: Iterable[str]) -> str:

@@ -6,7 +6,7 @@ from time import localtime, strftime
 
 from standfast.cli.ledger import report_text
 from standfast.ledger.incidents import merge_repeated_outages
-from standfast.ledger.report import Outage, QuorumLoss, Report, Step
+from standfast.ledger.report import Outage, QuorumLoss, Report, Step, list_downtimes
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.timeline_rows import TimelineRow, TimelineSegment, build_node_rows, build_service_rows
 from standfast.text import format_duration
@@ -30,6 +30,7 @@ h1 { font-size: 1.35rem; } h2 { font-size: 1.05rem; margin: 1.8rem 0 .5rem; }
 .track > span { position: absolute; top: 0; bottom: 0; overflow: hidden; white-space: nowrap; box-sizing: border-box; }
 .up { background: hsl(var(--hue) 55% 78%); color: #111; padding: .1rem .35rem; border-right: 1px solid #fff8; }
 .down { background: var(--bad); min-width: 3px; z-index: 1; }
+.planned { background: #777; min-width: 3px; z-index: 1; }
 .unknown { background: repeating-linear-gradient(45deg, #999 0 4px, #ddd 4px 8px); }
 .track > .note { top: 1.6rem; bottom: auto; overflow: visible; color: var(--bad); font-size: .8rem; }
 .axis { position: relative; height: 1.4rem; border-top: 1px solid var(--line); font-size: .8rem; }
@@ -131,7 +132,11 @@ def _render_timeline_row(row: TimelineRow, report: Report, hues: dict[str, int],
     for one in row.stretches:
         left, width = percent(one.from_ms), percent(one.until_ms) - percent(one.from_ms)
         hue = hues.get(row.name if is_node else one.label, HUES[0])
-        kind = f"class=up style='--hue:{hue};" if one.is_up else "class=down style='"
+        kind = (
+            f"class=up style='--hue:{hue};"
+            if one.is_up
+            else f"class={'planned' if one.is_planned else 'down'} style='"
+        )
         title = escape(one.text or one.label, quote=True)
         label = escape(one.label) if one.is_up else ""
         bars.append(f'<span {kind}left:{left:.3f}%;width:{width:.3f}%\' title="{title}">{label}</span>')
@@ -192,14 +197,18 @@ def _build_outage_rows(report: Report, at: report_text.TimeFormatter) -> list[tu
             at(one.from_ms),
             escape(one.service.removeprefix("service:")),
             report_text.format_crash_loop_prefix(one, report.until_ms) + _render_downtime(one, at),
-            escape(one.why) + _render_steps(one.steps, at),
+            "<br>".join(
+                map(escape, (report_text.describe_cause(one), *report_text.describe_later_shares(one)))
+            )
+            + _render_steps(one.steps, at),
         )
-        for one in merge_repeated_outages(report.outages)
+        for one in merge_repeated_outages(list_downtimes(report.outages, report.degraded))
     ]
 
 
 def _render_downtime(one: Outage, at: report_text.TimeFormatter) -> str:
     text = format_duration(one.ms) + report_text.describe_duration_uncertainty(one)
+    text += report_text.describe_copies(one) + report_text.describe_planned_time(one.ms, one.planned_ms)
     if one.restored_ms is not None:
         return f"{text}; it lasted until {at(one.restored_ms)}"
     return f"<span class=bad>{text}, ongoing</span>" if one.until_ms is None else text
@@ -244,6 +253,7 @@ def _build_request_rows(report: Report, at: report_text.TimeFormatter) -> list[t
             escape(one.refusal or "done"),
         )
         for one in report.deeds
+        if not one.is_config_change
     ]
 
 

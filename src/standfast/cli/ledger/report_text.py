@@ -6,7 +6,7 @@ from time import localtime, strftime
 
 from standfast.ledger.absences import UNWATCHED_MS, Absence
 from standfast.ledger.incidents import merge_repeated_outages
-from standfast.ledger.report import Fencing, Outage, QuorumLoss, Report, Step
+from standfast.ledger.report import Fencing, Outage, QuorumLoss, Report, Step, list_downtimes
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod
 from standfast.text import format_duration, replace_unprintable
@@ -93,10 +93,10 @@ def render_report_text(
             changes = f": {config.changes}" if config.changes else ""
             lines.append(_wrap_item(f"{at(config.at_ms)}  {config.text}{by}{changes}", width))
         lines.append(_wrap_item("roll back with: standfast config rollback VERSION", width))
-    if report.deeds:
+    if requests := [one for one in report.deeds if not one.is_config_change]:
         lines += ["", "Operator requests"]
-        for request in report.deeds:
-            said = f"{request.text}{f' ({request.command})' if request.command else ''}"
+        for request in requests:
+            said = f"{request.operation}{f' ({request.command})' if request.command else ''}"
             said += f"; was {request.previous}" if request.previous else ""
             refusal = f"; failed: {request.refusal}" if request.refusal else ""
             lines.append(_wrap_item(f"{at(request.at_ms)}  {request.requester}: {said}{refusal}", width))
@@ -107,7 +107,7 @@ def render_report_text(
             ("no loss of quorum", report.blackouts),
             ("no offline nodes", report.absences),
             ("no configuration changes", report.configs),
-            ("no operator requests", report.deeds),
+            ("no other operator requests" if report.deeds else "no operator requests", requests),
         )
         if not found
     ]
@@ -120,7 +120,34 @@ def render_report_text(
 def format_crash_loop_prefix(one: Outage, until_ms: int) -> str:
     """Return the words that precede the downtime of a crash loop; "" for a single outage."""
     length = format_duration((one.until_ms or until_ms) - one.from_ms)
-    return f"failed {one.count} times in {length}, down for " if one.count > 1 else ""
+    return (
+        f"failed {one.count} times in {length}, {'' if one.wanted else 'down for '}" if one.count > 1 else ""
+    )
+
+
+def describe_later_shares(one: Outage) -> list[str]:
+    """Return a phrase for each cause that prolonged an outage, with its share of the time."""
+    return [
+        f"of which {format_duration(share.ms)}{' (planned)' if share.is_planned else ''} {share.why}"
+        for share in one.later_shares
+    ]
+
+
+def describe_planned_time(ms: int, planned_ms: int) -> str:
+    """Return the remark that follows a downtime of `ms` if some of it was planned; otherwise ""."""
+    if not planned_ms:
+        return ""
+    return " (planned)" if planned_ms == ms else f" ({format_duration(planned_ms)} planned)"
+
+
+def describe_cause(one: Outage) -> str:
+    """Return the root cause, with the node of the missing copy if the period is a degraded one."""
+    return f"{one.why} (the copy on {one.source})" if one.wanted else one.why
+
+
+def describe_copies(one: Outage) -> str:
+    """Return the words that follow the length of a degraded period; "" for an outage."""
+    return f" with {one.running} of {one.wanted} copies" if one.wanted else ""
 
 
 def _render_periods(
@@ -136,7 +163,7 @@ def _render_periods(
 def _render_services(report: Report, at: TimeFormatter, width: int) -> list[str]:
     lines: list[str] = []
     affected: dict[str, tuple[list[Outage], list[UnknownPeriod]]] = {}
-    for one in merge_repeated_outages(report.outages):
+    for one in merge_repeated_outages(list_downtimes(report.outages, report.degraded)):
         affected.setdefault(one.service, ([], []))[0].append(one)
     for period in report.unknown:
         affected.setdefault(period.service, ([], []))[1].append(period)
@@ -147,6 +174,7 @@ def _render_services(report: Report, at: TimeFormatter, width: int) -> list[str]
             if isinstance(entry, Outage):
                 lines.append(_wrap_item(_describe_outage(entry, at, report.until_ms), width, indent=4))
                 lines.extend(_wrap_item(_format_step(step, at), width, indent=8) for step in entry.troubles)
+                lines.extend(_wrap_item(text, width, indent=8) for text in describe_later_shares(entry))
             elif (
                 not entry.precedes_outage or entry.until_ms == report.until_ms
             ):  # else the outage's line has it
@@ -159,14 +187,24 @@ def _render_services(report: Report, at: TimeFormatter, width: int) -> list[str]
 
 
 def _summarize_service(incidents: Sequence[Outage], unknown: Sequence[UnknownPeriod]) -> str:
-    text = "no interruption recorded"
-    if incidents:
-        count, last = sum(one.count for one in incidents), incidents[-1]
-        times = "once" if count == 1 else f"{count} times"
-        text = f"interrupted {times}, {format_duration(sum(one.ms for one in incidents))}"
-        if last.until_ms is None:
-            text += ", and still down" if last.restored_ms is None else " up to the end of this period"
+    outages, degraded = [one for one in incidents if not one.wanted], [one for one in incidents if one.wanted]
+    totals = (
+        _summarize_periods(outages, "interrupted", "down"),
+        _summarize_periods(degraded, "degraded", "degraded"),
+    )
+    text = "; ".join(filter(None, totals)) or "no interruption recorded"
     return f"{text}; state unknown for {format_duration(sum(one.ms for one in unknown))}" if unknown else text
+
+
+def _summarize_periods(periods: Sequence[Outage], verb: str, state: str) -> str:
+    if not periods:
+        return ""
+    count, ms, last = sum(one.count for one in periods), sum(one.ms for one in periods), periods[-1]
+    text = f"{verb} {'once' if count == 1 else f'{count} times'}, {format_duration(ms)}"
+    text += describe_planned_time(ms, sum(one.planned_ms for one in periods))
+    if last.until_ms is None:
+        text += f", and still {state}" if last.restored_ms is None else " up to the end of this period"
+    return text
 
 
 def _describe_outage(one: Outage, at: TimeFormatter, until_ms: int) -> str:
@@ -174,7 +212,8 @@ def _describe_outage(one: Outage, at: TimeFormatter, until_ms: int) -> str:
     if one.until_ms is not None and one.target:
         where = f"; since then on {one.target}" if one.target != one.source else f"; again on {one.target}"
     length = f"{format_crash_loop_prefix(one, until_ms)}{format_duration(one.ms)}{describe_duration_uncertainty(one)}"
-    return f"{at(one.from_ms)}  {length}: {one.why}{where}"
+    length += f"{describe_copies(one)}{describe_planned_time(one.ms, one.planned_ms)}"
+    return f"{at(one.from_ms)}  {length}: {describe_cause(one)}{where}"
 
 
 def _describe_unmonitored(one: Absence) -> str:

@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from heapq import merge
+from operator import attrgetter
 
 from msgspec import Struct, json
 from msgspec.structs import replace
@@ -25,11 +27,17 @@ from standfast.command_line.declaration import JSON, Argument, Command, Invocati
 from standfast.conf.instances import get_configured_name, is_copy, make_copy_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
-from standfast.ledger.line_fields import get_service_node
-from standfast.ledger.sentences import describe_event, describe_event_for_service
+from standfast.ledger.legacy_text import get_service_node, rename_operation
+from standfast.ledger.sentences import (
+    describe_event,
+    describe_event_for_service,
+    describe_root_cause,
+    split_requester,
+)
 from standfast.ledger.service_location import (
     ServiceLocation,
     describe_state_cause,
+    describe_wait,
     explain_not_on_node,
     find_freeze_requester,
     list_known_nodes,
@@ -60,6 +68,20 @@ class CauseChainEvent(Struct, frozen=True):
     event: str
     subject: str
     text: str
+    summary: str = (
+        ""  # `text` in the words of today's commands, and without an operator's address and command
+    )
+
+
+class CausingRequest(Struct, frozen=True, kw_only=True):
+    """The operator's request that is the root cause. `origin` is how the user connected, such as "from 10.1.4.9"."""
+
+    at_ms: int
+    user: str
+    origin: str
+    node: str
+    operation: str
+    command: str
 
 
 class ServiceExplanation(Struct, frozen=True, kw_only=True):
@@ -78,6 +100,10 @@ class ServiceExplanation(Struct, frozen=True, kw_only=True):
     notes: tuple[str, ...]
     instances: dict[str, str] = {}  # for a clone: a sentence about each primary and copy
     times: dict[str, int] = {}  # Unix milliseconds of the local times in the sentences
+    # The parts of `sentence`, for a page that lays them out. Earlier releases have none.
+    since_ms: int | None = None  # when the service entered its state
+    cause: str = ""  # the root cause in one clause
+    request: CausingRequest | None = None
 
 
 @Command(
@@ -119,7 +145,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
 
                 args.values["node"] = fenced
                 return why_fenced.main(args, ask, here)
-            instances = resolve_instances(known, service)
+            instances = resolve_instances(known, service, may_be_node=args.node is None)
             node = None if args.node is None else resolve_node_name(known, args.node)
             found = (
                 explain_service(ask, known, service)
@@ -180,7 +206,7 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
         history = ask(control.GetHistory(LINES_MAX), timeout_s=ANSWER_S_MAX)
         lines = history.lines if isinstance(history, control.History) else ()
         then = _get_logged_state_if_current(service, then)
-        return ServiceExplanation(
+        found = ServiceExplanation(
             service=service,
             causes=list_events_since_prior_start(service, lines),
             at_ms=known.at_ms,
@@ -190,11 +216,12 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
             not_on=_explain_other_nodes(ask, service, known, then),
             notes=known.notes,
         )
+        return found if then is None else _add_cause_fields(found, then)
     if then is None:
         reasons = "; ".join((known.status_error, *known.notes) if known.status_error else known.notes)
         text = f"this node's event log does not record where {name} was at {format_local_time(known.at_ms)}"
         raise QueryError(f"{text}{f'; {reasons}' if reasons else ''}")
-    return ServiceExplanation(
+    found = ServiceExplanation(
         service=(service := _reconstruct_status(known.lines, then)),
         causes=list_events_since_prior_start(service, [_make_history_line(line) for line in known.lines]),
         at_ms=known.at_ms if known.is_past else known.lines[-1].at_ms,
@@ -212,6 +239,23 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
         ),
         notes=known.notes,
     )
+    return _add_cause_fields(found, then)
+
+
+def _add_cause_fields(found: ServiceExplanation, then: ServiceLocation) -> ServiceExplanation:
+    root = then.steps[0]
+    if root.event != "operator.asked":
+        return replace(found, since_ms=then.since_ms, cause=describe_state_cause(then))
+    user, origin = split_requester(root)
+    request = CausingRequest(
+        at_ms=root.at_ms,
+        user=user,
+        origin=origin,
+        node=root.node,
+        operation=rename_operation(root.text),
+        command=split_operator(root.operator)[1],
+    )
+    return replace(found, since_ms=then.since_ms, cause=_summarize_event(root, then.service), request=request)
 
 
 def explain_clone(
@@ -222,7 +266,7 @@ def explain_clone(
     own = {one: sentences[one] for one in instances if one in sentences}
     found = explain_service(ask, known, next(iter(own), name))
     if is_copy(found.service.name):
-        found = replace(found, causes=(), steps=(), not_on=())
+        found = replace(found, causes=(), steps=(), not_on=(), since_ms=None, cause="", request=None)
     clone = next((one for one in (known.status.clones if known.status else ()) if one.name == name), None)
     if clone is None:
         return replace(
@@ -319,9 +363,10 @@ def _describe_current_location(
         return render_service_summary(service)
     by = find_freeze_requester(known.lines, service.name) or "an operator"
     frozen = f"; {by} has frozen it" if service.frozen else ""
+    partial = f"; it runs only partly: {service.because}" if service.partial else ""
     return (
         f"{service.name} has been running on {service.owner} since "
-        f"{format_local_time(then.since_ms)}, because {describe_state_cause(then)}{frozen}"
+        f"{format_local_time(then.since_ms)}, because {describe_state_cause(then)}{frozen}{partial}"
     )
 
 
@@ -330,10 +375,11 @@ def _describe_past_location(then: ServiceLocation, at_ms: int, known: FactsAtTim
     frozen = f"; {by} had frozen it" if (by := find_freeze_requester(known.lines, then.service)) else ""
     if then.lost is None:
         state = "running" if then.state == "started" else then.state
+        wait = describe_wait(known.lines, then)
         return (
             f"{then.service} was {state}{where} at {format_local_time(at_ms)} "
             f"(since {format_local_time(then.since_ms)}), because "
-            f"{describe_state_cause(then)}{frozen}"
+            f"{describe_state_cause(then)}{wait and f'; {wait}'}{frozen}"
         )
     end = "perhaps still" if then.lost.event == "member.lost" else "stopped"
     return (
@@ -342,10 +388,27 @@ def _describe_past_location(then: ServiceLocation, at_ms: int, known: FactsAtTim
 
 
 def _build_cause_chain(then: ServiceLocation) -> tuple[CauseChainEvent, ...]:
-    lines = (*then.steps, *then.in_place, *(() if then.lost is None else (then.lost,)))
+    steps = merge(then.steps, then.waits, key=attrgetter("at_ms"))
+    lines = (*steps, *then.in_place, *(() if then.lost is None else (then.lost,)))
     return tuple(
-        CauseChainEvent(line.at_ms, line.event, line.subject, _describe_logged_event(line, then.service))
+        CauseChainEvent(
+            line.at_ms,
+            line.event,
+            line.subject,
+            _describe_logged_event(line, then.service),
+            _summarize_event(line, then.service),
+        )
         for line in lines
+    )
+
+
+def _summarize_event(line: LedgerLine, service: str) -> str:
+    if line.event == "operator.asked":
+        return f"{split_requester(line)[0]} asked to {rename_operation(line.text)}"
+    return (
+        describe_root_cause((line,))
+        if line.event.startswith("node.")
+        else describe_event_for_service(line, service)
     )
 
 

@@ -5,7 +5,9 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Decision, Entry, FenceResult, Observation, Request
+from standfast.cluster.explanation.config_lines import build_config_lines, count_wanted_copies
 from standfast.cluster.explanation.request_text import describe_request, get_request_subject
+from standfast.cluster.explanation.service_waits import build_wait_lines
 from standfast.cluster.explanation.state_change_text import (
     StateChange,
     list_pending_fence_events,
@@ -28,17 +30,14 @@ from standfast.services.dependencies import (
     iter_dependencies,
 )
 from standfast.services.proposal import get_parent_request
-from standfast.services.record import Goal, ServiceRecord, ServiceState, get_migration_target
+from standfast.services.record import Goal, Intent, ServiceRecord, ServiceState, get_migration_target
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine, RejectedNode
 from standfast.wire.operations import Code
 from standfast.wire.reason_encoding import encode_reason
 from standfast.wire.reasons import Reason, ReasonCode
 
 _SUCCESS_CODES = frozenset({Code.SUCCESS, Code.WARNING})
-_RULE_REASONS = frozenset(
-    {ReasonCode.DEPENDENCY_DOWN, ReasonCode.MUST_LEAVE, ReasonCode.PREFERRED_NODE, ReasonCode.SURPLUS_COPY}
-)
-_AFTER_FAILURE = frozenset({ServiceState.RECOVERABLE, ServiceState.RECOVERING})
+_RUNNING = (ServiceState.STARTED, ServiceState.MIGRATING)
 
 _REPLICATED_EVENTS = frozenset(
     {
@@ -93,6 +92,11 @@ class AppliedEntry:
         self.requests = entry if isinstance(entry, Request) else None
         self.proposals = entry.proposals if isinstance(entry, Decision) else ()
         self.now_ms = entry.now_ms if isinstance(entry, Decision) else before.now_ms
+        self.finished_requests = {
+            one.service: one.request
+            for one in self.proposals
+            if isinstance(one, service_proposal.FinishOperation)
+        }
 
 
 def build_ledger_lines(applied: AppliedEntry, at_ms: int, late: DetectionDelay) -> tuple[LedgerLine, ...]:
@@ -107,7 +111,16 @@ def build_ledger_lines(applied: AppliedEntry, at_ms: int, late: DetectionDelay) 
         *_build_request_lines(applied),
         *(_build_change_line(change, applied, passed, late) for change in changes),
     ]
-    return tuple(replace(line, id=f"{place}.{number}", at_ms=at_ms) for number, line in enumerate(lines))
+    lines = [replace(line, id=f"{place}.{number}", at_ms=at_ms) for number, line in enumerate(lines)]
+    # Earlier releases do not write these lines. They come last, so that the others have the same IDs on all nodes.
+    added = (
+        *(() if before.config is after.config else build_config_lines(before.config, after.config)),
+        *build_wait_lines(before, after, lines),
+    )
+    return (
+        *lines,
+        *(replace(one, id=f"{place}.{n}", at_ms=at_ms) for n, one in enumerate(added, len(lines))),
+    )
 
 
 def build_initial_lines(state: ClusterState, at_ms: int) -> tuple[LedgerLine, ...]:
@@ -199,6 +212,10 @@ def _build_change_line(
         subject=change.subject,
         text=change.text,
         reason=encode_reason(change.reason),
+        source=change.source,
+        attempt=change.attempt,
+        outcome=change.outcome,
+        detail=change.detail,
     )
     kind = change.event.partition(".")[0]
     if kind == "service":
@@ -250,13 +267,15 @@ def _add_service_details(
 ) -> LedgerLine:
     old, new = applied.before.service(line.subject), applied.after.service(line.subject)
     if new is None:
-        return replace(line, cause=Cause(CauseKind.CONFIG, str(applied.after.config.config_version)))
+        return replace(line, cause=_name_config(applied.after))
     owner = get_migration_target(new) or new.owner or (None if old is None else old.owner)
     line = replace(
         line,
         node="" if owner is None else applied.after.name_of(owner),
-        cause=None if old is None else _find_service_cause(old, new, applied),
+        cause=_name_config(applied.after) if old is None else _find_service_cause(old, new, applied),
         passed=passed,
+        wanted=0 if new.pinned_to is None else count_wanted_copies(new.name, applied.after.config),
+        source=applied.after.name_of(new.owner) if new.owner is not None and new.owner != owner else "",
     )
     match applied.fact:
         case service_proposal.StartStopFinished(service=new.name, took_ms=took_ms, text=text):
@@ -275,7 +294,7 @@ def _add_service_details(
 
 
 def _find_service_cause(old: ServiceRecord, new: ServiceRecord, applied: AppliedEntry) -> Cause | None:
-    """Return the cause of a service's change, or None if it follows from the service's own previous event."""
+    """Return the cause of a service's change, or None if the state has none, as after a restart of all daemons."""
     before, after = applied.before, applied.after
     freezing = (
         p for p in applied.proposals if isinstance(p, service_proposal.Freeze) and p.service == new.name
@@ -287,26 +306,49 @@ def _find_service_cause(old: ServiceRecord, new: ServiceRecord, applied: Applied
     intent = new.intent or old.intent
     if intent is not None and intent.request is not None:
         return Cause(CauseKind.REQUEST, get_parent_request(intent.request) or intent.request)
+    if request := applied.finished_requests.get(new.name):  # it took a single step, as for a stopped service
+        return Cause(CauseKind.REQUEST, get_parent_request(request) or request)
     if old.owner is not None and new.owner != old.owner and _has_node_departed(old.owner, before, after):
         return Cause(CauseKind.NODE, before.name_of(old.owner))
-    if intent is None or applied.fact is not None or intent.tried or old.state in _AFTER_FAILURE:
+    if old.state not in _RUNNING or (old.state is ServiceState.MIGRATING and applied.fact is not None):
+        return None if old.is_new else Cause(CauseKind.PREVIOUS, "")
+    if new.state is ServiceState.RECOVERABLE or new.because.code is ReasonCode.STOPPED_IN_MAINTENANCE:
+        return Cause(CauseKind.FAILURE, "")
+    if intent is None or applied.fact is not None or intent.tried:
         return None
-    reason = extract_stop_reason(new.because)
-    if reason.code in _RULE_REASONS:
-        return _find_rule_cause(new, reason, after)
+    return _find_stop_cause(new, intent, after)
+
+
+def _find_stop_cause(record: ServiceRecord, intent: Intent, state: ClusterState) -> Cause | None:
+    """Return why the scheduler stops or migrates a running service that no operator has asked for."""
+    reason = extract_stop_reason(record.because)
+    origin, target = ("" if n is None else state.name_of(n) for n in (intent.origin, intent.target))
+    match reason.code:
+        case ReasonCode.DEPENDENCY_DOWN:
+            return _find_rule_cause(record, reason, state)
+        case ReasonCode.MUST_LEAVE:
+            return _find_rule_cause(record, reason, state) or Cause(CauseKind.REQUIREMENT, origin)
+        case ReasonCode.SURPLUS_COPY:
+            return Cause(CauseKind.REQUIREMENT, origin)
+        case ReasonCode.BETTER_NODE | ReasonCode.PREFERRED_NODE:
+            return Cause(CauseKind.PREFERENCE, str(reason.arguments["node"]))
+        case ReasonCode.HOME_UNDRAINED:
+            return Cause(CauseKind.NODE, str(reason.arguments["node"]))
+        case _:
+            pass
     match intent.goal:
-        case Goal.RELOCATE | Goal.MIGRATE if intent.origin is not None:
-            return Cause(CauseKind.NODE, after.name_of(intent.origin))
-        case Goal.FAILBACK if intent.target is not None:
-            return Cause(CauseKind.NODE, after.name_of(intent.target))
+        case Goal.RELOCATE | Goal.MIGRATE if origin:
+            return Cause(CauseKind.NODE, origin)
+        case Goal.FAILBACK if target:
+            return Cause(CauseKind.PREFERENCE, target)
         case Goal.RECONFIGURE | Goal.REMOVE:
-            return Cause(CauseKind.CONFIG, str(after.config.config_version))
+            return _name_config(state)
         case _:
             return None
 
 
 def _find_rule_cause(record: ServiceRecord, reason: Reason, state: ClusterState) -> Cause | None:
-    """Return the instance that made a dependent or follower stop, or None if the reason itself is the root cause."""
+    """Return the instance that made a dependent or follower stop, or None if the reason names no other service."""
     inner = reason.arguments.get("reason")
     if isinstance(inner, Reason) and inner.code is ReasonCode.NEEDS_COLOCATION:
         reason = inner
@@ -329,8 +371,12 @@ def _find_rule_cause(record: ServiceRecord, reason: Reason, state: ClusterState)
         default=None,
     )
     if found is not None and found.interrupted:
-        return Cause(CauseKind.CONFIG, str(state.config.config_version))
+        return _name_config(state)
     return None if found is None else Cause(CauseKind.SERVICE, found.name)
+
+
+def _name_config(state: ClusterState) -> Cause:
+    return Cause(CauseKind.CONFIG, str(state.config.config_version))
 
 
 def _has_node_departed(nodeid: NodeId, before: ClusterState, after: ClusterState) -> bool:

@@ -42,6 +42,11 @@ class StateChange(Struct, frozen=True):
     subject: str
     text: str = ""
     reason: Reason = NO_REASON  # what `text` renders, if it comes from the replicated state
+    # The values in `text`, as in LedgerLine:
+    source: str = ""
+    attempt: int = 0
+    outcome: str = ""
+    detail: str = ""
 
 
 def list_log_events_since(before: ClusterState | None, session: Session) -> tuple[StateChange, ...]:
@@ -193,13 +198,15 @@ def _list_fencing_changes(before: ClusterState, after: ClusterState) -> list[Sta
         if not _should_log_fence_attempt(victim.attempts):
             continue
         if victim.attempt is not None and (old is None or old.attempt != victim.attempt):
-            text = f"attempt {victim.attempt.number} by {after.name_of(victim.attempt.by)}"
-            lines.append(StateChange("fence.began", name, text))
+            number, by = victim.attempt.number, after.name_of(victim.attempt.by)
+            lines.append(
+                StateChange("fence.began", name, f"attempt {number} by {by}", source=by, attempt=number)
+            )
         if old is not None and victim.pause_ms and old.attempt is not None and victim.attempt is None:
             remedy = f"; {describe_fencing_remedy(name)}" if victim.attempts == 1 else ""
-            lines.append(
-                StateChange("fence.failed", name, f"attempt {victim.attempts}: {victim.last_failure}{remedy}")
-            )
+            number, failure = victim.attempts, f"{victim.last_failure}{remedy}"
+            text = f"attempt {number}: {failure}"
+            lines.append(StateChange("fence.failed", name, text, attempt=number, detail=failure))
     if before.fence.history is after.fence.history:
         return lines
     known = {(done.nodeid, done.generation): done for done in before.fence.history}
@@ -207,7 +214,11 @@ def _list_fencing_changes(before: ClusterState, after: ClusterState) -> list[Sta
         earlier = known.get((done.nodeid, done.generation))
         text = f"{done.how} {done.text}".strip()
         if earlier is None:
-            lines.append(StateChange("fence.done", after.name_of(done.nodeid), text))
+            lines.append(
+                StateChange(
+                    "fence.done", after.name_of(done.nodeid), text, outcome=done.how, detail=done.text
+                )
+            )
         elif earlier.text != done.text:
             # The final agent results have arrived. They are harmless if they succeeded and the node had already rejoined.
             is_healthy = earlier.how == "member" and all(

@@ -3,6 +3,7 @@
 Pure.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
@@ -21,6 +22,7 @@ from standfast.ledger.report import (
     Outage,
     QuorumLoss,
     Step,
+    list_downtimes,
 )
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.timeline_rows import TimelineRow
@@ -46,6 +48,7 @@ class TimelineReport(Struct, frozen=True, kw_only=True):
     since_ms: int
     until_ms: int
     outages: tuple[Outage, ...] = ()
+    degraded: tuple[Outage, ...] = ()
     fencings: tuple[Fencing, ...] = ()
     blackouts: tuple[QuorumLoss, ...] = ()
     absences: tuple[Absence, ...] = ()
@@ -123,6 +126,9 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
     services = sorted((row for row in rows if ":" in row.name), key=lambda row: make_natural_key(row.name))
     if len(services) > LANES_MAX:
         services.sort(key=lambda row: (-_sum_unplanned_ms(row), all(one.is_up for one in row.stretches)))
+    degraded = Counter[str]()
+    for period in report.degraded:
+        degraded[period.service] += period.ms - period.planned_ms
     lanes = []
     for row in (*services[:LANES_MAX], *(row for row in rows if ":" not in row.name)):
         bars = tuple(
@@ -144,12 +150,16 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
             if down_ms
             else "no downtime"
         )
+        if min(unplanned_ms, down_ms - unplanned_ms) >= QUIET_MS:
+            word = f"down {format_duration(unplanned_ms)}, planned {format_duration(down_ms - unplanned_ms)}"
+        if degraded_ms := degraded.get(row.name):
+            word = f"{f'{word}, ' if down_ms else ''}degraded {format_duration(degraded_ms)}"
         unknown_ms = sum(one.ms for one in report.unknown if one.service == row.name)
         unknown_ms += sum(
             one.unsure_ms for one in report.absences if one.node == row.name and _is_uncertain(one)
         )
         if unknown_ms >= QUIET_MS:
-            word = f"{f'{word}, ' if down_ms else ''}unknown {format_duration(unknown_ms)}"
+            word = f"{f'{word}, ' if down_ms or degraded_ms else ''}unknown {format_duration(unknown_ms)}"
         lanes.append(
             Lane(name=shorten_service_name(row.name), word=word, is_whole=unplanned_ms < QUIET_MS, bars=bars)
         )
@@ -169,7 +179,8 @@ def _is_uncertain(absence: Absence) -> bool:
 
 
 def _sum_unplanned_ms(row: TimelineRow) -> int:
-    return sum(one.until_ms - one.from_ms for one in row.stretches if not one.is_up and not one.is_planned)
+    outages = (one for one in row.stretches if not one.is_up and not one.is_planned)
+    return sum(max(0, one.until_ms - one.from_ms - one.planned_ms) for one in outages)
 
 
 def _contains_words(text: str, search: str) -> bool:
@@ -198,21 +209,9 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
                 badge=Badge("unknown", "Not monitored"),
                 why=period.why,
             )
-    for outage in merge_repeated_outages(report.outages):
-        repeats = f" ({outage.count} failures)" if outage.count > 1 else ""
-        lasted = "(ongoing)" if outage.until_ms is None else f"for {format_duration(outage.ms)}"
-        if outage.until_ms is not None and outage.unsure_ms >= max(QUIET_MS, outage.ms):
-            lasted = f"for up to {format_duration(outage.ms + outage.unsure_ms)}"
-        yield Event(
-            at_ms=outage.from_ms,
-            subject=shorten_service_name(outage.service),
-            text=_describe_planned_outage(outage, lasted)
-            if outage.is_planned
-            else f"was down {lasted}{repeats}",
-            badge=Badge("busy", "Planned") if outage.is_planned else Badge("bad", "Outage"),
-            why="; ".join([outage.why, *(step.text for step in outage.troubles[-1:])]),
-            steps=_omit_single_step(outage.steps),
-        )
+    yield from map(
+        _build_outage_event, merge_repeated_outages(list_downtimes(report.outages, report.degraded))
+    )
     for fencing in report.fencings:
         ended_ms = fencing.ended_ms
         if ended_ms is None:
@@ -273,7 +272,7 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
             badge=Badge("hint", "Configuration"),
             why="; ".join(filter(None, (*map(shorten_change, config.changes.split("; ")), config.operator))),
         )
-    for action in report.deeds:
+    for action in (one for one in report.deeds if not one.is_config_change):
         yield Event(
             at_ms=action.at_ms,
             subject=action.operator or "unknown user",
@@ -282,6 +281,28 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
             why=action.refusal,
             command=action.command,
         )
+
+
+def _build_outage_event(outage: Outage) -> Event:
+    lasted = "(ongoing)" if outage.until_ms is None else f"for {format_duration(outage.ms)}"
+    if outage.until_ms is not None and outage.unsure_ms >= max(QUIET_MS, outage.ms):
+        lasted = f"for up to {format_duration(outage.ms + outage.unsure_ms)}"
+    if outage.count > 1:
+        lasted += f" ({outage.count} failures)"
+    text, badge = f"was down {lasted}", Badge("bad", "Outage")
+    if outage.wanted:
+        text, badge = f"ran {outage.running} of {outage.wanted} copies {lasted}", Badge("warn", "Degraded")
+    elif outage.is_planned:
+        text = _describe_planned_outage(outage, lasted)
+    shares = (f"{format_duration(share.ms)} {share.why}" for share in outage.later_shares)
+    return Event(
+        at_ms=outage.from_ms,
+        subject=shorten_service_name(outage.service),
+        text=text,
+        badge=Badge("busy", "Planned") if outage.is_planned else badge,
+        why="; ".join([outage.why, *(step.text for step in outage.troubles[-1:]), *shares]),
+        steps=_omit_single_step(outage.steps),
+    )
 
 
 def _describe_planned_outage(outage: Outage, lasted: str) -> str:

@@ -10,7 +10,7 @@ def page(since_s: int = 0, until_s: int = 60, service: str = "") -> Report:
 
 def test_each_interruption_has_its_reason() -> None:
     assert [(one.service, one.why) for one in page().outages] == [
-        ("service:db", "anna from 10.1.4.9 asked to relocate service:db to vapp1"),
+        ("service:db", "anna from 10.1.4.9 asked to move service:db to vapp1"),
         ("service:db", "vapp1 was lost: its machine does not answer"),
         ("service:web", "web.sh status returned 1: no answer on port 80"),
     ]

@@ -20,7 +20,7 @@ from standfast.node.services.walker import WalkResult
 from standfast.resources import checks
 from standfast.resources.failure_scope import find_restartable_subtree
 from standfast.resources.resource import ResourceKey, ResourceNode
-from standfast.resources.walk import WalkTransition, begin_status_walk
+from standfast.resources.walk import FailureHandling, WalkTransition, begin_status_walk
 from standfast.wire.ledger import PART_DOWN, PARTS_RUN
 
 ROUND_GRACE_S = 1.0  # how long a round of checks may continue after a stop is requested
@@ -200,6 +200,7 @@ class StatusMonitor:
         stepped = begin_status_walk(root, schedule, now_ms, self._runner.tree.started, stopped=stopped)
         walked = await self._runner.walk(root, stepped, self._cancel_round)
         text = ""
+        self._is_down |= any(one.handling is FailureHandling.RECOVERED for one in walked.failures)
         for key, why in walked.subtree_failures.items():
             if find_restartable_subtree(root, key) is not None:
                 self._log_subtree_down(

@@ -49,6 +49,7 @@ from standfast.wire.agent_calls import (
     DEADLINE_VARIABLE,
     PRECAUTION_VARIABLE,
 )
+from standfast.wire.ledger import PART_DOWN
 from standfast.wire.paths import PREFIX_VARIABLE, quote_file_name
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 
@@ -471,6 +472,10 @@ def _log_agent_result(
             context.record_event(
                 event, context.service, f"{_describe_failure(failure, outcome)}; {failure.handling}"
             )
+            if (
+                failure.handling is FailureHandling.RECOVERED
+            ):  # the status monitor logs the end of this outage
+                context.record_event(PART_DOWN, context.service, _describe_failure(failure, outcome))
             continue
         fields = {"service": context.service, "text": failure.text, "output": outcome.output.strip()}
         logger.warning("agent.failed", extra=fields)

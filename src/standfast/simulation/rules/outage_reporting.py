@@ -9,10 +9,14 @@ from enum import Enum, auto
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
 from standfast.ledger.absences import find_absences
+from standfast.ledger.clone_outages import get_outage_subject, merge_clone_outages
+from standfast.ledger.freezes import find_maintenance_periods
 from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.line_fields import get_reason
+from standfast.resources.agent_call import AgentOperation
 from standfast.simulation import chronicle as steps
 from standfast.simulation.chronicle import Step
 from standfast.simulation.rules.fencing import truncate_at_false_fencing
@@ -30,6 +34,8 @@ LOST_MS = 1100  # a lost machine counts as dead since it was heard last; it may 
 _SEEN = frozenset(  # of what began an interruption: a daemon that lived on was there
     {"service.stopping", "service.recoverable", "daemon.woke", STOPPED_ALONE, FAILED_ALONE, PARTS_STOP}
 )
+
+_Instance = tuple[ServiceName, NodeId]
 
 
 class OutageSpan(Struct, frozen=True, order=True):
@@ -71,7 +77,10 @@ def find_actual_outages(
 def _get_detection_delay_ms(step: Step) -> int:
     """Return how long an outage caused by a step may go undetected."""
     match step:
-        case steps.ServiceStateChanged(truth=steps.ActualState.DEAD):
+        case (
+            steps.ServiceStateChanged(truth=steps.ActualState.DEAD)
+            | steps.RoleChanged(truth=steps.ActualState.DEAD)
+        ):
             return CHECK_MS
         case steps.MachineSuspended():
             return STANDSTILL_MS
@@ -80,44 +89,45 @@ def _get_detection_delay_ms(step: Step) -> int:
 
 
 class _RunningServiceTracker:
-    """Tracks the nodes on which each service is fully running."""
+    """Tracks the nodes on which each service is fully running. The primaries of a clone count as one service."""
 
     def __init__(self, sight: RunningCriterion) -> None:
         self._sight = sight
         self.there: dict[ServiceName, set[NodeId]] = {}
         self.frozen: set[NodeId] = set()
         self.daemons: set[NodeId] = set()
-        self._changing: set[tuple[ServiceName, NodeId]] = (
-            set()
-        )  # some parts are replaced, and the rest runs on
+        self._changing: set[_Instance] = set()  # some parts are replaced, and the rest runs on
+        # During a start or stop, the resources that are up can happen to be all those of another version.
+        self._busy: set[_Instance] = set()
+        self._whole: set[_Instance] = set()
 
     def process_step(self, step: Step) -> bool:
         """Process one step. Return False if it changes nothing."""
         match step:
+            case steps.ServiceStateChanged() | steps.RoleChanged():
+                self._apply_truth((step.service, step.nodeid), step.truth)
+                if isinstance(step, steps.RoleChanged) and step.truth is steps.ActualState.DEAD:
+                    self._mark_copy_failed(step)
             case steps.ServiceReconfigBegan():
                 self._changing.add((step.service, step.nodeid))
-            case steps.ServiceStateChanged(truth=steps.ActualState.WHOLE):
-                self._changing.discard((step.service, step.nodeid))
-                self.there.setdefault(step.service, set()).add(step.nodeid)
-            case steps.ServiceStateChanged(truth=steps.ActualState.PART) if (
-                step.service,
-                step.nodeid,
-            ) in self._changing:
-                return False
-            case steps.ServiceStateChanged() | steps.ServiceActionBegan(start=False):
-                self._changing.discard((step.service, step.nodeid))
-                self.there.get(step.service, set()).discard(step.nodeid)
-            case steps.StorageAccessLost() if (
-                self._sight is RunningCriterion.DAEMONS
-            ):  # availability without storage is unknown
-                for nodes in self.there.values():
-                    nodes.discard(step.nodeid)
+            case steps.ServiceActionBegan(start=False):
+                self._begin_action(_get_instance(step))
+            case (
+                steps.ServiceActionBegan()
+                | steps.AgentCalled(operation=AgentOperation.STOP | AgentOperation.START)
+            ) if self._sight is RunningCriterion.DAEMONS:
+                self._begin_action(_get_instance(step))
+            case steps.ServiceActionEnded():
+                self._end_action(_get_instance(step), is_running=step.start and step.ok)
+            case steps.StorageAccessLost() if self._sight is RunningCriterion.DAEMONS:
+                self._clear_node(step.nodeid)  # availability without storage is unknown
             case steps.PowerOff():
                 self.frozen.discard(step.nodeid)
-                for nodes in self.there.values():
-                    nodes.discard(step.nodeid)
+                self._clear_node(step.nodeid)
             case steps.DaemonUp():
                 self.daemons.add(step.nodeid)
+                for instance in [one for one in self._busy if one[1] == step.nodeid]:
+                    self._end_action(instance, is_running=True)  # it ended with the previous daemon
             case steps.DaemonDown():
                 self.daemons.discard(step.nodeid)
             case steps.MachineSuspended():
@@ -128,22 +138,70 @@ class _RunningServiceTracker:
                 return False
         return True
 
+    def _apply_truth(self, instance: _Instance, truth: steps.ActualState | None) -> None:
+        service, nodeid = instance
+        if truth is steps.ActualState.WHOLE:
+            self._whole.add(instance)
+            self._changing.discard(instance)
+            if instance not in self._busy:
+                self.there.setdefault(service, set()).add(nodeid)
+            return
+        self._whole.discard(instance)
+        if truth is not steps.ActualState.PART or instance not in self._changing:
+            self._changing.discard(instance)
+            self.there.get(service, set()).discard(nodeid)
+
+    def _mark_copy_failed(self, step: steps.RoleChanged) -> None:
+        """Let a daemon report a copy as down that has lost its primary role, although it runs."""
+        for name, nodes in self.there.items() if self._sight is RunningCriterion.DAEMONS else ():
+            if is_copy(name) and get_configured_name(name) == get_configured_name(step.service):
+                nodes.discard(step.nodeid)
+
+    def _begin_action(self, instance: _Instance) -> None:
+        self._busy.add(instance)
+        self._changing.discard(instance)
+        self.there.get(instance[0], set()).discard(instance[1])
+
+    def _end_action(self, instance: _Instance, *, is_running: bool) -> None:
+        self._busy.discard(instance)
+        if is_running and instance in self._whole:
+            self.there.setdefault(instance[0], set()).add(instance[1])
+
+    def _clear_node(self, nodeid: NodeId) -> None:
+        self._whole = {one for one in self._whole if one[1] != nodeid}
+        for nodes in self.there.values():
+            nodes.discard(nodeid)
+
+
+def _get_instance(step: steps.ServiceActionBegan | steps.ServiceActionEnded | steps.AgentCalled) -> _Instance:
+    return ServiceName(
+        get_outage_subject(step.service) if is_primary(step.service) else step.service
+    ), step.nodeid
+
 
 def check_outages_reported(history: Sequence[Step], lines: Sequence[LedgerLine], end_ms: int) -> Verdict:
     """R1: the report lists exactly the actual outages, with their duration and uncertainty."""
     if len(truncate_at_false_fencing(history)) < len(history):
         return make_held_verdict(RULE)  # a fence device misreported, so the cluster's own state is wrong
-    told = find_interruptions(lines)
+    instances = find_interruptions(lines)
+    roles = merge_clone_outages([one for one in instances if is_primary(one.service)], lines)
+    told = [
+        *(one for one in instances if not is_primary(one.service)),
+        *(one for one in roles if is_primary(one.service)),
+    ]
     known: dict[str, int] = {}  # since when the ledger has known each service to run
     for line in lines:
         if line.event == "service.started":
             known.setdefault(line.subject, line.at_ms)
     possible = _find_unmanaged_periods(lines, end_ms)
+    for period in find_maintenance_periods(lines):  # which the report lists as unknown time
+        for service in known:
+            possible.setdefault(service, []).append(OutageSpan(period.from_ms, period.until_ms or end_ms))
     for one in told:
         possible.setdefault(one.service, []).append(
             OutageSpan(one.from_ms - one.unsure_ms, one.from_ms + one.compute_duration_ms(end_ms))
         )
-    for absence in find_absences(lines, 0, end_ms, told):
+    for absence in find_absences(lines, 0, end_ms, instances):
         for service in absence.unwatched:
             until_ms = end_ms if absence.until_ms is None else absence.until_ms
             possible.setdefault(service, []).append(OutageSpan(absence.from_ms, until_ms))

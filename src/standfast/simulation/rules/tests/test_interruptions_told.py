@@ -10,6 +10,7 @@ from standfast.simulation.chronicle import (
     MachineSuspended,
     PowerOff,
     ServiceActionBegan,
+    ServiceActionEnded,
     ServiceReconfigBegan,
     ServiceStateChanged,
     Step,
@@ -34,7 +35,11 @@ def judged(steps: tuple[Step, ...], *lines: LedgerLine) -> RuleOutcome:
 
 
 BACK = ServiceStateChanged(14_000, A, S, ActualState.WHOLE)
-RESTART = (ServiceActionBegan(10_000, A, S, start=False), BACK)
+RESTART = (
+    ServiceActionBegan(10_000, A, S, start=False),
+    BACK,
+    ServiceActionEnded(14_000, A, S, start=True, ok=True),
+)
 
 
 def test_interruption_that_is_told_is_well() -> None:

@@ -1,0 +1,102 @@
+"""Finds the periods in which a clone ran some copies, but fewer than it should, whatever the cause."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from operator import attrgetter
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from standfast.conf.instances import is_copy
+from standfast.ledger.clone_outages import InstanceChange, get_outage_subject, group_instance_changes
+from standfast.ledger.service_state import Interruption, begin_interruption
+from standfast.wire.ledger import CLONE_RESIZED, LedgerLine
+
+
+class Shortfall(NamedTuple):
+    """A period with `running` of `wanted` copies. `missing` is the latest absence of a copy that has no replacement."""
+
+    from_ms: int
+    until_ms: int | None
+    running: int
+    wanted: int
+    missing: Interruption
+
+
+def find_shortfalls(interruptions: Sequence[Interruption], lines: Sequence[LedgerLine]) -> list[Shortfall]:
+    """Return the shortfalls of all clones, ordered by start time. A period without any copy is an outage instead."""
+    copies = [one for one in interruptions if is_copy(one.service)]
+    changes = group_instance_changes(copies, lines)
+    sizes: dict[str, list[InstanceChange]] = defaultdict(list)
+    for change in _iter_size_changes(lines):
+        sizes[get_outage_subject(change.instance)].append(change)
+    found = (
+        shortfall
+        for clone, own in changes.items()
+        if clone.startswith("service:")
+        for shortfall in _iter_shortfalls(sorted((*sizes[clone], *own), key=attrgetter("at_ms")))
+    )
+    return sorted(found, key=lambda one: (one.from_ms, one.missing.service))
+
+
+def _iter_size_changes(lines: Iterable[LedgerLine]) -> Iterator[InstanceChange]:
+    """Yield the new sizes of clones, and the failed starts of copies that have never run and so have no interruption."""
+    has_run: set[str] = set()
+    for line in lines:
+        if line.event == CLONE_RESIZED:
+            yield InstanceChange(line.at_ms, line.subject, line)
+        elif line.event == "service.started":
+            has_run.add(line.subject)
+        elif line.event == "service.recoverable" and line.wanted and line.subject not in has_run:
+            failure = begin_interruption(line.subject, line, line.node)
+            yield InstanceChange(line.at_ms, line.subject, line, interruption=failure)
+
+
+def _iter_shortfalls(changes: Iterable[InstanceChange]) -> Iterator[Shortfall]:
+    running: set[str] = set()
+    missing: dict[str, Interruption] = {}  # oldest first
+    wanted = 0  # 0: the lines are from an earlier release, and each copy that has run counts as wanted
+    ongoing: Shortfall | None = None
+    for at_ms, instance, line, node, begun in changes:
+        wanted = line.wanted or wanted
+        if begun is not None:
+            if instance in running or len(running) + len(missing) < wanted:
+                missing.setdefault(instance, begun)
+            running.discard(instance)
+        elif node:
+            running.add(instance)
+            if missing.pop(instance, None) is None and missing and not wanted:
+                del missing[next(iter(missing))]
+        elif line.event != CLONE_RESIZED:
+            running.discard(instance)
+            missing.pop(instance, None)
+        while wanted and missing and len(running) + len(missing) > wanted:
+            del missing[next(iter(missing))]  # a spare has replaced it, or fewer copies are wanted
+        current = None
+        if running and missing:
+            total = wanted or len(running) + len(missing)
+            current = Shortfall(at_ms, None, len(running), total, missing[next(reversed(missing))])
+        if ongoing is not None and current is not None and ongoing[2:] == current[2:]:
+            continue
+        if ongoing is not None and ongoing.from_ms < at_ms:
+            yield ongoing._replace(until_ms=at_ms)
+        ongoing = current
+    if ongoing is not None:
+        yield ongoing
+
+
+def clip_interruption(shortfall: Shortfall) -> Interruption:
+    """Return the part of the missing copy's interruption that lies within the shortfall."""
+    whole, until_ms = shortfall.missing, shortfall.until_ms
+    is_first = shortfall.from_ms <= whole.from_ms
+    return replace(
+        whole,
+        from_ms=shortfall.from_ms,
+        until_ms=until_ms,
+        target="",
+        lines=tuple(
+            one for one in whole.lines if one is whole.first or until_ms is None or one.at_ms <= until_ms
+        ),
+        unsure_ms=whole.unsure_ms if is_first else 0,
+        less_ms=0,
+    )

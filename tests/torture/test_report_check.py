@@ -1,0 +1,49 @@
+"""The comparison of the report with the journal finds each kind of wrong report."""
+
+import pytest
+from tests.torture.judge import Event
+from tests.torture.report_check import Gap, find_gaps, find_mismatch
+from tests.torture.trial import Injection
+
+KILLED = Gap("script1", "vapp1", 100.0, 110.0, "")
+POWER_OFF = [Injection(100.1, "power off", "vapp1")]
+OUTAGE = {
+    "service": "service:a",
+    "from_ms": 100_500,
+    "until_ms": 110_200,
+    "unsure_ms": 0,
+    "why": "vapp1 was lost: its machine does not answer",
+    "is_planned": False,
+    "is_failure": False,
+}
+
+
+def test_gap_runs_from_the_last_write_with_storage_to_the_next_instance() -> None:
+    lines = ("1 write a s x", "2 revoke a", "3 write a s x", "7 write b s y", "8 crash b s", "9 write b s z")
+    assert list(find_gaps(Event(*line.split()) for line in lines)) == [
+        Gap("s", "a", 1, 7, ""),
+        Gap("s", "b", 7, 9, "crash"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        ({}, ""),
+        ({"from_ms": 104_000, "unsure_ms": 4000}, ""),
+        ({"service": "service:b"}, "the report lacks this interruption"),
+        ({"from_ms": 104_000}, "the report lacks 4.0 s of this interruption"),
+        ({"until_ms": 107_000}, "the report lacks 3.5 s of this interruption"),
+        (
+            {"why": "vapp2 was lost"},
+            'no injected fault or command is the cause that it gives: "vapp2 was lost"',
+        ),
+        (
+            {"is_planned": True},
+            f'the server was killed, but the outage is reported as planned: "{OUTAGE["why"]}"',
+        ),
+    ],
+)
+def test_outage_must_have_the_time_and_the_cause_of_the_gap(change: dict[str, object], expected: str) -> None:
+    report = {"until_ms": 200_000, "outages": [OUTAGE | change], "unknown": []}
+    assert find_mismatch(KILLED, "service:a", report, POWER_OFF) == expected
