@@ -28,8 +28,8 @@ def test_only_the_services_of_that_node_are_left_alone():
         status = run(other, "status")
         assert f"standfast node maintenance off {node.name}" in status
         assert "unfreeze" not in status
-        assert "standfast service unfreeze web" in run(other, "service move web", 245)
-        assert "standfast service unfreeze web" in run(other, "service rename web www --yes", 1)
+        assert f"standfast node maintenance off {node.name}" in run(other, "service move web", 245)
+        assert f"standfast node maintenance off {node.name}" in run(other, "service rename web www --yes", 1)
         assert 'did you mean "web"' in run(other, "service move wbe", 252)
         assert f"site a --node {node.name}" in run(other, f"node attribute set {node.name} site=a", 2)
 
@@ -65,4 +65,4 @@ def test_end_of_maintenance_after_a_cold_start_unfreezes_only_what_it_froze():
         assert node.service("web").frozen
         run(node, "node maintenance off vapp1 --yes")
         eventually(lambda: node.runs("web") and node.runs("app"))
-        assert node.service("idle").frozen
+        assert "standfast service unfreeze idle" in run(node, "service move idle", 245)

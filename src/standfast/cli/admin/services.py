@@ -34,8 +34,9 @@ from standfast.conf.edit.resource_edits import (
 from standfast.conf.instances import get_configured_name
 from standfast.conf.redact import redact_document
 from standfast.conf.service_elements import CLONE
+from standfast.ids import ServiceName
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
-from standfast.operations.services.selection import select_services
+from standfast.operations.services.selection import find_unfreeze_command, select_services
 from standfast.wire.control import GetStatus, ServiceStatus
 
 PROGRAM = "standfast service"
@@ -223,6 +224,5 @@ def _refuse_frozen_service(args: Invocation) -> None:
     """Raise ConfError if the service would keep running under a name that is no longer configured."""
     status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
     if any(one.frozen and one.owner for one in select_services(status, [qualify_service_name(args.service)])):
-        raise make_edit_error(
-            f"{args.service} is frozen, and a rename must restart it; run first: standfast service unfreeze {args.service}"
-        )
+        remedy = find_unfreeze_command(status, ServiceName(qualify_service_name(args.service)))
+        raise make_edit_error(f"{args.service} is frozen, and a rename must restart it; run first: {remedy}")

@@ -21,11 +21,10 @@ from standfast.cli.services.operation_runner import NEVER_ASKS, PLAN_ONLY, repor
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
-from standfast.conf.instances import get_configured_name, is_primary
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.operations.services.control import ControlPlan, ControlResult, ControlServices
-from standfast.operations.services.selection import require_services, select_services
+from standfast.operations.services.selection import find_unfreeze_command, require_services, select_services
 from standfast.operations.services.service_operation import STATUS_S_MAX
 from standfast.text import match_node_name, replace_unprintable
 from standfast.wire.control import GetStatus, ServiceOperationResult
@@ -119,10 +118,8 @@ def _show_result(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan, 
     if is_released_name:
         return status
     if answer.code is Code.FROZEN:
-        name = get_configured_name(step.service) if is_primary(step.service) else step.service
-        args.print_error(
-            f"unfreeze it first with: standfast service unfreeze {name.removeprefix('service:')}"
-        )
+        current = extract_status(ask(GetStatus(local=True), timeout_s=STATUS_S_MAX))
+        args.print_error(f"unfreeze it first with: {find_unfreeze_command(current, step.service)}")
     elif answer.code is Code.NO_SERVICE:
         try:
             require_services(

@@ -2,11 +2,13 @@
 
 from collections.abc import Collection
 
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import StandfastError
+from standfast.ids import ServiceName
 from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.control import ServiceStatus, Status
+from standfast.wire.node_maintenance import list_nodes_in_maintenance
 
 SETTLED = ("started", "stopped", "disabled", "failed")
 """The states in which no agent works on a service."""
@@ -51,3 +53,12 @@ def resolve_node_name(status: Status, text: str) -> str:
     if name := match_node_name(text, names):
         return name
     raise StandfastError(describe_unknown_node(text, names), code="node-unknown")
+
+
+def find_unfreeze_command(status: Status, service: ServiceName) -> str:
+    """Return the command that ends a freeze: the end of a node's maintenance, if that has frozen the service."""
+    name = get_configured_name(service) if is_primary(service) else service
+    owners = {row.owner for row in status.services or () if row.frozen and name in (row.name, row.service)}
+    if nodes := sorted(list_nodes_in_maintenance(status).intersection(owners)):
+        return f"standfast node maintenance off {nodes[0]}"
+    return f"standfast service unfreeze {name.removeprefix('service:')}"
