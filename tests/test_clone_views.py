@@ -4,7 +4,7 @@ import pytest
 from lxml import html
 from msgspec.structs import replace
 
-from standfast.alerting.status_problems import find_status_problems
+from standfast.alerting.status_problems import assess_status
 from standfast.cli.config.completion_names import extract_names
 from standfast.cli.config.plan import render_plan
 from standfast.cli.services.status import render_clones_and_attributes, render_warnings_and_notes
@@ -41,7 +41,7 @@ def get_status(scene):
 
 
 def list_problems(scene):
-    found = find_status_problems(get_status(scene), None)
+    found = assess_status(get_status(scene)).problems
     return {one.text.split()[0]: one.severity for one in found if one.place.page == "services"}
 
 

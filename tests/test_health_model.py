@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import make_alert_key
-from standfast.alerting.status_problems import find_status_problems
+from standfast.alerting.status_problems import assess_status
 from standfast.cli.doctor.node_checks import convert_health_warnings
 from standfast.cli.doctor.stalls import assess_stall, find_longest_stall
 from standfast.cli.rollout.obstacles import find_health_obstacle
@@ -94,7 +94,7 @@ def test_each_check_of_a_node_is_its_own_alert_and_the_quorum_device_is_one() ->
         {2: [Check.KEY, Check.PROGRAMS, Check.QUORUM_DEVICE, Check.RESTART], 3: [Check.QUORUM_DEVICE]}
     )
     assert "node2: bad key; fix it" in found.worries
-    problems = find_status_problems(found, None)
+    problems = assess_status(found).problems
     assert len({make_alert_key("c", one) for one in problems if one.severity is Severity.DANGER}) == 3
     assert [one.text for one in problems if one.severity is Severity.HINT] == ["node2: bad restart; fix it"]
 

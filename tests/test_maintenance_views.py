@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.alerting.status_problems import find_status_problems
+from standfast.alerting.status_problems import assess_status
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_maintenance import run_request
@@ -24,7 +24,7 @@ def test_mode_is_shown_until_it_ends(tmp_path, is_on):
 
     metrics = render_node_metrics(PollResult(daemon=Daemon.RUNNING, status=status), None, 0)
     assert f'standfast_cluster_maintenance{{cluster="story"}} {is_on:d}' in metrics.splitlines()
-    problems = tuple(find_status_problems(status, None))
+    problems = tuple(assess_status(status).problems)
     assert sum("standfast cluster maintenance off" in one.text for one in problems) == is_on
     picture = replace(WELL, status=status, services=status.services, problems=problems)
     visitor = Visitor(tmp_path, (picture,), NOW_MS)

@@ -12,6 +12,8 @@ from standfast.cli.services.status_summary import SummaryStyle, render_summary
 from standfast.cli.services.wait import assess_progress
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.explanation.status import build_cluster_status
+from standfast.cluster.forecast.move_plan import forecast_moves
+from standfast.cluster.state import DrainRequest
 from standfast.cluster.tests.test_clones import Scene, make_clone, make_service
 from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.device_failures import DeviceFailure
@@ -273,3 +275,10 @@ def test_summary_of_a_large_cluster_lists_only_what_needs_attention():
     assert max(map(len, lines)) <= 80
     assert all(map(str.isprintable, lines))
     assert render_summary(status, SummaryStyle(shows_all=True)).count("  running  ") == 700
+
+
+def test_standby_plan_names_an_earlier_failure_on_its_target():
+    scene = play("start_fails primary:web 2", "ask -r primary:web on=2 by=1", rm=ROLES)
+    plan = forecast_moves(scene.state, DrainRequest(id="d", asked_by=1, nodeid=1, drained=True))
+    (move,) = (one for one in plan.moves if one.service == "primary:web")
+    assert (move.target, move.because) == ("node2", "although its promotion has failed on node2 before")

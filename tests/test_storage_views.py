@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 from tests.storage_examples import BLOCKED_MOUNT, FAILED_DISK, FENCE_DISK, GROUP, MOUNT, add_storage
 
-from standfast.alerting.status_problems import find_status_problems
+from standfast.alerting.status_problems import assess_status
 from standfast.cli.doctor.storage_checks import check_storage_status
 from standfast.cli.ledger.report_html import render_html
 from standfast.cli.ledger.report_text import render_report_text
@@ -46,7 +46,7 @@ def test_status_has_one_line_for_each_item() -> None:
 
 
 def test_each_item_is_one_alert_and_only_unusable_data_is_critical() -> None:
-    problems = [one for one in find_status_problems(STATUS, None) if one.place.page == "storage"]
+    problems = [one for one in assess_status(STATUS).problems if one.place.page == "storage"]
     assert {(one.about, one.severity) for one in problems} == {
         (MOUNT.title, Severity.DOWN),
         (FENCE_DISK.title, Severity.DANGER),

@@ -13,10 +13,13 @@ from ipaddress import IPv4Address, IPv6Address
 from itertools import product
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from standfast.agents.fence.fence_agent import parse_option_lines
 from standfast.agents.fence_lab import AGENT as FENCE_LAB
 from standfast.agents.network import arp_packets as packets
 from standfast.cli.services import clustat
+from standfast.cli.services.status_summary import SummaryStyle, render_summary
 from standfast.cluster import recording
 from standfast.conf.findings import Finding
 from standfast.conf.load import load
@@ -26,7 +29,7 @@ from standfast.engine.local import frames
 from standfast.fencing.metadata import read_agent_metadata
 from standfast.ids import BootId
 from standfast.lab import client_protocol, machine_protocol, probe_results
-from standfast.linux.control_client import send_daemon_request, stream_answer_lines
+from standfast.linux.control_client import parse_status, send_daemon_request, stream_answer_lines
 from standfast.linux.process_table import read_start_time
 from standfast.node.agents.metadata_query import MetadataQuery
 from standfast.node.corosync import node_list_server, node_list_sharing
@@ -105,18 +108,20 @@ def daemons_answer_at_start(path: Path) -> object:
 
 
 def daemons_status(path: Path) -> object:
-    """What clustat makes of it."""
+    """What clustat and the summary make of it, also as the status of an earlier release."""
     out, err = io.StringIO(), io.StringIO()
 
     def ask(_local: bool) -> bytes:
         return next(stream_answer_lines(encode_call(GetStatus()), socket_path=str(path), timeout_s=WAIT_S))
 
     line = cache(ask)
-    return (
-        clustat.main([], line, out, err) or clustat.main(["--json"], line, out, err),
-        out.getvalue(),
-        err.getvalue(),
-    )
+    code = clustat.main([], line, out, err) or clustat.main(["--json"], line, out, err)
+    if code == 0:
+        status = parse_status(line(False))
+        out.writelines(
+            render_summary(one, SummaryStyle()) for one in (status, replace(status, problems=None))
+        )
+    return code, out.getvalue(), err.getvalue()
 
 
 def sequencers_frames(data: bytes) -> object:

@@ -47,11 +47,6 @@ def assess_status(status: Status, fencing: FenceReport | None = None) -> Status:
     return complete_status(*decode_legacy_status(status), fencing)
 
 
-def find_status_problems(status: Status, fencing: FenceReport | None) -> list[Problem]:
-    """Return the problems of `assess_status`."""
-    return list(assess_status(status, fencing).problems or ())
-
-
 def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceReport | None) -> Status:
     """Add the conditions and problems to a status. `reported` are the problems that its other fields do not show."""
     status = add_conditions(status)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.town import Node, Town, eventually, town
 
-from standfast.alerting.status_problems import find_status_problems
+from standfast.alerting.status_problems import assess_status
 from standfast.boot.cluster_conf_nodes import read_configuration, write_configuration
 from standfast.boot.identity.identities import collect_node_files, is_stale, read_shared_contents
 from standfast.boot.settings_store import create_site
@@ -110,8 +110,9 @@ def run(node: Node, program: str, *words: str) -> subprocess.CompletedProcess[st
 def list_alerts(node: Node) -> list[str]:
     return [
         problem.about
-        for problem in find_status_problems(node.status(), None)
+        for problem in assess_status(node.status()).problems or ()
         if "only in RAM" in problem.text
+        for _node in problem.subjects
     ]
 
 

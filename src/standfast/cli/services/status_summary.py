@@ -258,8 +258,11 @@ def _describe_ban(ban: Ban, time_s: int) -> str:
 
 def _format_time(at_s: int, now_s: int) -> str:
     """Return a local time, without its date if that is today."""
-    today = format_local_time(now_s * 1000).partition(" ")[0]
-    return format_local_time(at_s * 1000).removeprefix(f"{today} ")
+    try:
+        today = format_local_time(now_s * 1000).partition(" ")[0]
+        return format_local_time(at_s * 1000).removeprefix(f"{today} ")
+    except (OverflowError, ValueError, OSError):  # beyond the calendar
+        return str(at_s)
 
 
 def _render_table(titles: Sequence[str], rows: Sequence[Sequence[str]], style: SummaryStyle) -> list[str]:

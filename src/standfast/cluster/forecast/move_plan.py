@@ -17,7 +17,7 @@ from standfast.cluster.forecast.request_forecast import forecast_attribute_write
 from standfast.cluster.leaving import describe_drain_obstacle, set_drained
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus
-from standfast.conf.instances import get_configured_name, is_copy
+from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
 from standfast.services.proposal import ServiceRequest
 from standfast.services.record import RUNNING_STATES, ServiceRecord, ServiceState
@@ -127,6 +127,9 @@ def _describe_move(
     else:
         why = actions[0].because
         because = f"it is restarted on {source}, since {why}" if target == source else f"since {why}"
+    if before and target and source != target and target in map(state.name_of, before.failed_on):
+        warning = f"{'its promotion' if is_primary(name) else 'it'} has failed on {target} before"
+        because = f"{because}; {warning}" if because else f"although {warning}"
     return Move(
         service=name,
         source=source or "",

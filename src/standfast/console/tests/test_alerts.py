@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from standfast.alerting.alerts import Alert, News, update_alerts
 from standfast.alerting.incidents import Incident, add_notifications
 from standfast.alerting.mail_message import format_body, format_subject
-from standfast.alerting.status_problems import find_status_problems
+from standfast.alerting.status_problems import assess_status
 from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.console.cluster_picture import ClusterPicture
@@ -59,7 +59,7 @@ def test_problem_is_told_once_though_its_words_change_and_again_when_it_is_over(
 
 def test_worry_that_stands_for_days_hides_no_other() -> None:
     def worried(*worries: str) -> ClusterPicture:
-        problems = find_status_problems(replace(STATUS, worries=worries), None)
+        problems = assess_status(replace(STATUS, worries=worries)).problems or ()
         return replace(votus(), problems=tuple(one for one in problems if one.text in worries))
 
     releases, disk = "the nodes run different releases: 1 on a; 2 on b", "a: /var is full"
