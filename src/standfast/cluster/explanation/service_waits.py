@@ -106,6 +106,28 @@ class _WaitFinder:
         return _Wait(WaitKind.PROMOTION, "for a copy that is safe to promote", clone) if obstacle else None
 
 
+class _ReleaseFinder:
+    """Finds the line of a log entry that ended a wait. An entry can have thousands of lines and end as many waits."""
+
+    def __init__(self, lines: Sequence[LedgerLine]) -> None:
+        self._cluster_event = next((one for one in lines if one.event in _CLUSTER_EVENTS), None)
+        self._by_subject = {get_configured_name(one.subject): one for one in reversed(lines)}
+        others = (
+            one for prefixes in (_NODE_EVENTS, "service.") for one in lines if one.event.startswith(prefixes)
+        )
+        self._other = next(others, None)
+
+    def find_release(self, wait: _Wait, service: ServiceName) -> Cause | None:
+        """Return the event that ended a wait, preferring the most specific one."""
+        awaited = ServiceName(wait.awaited.subject) if wait.awaited else get_configured_name(service)
+        found = self._cluster_event or self._by_subject.get(awaited)
+        if found is None and wait.kind is not WaitKind.SPARE:
+            found = self._other
+        if found is not None:
+            return Cause(CauseKind.EVENT, found.id)
+        return Cause(CauseKind.REQUIREMENT, "") if wait.kind is WaitKind.NODE else None
+
+
 def build_wait_lines(
     before: ClusterState, after: ClusterState, lines: Sequence[LedgerLine]
 ) -> Iterator[LedgerLine]:
@@ -113,15 +135,18 @@ def build_wait_lines(
 
     A change of the service's state ends its wait without a line.
     """
-    was, now = _WaitFinder(before), _WaitFinder(after)
-    for record in _list_affected_records(before, after):
+    records = _list_affected_records(before, after)
+    if not records:
+        return
+    was, now, releases = _WaitFinder(before), _WaitFinder(after), _ReleaseFinder(lines)
+    for record in records:
         earlier = before.service(record.name)
         old = was.find_wait(earlier) if earlier is not None and earlier.state is record.state else None
         new = now.find_wait(record)
         if old == new:
             continue
         if old is not None:
-            cause = _find_release(old, record.name, lines)
+            cause = releases.find_release(old, record.name)
             if cause is not None or old.kind is not WaitKind.SPARE:
                 yield replace(_build_line(WAIT_ENDED, record.name, old), cause=cause)
         if new is not None and new.kind is not WaitKind.SPARE:  # being a spare is a normal state
@@ -181,21 +206,3 @@ def _iter_related(record: ServiceRecord, state: ClusterState) -> Iterator[Servic
         yield from (
             make_copy_name(get_configured_name(record.name), node.name) for node in state.config.nodes
         )
-
-
-def _find_release(wait: _Wait, service: ServiceName, lines: Sequence[LedgerLine]) -> Cause | None:
-    """Return the event that ended a wait, preferring the most specific of the entry's lines."""
-    awaited = wait.awaited.subject if wait.awaited else service
-    if wait.kind is WaitKind.SPARE:
-        awaited = get_configured_name(service)
-
-    def iter_candidates() -> Iterator[LedgerLine]:
-        yield from (one for one in lines if one.event in _CLUSTER_EVENTS)
-        yield from (one for one in lines if awaited in (one.subject, get_configured_name(one.subject)))
-        if wait.kind is not WaitKind.SPARE:
-            yield from (one for one in lines if one.event.startswith(_NODE_EVENTS))
-            yield from (one for one in lines if one.event.startswith("service."))
-
-    if found := next(iter_candidates(), None):
-        return Cause(CauseKind.EVENT, found.id)
-    return Cause(CauseKind.REQUIREMENT, "") if wait.kind is WaitKind.NODE else None

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from standfast.cli.ledger.query_context import FactsAtTime
 from standfast.cli.ledger.report import build_report_document
 from standfast.cli.ledger.tests.test_report import keep, run
-from standfast.cli.ledger.why import explain_service
+from standfast.cli.ledger.why import explain_service, summarize_services
 from standfast.cli.tests.daemon_double import Answers, seen, service
 from standfast.cluster.explanation.ledger_lines import build_initial_lines
 from standfast.cluster.tests.test_request_forecast import known_after
@@ -150,3 +150,46 @@ def test_service_that_stays_frozen_after_a_power_loss_is_reported_as_stopped() -
     sentence = explain_service(Answers(), known, DB).sentence
     assert sentence.startswith(f"{DB} was stopped")
     assert sentence.endswith("had frozen it")
+
+
+def test_service_with_a_stopped_resource_runs_only_partly() -> None:
+    row = replace(service(DB, "started", "vapp1"), partial=True, because="a resource is stopped")
+    status = replace(seen(), services=(row,))
+    known = FactsAtTime(
+        at_ms=START_MS, is_past=False, lines=tuple(FROZEN), services=(DB,), notes=(), status=status
+    )
+    assert summarize_services(known)[DB].endswith("; it runs only partly: a resource is stopped")
+
+
+def test_configuration_change_is_listed_once_and_its_move_is_planned(tmp_path: Path) -> None:
+    lines = told(
+        started(0, DB, "vapp1"),
+        (
+            9,
+            "operator.asked",
+            "c",
+            {"request": "r1", "text": "use version 2", "operator": "anna: ccs_tool update"},
+        ),
+        (10, "config.activated", "c", {"text": "version 1 to 2", "cause": Cause(CauseKind.REQUEST, "r1")}),
+        (11, "service.stopping", DB, {"node": "vapp1", "cause": Cause(CauseKind.PREFERENCE, "vapp2")}),
+        started(14, DB, "vapp2"),
+    )
+    node = keep(tmp_path, lines)
+    assert run(node)[1].count("ccs_tool update") == run(node, "--html", "-")[1].count("ccs_tool update") == 1
+    report = json.decode(run(node, "--json")[1], type=TimelineReport)
+    assert [event.badge.word for event in list_events(report)] == ["Planned", "Configuration"]
+
+
+def test_missing_copy_is_shown_under_its_clone(tmp_path: Path) -> None:
+    lines = told(
+        *(started(0, f"copy:db@vapp{number}", f"vapp{number}") for number in (1, 2)),
+        (10, "service.recoverable", "copy:db@vapp2", {"node": "vapp2", "words": "it crashed"}),
+        started(31, "copy:db@vapp2", "vapp2"),
+    )
+    node = keep(tmp_path, lines)
+    out = run(node)[1]
+    assert f"{DB}: degraded once, 21 s\n" in out
+    assert "21 s with 1 of 2 copies: it crashed (the copy on vapp2)" in out
+    assert "interrupted" not in out
+    (event,) = list_events(json.decode(run(node, "--json")[1], type=TimelineReport))
+    assert (event.subject, event.text, event.badge.word) == ("db", "ran 1 of 2 copies for 21 s", "Degraded")

@@ -360,3 +360,20 @@ def test_service_wins_over_a_node_of_the_same_name(here: QueryContext) -> None:
         file.write(encode_line(replace(started, id="1.999")))
     assert "service:vapp1" in asked(here, "vapp1", "--at", "04:00")[1]
     assert "vapp1 was lost at 1970-01-01 03:12:04" in asked(here, "--node", "vapp1", "--at", "04:00")[1]
+
+
+def test_request_is_also_given_as_fields(here: QueryContext) -> None:
+    found = json.loads(asked(here, "VirtualHTTP", "--at", "03:00", "--json")[1])
+    assert found["cause"] == found["steps"][0]["summary"] == f"anna as root asked to move {HTTP} to vapp1"
+    assert found["request"] == {
+        "at_ms": found["steps"][0]["at_ms"],
+        "user": "anna as root",
+        "origin": "from 10.0.0.9",
+        "node": "vapp3",
+        "operation": f"move {HTTP} to vapp1",
+        "command": "clusvcadm -r VirtualHTTP -m vapp1",
+    }
+
+
+def test_unknown_name_may_be_a_mistyped_node(here: QueryContext) -> None:
+    assert asked(here, "vapp", "--at", "4:00")[2].endswith("; known nodes: vapp1, vapp2, vapp3\n")
