@@ -108,7 +108,7 @@ def _up(options: Invocation, lab: Lab, out: TextIO) -> int:
             f"warning: the cluster does not accept requests yet: {obstacle}; see: {typed} {where}logs",
             file=out,
         )
-    command = " ".join(postgresql.build_adopt_command(started)) if options.postgres else "clustat"
+    command = " ".join(postgresql.build_adopt_command(started)) if options.postgres else "standfast status"
     hint = f"{typed} {where}exec {_first_node(started)} {command}"
     print(f"the lab is up in {lab.place.directory}; try: {hint}", file=out)
     return 0

@@ -74,7 +74,7 @@ def build_adopt_command(lab: Lab) -> tuple[str, ...]:
     """Return the command that replicates the first node's server to all other nodes."""
     replicas = ",".join(machine.name for machine in lab.layout().machines[1:]) or "NODE"
     address = lab.network.service_address
-    return ("standfast", "adopt", "postgresql", "--replicas", replicas, "--address", address)
+    return ("standfast", "service", "adopt", "postgresql", "--replicas", replicas, "--address", address)
 
 
 def _run(node: Node, *words: str, text: str | None = None) -> None:

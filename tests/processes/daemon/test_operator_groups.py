@@ -57,6 +57,7 @@ def run_as(cluster: Town, group: int, line: str, status: int = 0) -> str:
     ("line", "expected"),
     [
         ("service list", "web"),
+        ("service list --json", '"condition":"running"'),
         ("service show web", "web.sh"),
         ("constraint list", ""),
         ("fence device list", "bmc"),

@@ -150,7 +150,7 @@ def test_the_command_line_runs_a_lab(folder: Path) -> None:
     up = run_lab(folder, "up", "--no-daemons", "--no-namespaces")
     assert (up.returncode, up.stdout.splitlines()[-1]) == (
         0,
-        f"the lab is up in {folder}; try: standfast lab --dir {folder} exec vapp1 clustat",
+        f"the lab is up in {folder}; try: standfast lab --dir {folder} exec vapp1 standfast status",
     )
     assert run_lab(folder, "exec", "vapp1", "sh", "-c", "exit 3").returncode == 3
     assert run_lab(folder, "exec", "vapp1", "--", "sh", "-c", "kill -9 $$").returncode == 137

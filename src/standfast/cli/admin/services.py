@@ -4,6 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
+from standfast.alerting.service_summary import summarize_services
+from standfast.alerting.status_problems import assess_status
 from standfast.cli.admin.arguments import (
     EDIT_OPTIONS,
     LIST_OPTIONS,
@@ -38,6 +40,7 @@ from standfast.ids import ServiceName
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.operations.services.selection import find_unfreeze_command, select_services
 from standfast.wire.control import GetStatus, ServiceStatus
+from standfast.wire.health import ServiceCondition
 
 PROGRAM = "standfast service"
 _SETTINGS_HELP = (
@@ -61,6 +64,7 @@ class ServiceSummary(Struct, frozen=True):
     state: str
     nodes: list[str]
     resources: list[str]
+    condition: str  # as in `standfast status`
 
 
 @Command(
@@ -166,20 +170,35 @@ def _delete_service(args: Invocation) -> int:
 def _list_services(args: Invocation) -> int:
     services = service_edits.list_services(read_config(args))
     instances: dict[str, list[ServiceStatus]] = {}
+    conditions: dict[str, str] = {}
     if args.conf_file is None:
         status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
         for one in status.services or ():
             instances.setdefault(get_configured_name(one.name).removeprefix("service:"), []).append(one)
+        conditions = {
+            one.name.removeprefix("service:"): one.condition
+            for one in summarize_services(assess_status(status))
+        }
     summaries = [
         ServiceSummary(
             name,
             ",".join(sorted({one.state for one in instances.get(name, ())})) or "unknown",
             sorted({one.owner for one in instances.get(name, ()) if one.owner}),
             [format_resource_id(one.element) for one in list_resources(service)],
+            conditions.get(name, ServiceCondition.UNKNOWN.value),
         )
         for name, service in services.items()
     ]
-    rows = ((one.name, one.state, ",".join(one.nodes) or "-", " ".join(one.resources)) for one in summaries)
+    is_terminal = args.out.isatty()  # scripts read the states of clustat
+    rows = (
+        (
+            one.name,
+            one.condition if is_terminal else one.state,
+            ",".join(one.nodes) or "-",
+            " ".join(one.resources),
+        )
+        for one in summaries
+    )
     return print_listing(args, summaries, [("SERVICE", "STATE", "NODES", "RESOURCES"), *rows])
 
 
