@@ -14,7 +14,7 @@ from standfast.console.pages import badges
 from standfast.text import format_bytes
 from standfast.wire.control import ServiceStatus
 from standfast.wire.forecast import FailureForecast, ServiceForecast
-from standfast.wire.health import list_down_links
+from standfast.wire.health import ServiceCondition, list_down_links
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replicas import CopyStatus
 
@@ -154,13 +154,15 @@ def _place_services(
     replicas = cluster.status.replicas if cluster.status else ()
     copies = {(replica.service, copy.node): copy for replica in replicas for copy in replica.copies}
     promoted = {(row.service, row.owner) for row in cluster.services if row.service and not row.is_copy}
-    running = {row.service for row in cluster.services if row.owner}
+    running = {row.service for row in cluster.services if _find_host(row)}
     placed: dict[str | None, list[CardService]] = {}
     for row in cluster.rows:
-        if row.owner is None:
-            if row.service or row.name in running:
-                continue
-        elif row.name in running or (row.is_copy and (row.service, row.owner) in promoted):
+        host = _find_host(row)
+        if (
+            row.name in running
+            or (row.service and host is None)
+            or (row.is_copy and (row.service, host) in promoted)
+        ):
             continue
         badge = badges.get_service_badge(row)
         item = _describe_service(row, badge, "" if badge.tone == "good" else badge.word)
@@ -169,8 +171,13 @@ def _place_services(
         if fate := leaving.get(row.name):
             outcome = _describe_outcome(fate, row).badge
             item = replace(item, badge=outcome, note=outcome.word, is_leaving=True)
-        placed.setdefault(row.owner, []).append(item)
+        placed.setdefault(host, []).append(item)
     return placed
+
+
+def _find_host(row: ServiceStatus) -> str | None:
+    """Return the node of a service. One that has failed to stop may still be running on its last node."""
+    return row.owner or (row.last_owner if row.condition == ServiceCondition.FAILED else None)
 
 
 def _describe_service(row: ServiceStatus, badge: badges.Badge, note: str) -> CardService:

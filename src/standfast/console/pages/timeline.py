@@ -8,10 +8,12 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
-from standfast.alerting.problem_builder import shorten_service_name
+from standfast.alerting.problem_builder import format_names, shorten_service_name
+from standfast.conf.instances import get_configured_name
 from standfast.console.config.review import shorten_change
-from standfast.console.pages.badges import Badge, get_storage_badge, make_natural_key
+from standfast.console.pages.badges import Badge, get_storage_badge, label_service, make_natural_key
 from standfast.console.pages.service_table import WORDS_MAX
+from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.incidents import merge_repeated_outages
 from standfast.ledger.report import (
@@ -34,6 +36,7 @@ SPANS = (("6h", "6 hours"), ("24h", "24 hours"), ("7d", "7 days"), ("30d", "30 d
 TICKS_MAX = 6
 LANES_MAX = 30  # for services; of more, those with the most downtime are drawn
 EVENTS_PER_PAGE = 100
+REQUEST_MS = 5000  # an outage that begins this soon after a request is its result
 QUIET_MS = 1000  # a shorter total downtime is not highlighted
 _STEPS_MS = [
     10_000,
@@ -107,6 +110,7 @@ class Event(Struct, frozen=True, kw_only=True):
     badge: Badge
     why: str = ""
     command: str = ""
+    keywords: str = ""  # searched, but not shown
     steps: tuple[Step, ...] = ()
 
 
@@ -161,7 +165,7 @@ def build_chart(report: TimelineReport, search: str = "") -> Chart:
         if unknown_ms >= QUIET_MS:
             word = f"{f'{word}, ' if down_ms or degraded_ms else ''}unknown {format_duration(unknown_ms)}"
         lanes.append(
-            Lane(name=shorten_service_name(row.name), word=word, is_whole=unplanned_ms < QUIET_MS, bars=bars)
+            Lane(name=label_service(row.name), word=word, is_whole=unplanned_ms < QUIET_MS, bars=bars)
         )
     step = next((s for s in _STEPS_MS if length / s <= TICKS_MAX), length)
     first = -(-since_ms // step) * step
@@ -193,22 +197,15 @@ def list_events(report: TimelineReport, search: str = "") -> tuple[Event, ...]:
         event
         for event in _iter_events(report)
         if _contains_words(
-            f"{event.subject} {event.text} {event.badge.word} {event.why} {event.command}", search
+            f"{event.subject} {event.text} {event.badge.word} {event.why} {event.command} {event.keywords}",
+            search,
         )
     )
     return tuple(sorted(events, key=lambda event: -event.at_ms))
 
 
 def _iter_events(report: TimelineReport) -> Iterator[Event]:
-    for period in report.unknown:
-        if not period.precedes_outage:
-            yield Event(
-                at_ms=period.from_ms,
-                subject=shorten_service_name(period.service),
-                text=f"was in an unknown state for {format_duration(period.ms)}",
-                badge=Badge("unknown", "Not monitored"),
-                why=period.why,
-            )
+    yield from _iter_unknown_events(report)
     yield from map(
         _build_outage_event, merge_repeated_outages(list_downtimes(report.outages, report.degraded))
     )
@@ -273,13 +270,39 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
             why="; ".join(filter(None, (*map(shorten_change, config.changes.split("; ")), config.operator))),
         )
     for action in (one for one in report.deeds if not one.is_config_change):
+        # The event of the outage that a failed request has caused already gives the reason.
+        is_folded = bool(action.refusal) and any(
+            one.service == action.subject and 0 <= one.from_ms - action.at_ms <= REQUEST_MS
+            for one in report.outages
+        )
         yield Event(
             at_ms=action.at_ms,
             subject=action.operator or "unknown user",
             text=f"asked to {action.description}",
             badge=Badge("off" if action.refusal else "hint", "Operator"),
-            why=action.refusal,
+            why="the request failed" if is_folded else action.refusal,
+            steps=(Step(action.at_ms, action.refusal),) if is_folded else (),
             command=action.command,
+        )
+
+
+def _iter_unknown_events(report: TimelineReport) -> Iterator[Event]:
+    """Yield one event for the services whose state was unknown in the same period for the same reason."""
+    groups: dict[tuple[int, str, str], list[UnknownPeriod]] = {}
+    for period in report.unknown:
+        if not period.precedes_outage:
+            groups.setdefault((period.from_ms, format_duration(period.ms), period.why), []).append(period)
+    for (from_ms, duration, why), periods in groups.items():
+        names = sorted(
+            {shorten_service_name(get_configured_name(ServiceName(one.service))) for one in periods}
+        )
+        yield Event(
+            at_ms=from_ms,
+            subject=format_names(names),
+            text=f"{'was' if len(names) == 1 else 'were'} in an unknown state for {duration}",
+            badge=Badge("unknown", "Not monitored"),
+            why=why,
+            keywords=" ".join(names),
         )
 
 
@@ -297,7 +320,7 @@ def _build_outage_event(outage: Outage) -> Event:
     shares = (f"{format_duration(share.ms)} {share.why}" for share in outage.later_shares)
     return Event(
         at_ms=outage.from_ms,
-        subject=shorten_service_name(outage.service),
+        subject=label_service(outage.service),
         text=text,
         badge=Badge("busy", "Planned") if outage.is_planned else badge,
         why="; ".join([outage.why, *(step.text for step in outage.troubles[-1:]), *shares]),

@@ -31,7 +31,9 @@ from standfast.console.pages.tests.test_cluster_pages import look, texts
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.pages.timeline import TimelineReport, build_chart, list_events
 from standfast.ledger.absences import Absence
+from standfast.ledger.report import OperatorAction, Outage
 from standfast.ledger.timeline_rows import TimelineRow, TimelineSegment
+from standfast.ledger.unknown_time import UnknownPeriod
 from standfast.node.corosync.knet_links import _describe_down_links
 from standfast.wire.control import CloneStatus
 from standfast.wire.forecast import FailureForecast, FailureKind, ServiceForecast
@@ -267,6 +269,39 @@ def test_time_from_an_earlier_release_is_labelled(tmp_path):
 def test_stale_status_is_not_drawn_as_partitions(tmp_path):
     page = look(Visitor(tmp_path, (HEALTHY,), NOW_MS + 60_000), "/clusters/shop")
     assert texts(page, "label") == ["Last known state"]
+
+
+def test_history_has_one_event_for_a_maintenance_and_quotes_a_failure_once():
+    names = ("copy:web@vapp1", "copy:web@vapp2", "service:db")
+    unknown = tuple(
+        UnknownPeriod(service=name, from_ms=0, until_ms=32_000, why="maintenance mode") for name in names
+    )
+    outage = Outage(
+        service="service:db",
+        from_ms=50_100,
+        until_ms=None,
+        ms=900,
+        why="target is busy",
+        unsure_ms=0,
+        source="vapp1",
+        target="",
+        troubles=(),
+        steps=(),
+    )
+    request = OperatorAction(
+        at_ms=50_000,
+        operator="jo",
+        command="",
+        subject="service:db",
+        text="restart db",
+        refusal="target is busy",
+    )
+    report = TimelineReport(since_ms=0, until_ms=51_000, unknown=unknown, outages=(outage,), deeds=(request,))
+    assert [(event.subject, event.why) for event in list_events(report)] == [
+        ("db", "target is busy"),
+        ("jo", "the request failed"),
+        ("db, web", "maintenance mode"),
+    ]
 
 
 def test_power_loss_at_an_unknown_time_is_not_shown_as_brief():

@@ -153,6 +153,11 @@ def test_device_that_failed_to_fence_is_not_shown_as_responding(tmp_path):
     assert texts(page, "state-cell") == ["responding", "responding", "would fail"]
 
 
+def test_service_that_failed_to_stop_is_drawn_on_the_node_where_it_may_still_run(tmp_path):
+    page = look(visit(tmp_path, STATES["failed stop"]), ONE)
+    assert texts(page, "placed") == ["mail failed app running db running"]
+
+
 def test_services_stay_listed_without_quorum(tmp_path):
     visitor = visit(tmp_path, STATES["no quorum"])
     assert texts(look(visitor, f"{ONE}/services"), "state-cell") == ["unknown"] * 3
