@@ -14,11 +14,12 @@ from msgspec.structs import replace
 from standfast.alerting.alerts import LASTING_MS, Alert, Key, News, make_alert_key, update_alerts
 from standfast.alerting.problem_text import describe_remedy
 from standfast.alerting.status_problems import assess_status
-from standfast.ledger.causes import OPERATOR_EVENTS, trace_causes
+from standfast.ledger.causes import trace_causes
 from standfast.ledger.clone_outages import merge_clone_outages
 from standfast.ledger.incidents import STABLE_MS
 from standfast.ledger.interruptions import find_interruptions
-from standfast.ledger.sentences import describe_event, describe_root_cause
+from standfast.ledger.outage_shares import OutageDivider
+from standfast.ledger.sentences import describe_event
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import is_node_fenced_event
@@ -100,7 +101,7 @@ def update_alert_state(
 
 
 def extract_event_alerts(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Alert, ...]:
-    """Return alerts for fencings since `since_ms` and for finished outages that no operator requested."""
+    """Return alerts for fencings since `since_ms` and for finished outages that were not wholly planned."""
     found = [
         _make_event_alert(line.id, line.subject, describe_event(line), line.at_ms - line.took_ms, line.at_ms)
         for line in lines
@@ -108,18 +109,17 @@ def extract_event_alerts(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Al
     ][-EVENTS_MAX:]
     outages = _skip_repeated_failures(merge_clone_outages(find_interruptions(lines), lines))
     ended = [(one, one.until_ms) for one in outages if one.until_ms is not None and one.target]
+    divider = OutageDivider(lines)
     for one, until_ms in [pair for pair in ended if pair[1] >= since_ms][-EVENTS_MAX:]:
-        causes = trace_causes(one.first, lines)
-        if causes[0].event not in OPERATOR_EVENTS:
+        shares = divider.divide_outage(one, trace_causes(one.first, lines), until_ms)
+        if unplanned := next((share for share in shares if not share.is_planned), None):
             text = (
                 f"{one.service} was down for {_format_outage_duration(one, until_ms)} and is now running on "
                 f"{one.target}"
             )
             key = f"{one.service} {one.lines[-1].id}"
             found.append(
-                _make_event_alert(
-                    key, one.service, f"{text}: {describe_root_cause(causes)}", one.from_ms, until_ms
-                )
+                _make_event_alert(key, one.service, f"{text}: {unplanned.why}", one.from_ms, until_ms)
             )
     return tuple(sorted(found, key=lambda event: event.seen_ms))
 
@@ -199,8 +199,8 @@ def _find_link_problems(links: Sequence[Link], known: NodeAlertState) -> Iterato
 
 
 def _append_remedy_text(problem: Problem) -> Problem:
-    """Add the remedy as text, because an email cannot show the console's button."""
-    if problem.remedy is None:
+    """Add the remedy unless the text names it, because an email cannot show the console's button."""
+    if problem.remedy is None or " ".join(problem.remedy.command) in problem.text:
         return problem
     where = problem.remedy.node and f" on {problem.remedy.node}"
     return replace(problem, text=f"{problem.text}; next step{where}: {describe_remedy(problem)}")

@@ -8,7 +8,7 @@ from standfast.ledger.tests import nights
 from standfast.ledger.tests.nights import START_MS, night
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.monitoring.node_notifications import NodeAlertState, extract_event_alerts, update_alert_state
-from standfast.monitoring.tests.looks import DEAD, look, service
+from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
 from standfast.wire.ledger import Cause, CauseKind
 from standfast.wire.monitoring import Link, Monitoring
 
@@ -44,6 +44,13 @@ def test_next_teller_tells_again_what_lasts() -> None:
         (30, "service:web is not running"),
         (40, "vapp1 is down; next step on vapp1: standfast node start"),
     ]
+
+
+def test_lost_node_is_one_alert_that_names_its_remedy_once() -> None:
+    seen = lose_node(look(service("service:web", owner="vapp2")), "vapp2")
+    failure = "vapp2 could not be fenced in 2 attempts: timeout; fix the cause, or run: standfast fence confirm vapp2"
+    seen = replace(seen, status=replace(seen.status, fencing=(failure,)))
+    assert told((0, seen)) == [(10, failure)]
 
 
 def test_problem_of_the_cluster_is_not_over_because_the_daemon_is() -> None:
@@ -141,3 +148,13 @@ def test_requested_stop_of_a_node_sends_no_outage_alert(event, subject, alerts) 
         (12, "service.started", "service:web", {"node": "vapp2"}),
     )
     assert len(extract_event_alerts(lines, 0)) == alerts
+
+
+def test_failback_sends_no_outage_alert() -> None:
+    lines = nights.told(
+        (1, "service.started", "service:web", {"node": "vapp1"}),
+        (10, "member.online", "vapp2", {}),
+        (11, "service.stopping", "service:web", {"node": "vapp1", "cause": Cause(CauseKind.NODE, "vapp2")}),
+        (12, "service.started", "service:web", {"node": "vapp2"}),
+    )
+    assert extract_event_alerts(lines, 0) == ()
