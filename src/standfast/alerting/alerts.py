@@ -50,6 +50,11 @@ class Alert(Struct, frozen=True, kw_only=True):
     subjects: tuple[str, ...] = ()  # the services or nodes that have the problem
     reported: frozenset[str] = frozenset()  # all subjects and affected services since it was first reported
 
+    @property
+    def resolved_text(self) -> str:
+        """The problem without its remedy, for the notification that it is over."""
+        return self.summary or self.text
+
 
 class News(Struct, frozen=True):
     """A notification that a problem has begun or has been resolved, or that an event has occurred."""
@@ -58,6 +63,11 @@ class News(Struct, frozen=True):
     is_over: bool
     count: int = 0  # in a summary, the number of notifications that it replaces
     is_event: bool = False  # a completed fencing or interruption; it is over, but resolves no problem
+
+    @property
+    def text(self) -> str:
+        """What to say. A resolved problem has no remedy or countdown any more."""
+        return self.alert.resolved_text if self.is_over and not self.is_event else self.alert.text
 
 
 def update_alerts(

@@ -45,9 +45,8 @@ def format_body(news: Sequence[News], link: str) -> str:
     ):
         for one in alerts[:_LISTED_MAX]:
             since, until = _format_time(one.since_ms), _format_time(one.seen_ms)
-            lines.append(
-                f"{heading.format(severity=_WORDS[one.severity], since=since, until=until)}:\n  {one.text}\n"
-            )
+            title = heading.format(severity=_WORDS[one.severity], since=since, until=until)
+            lines.append(f"{title}:\n  {one.resolved_text if alerts is over else one.text}\n")
         if len(alerts) > _LISTED_MAX:
             lines.append(f"{kind} that are not listed: {len(alerts) - _LISTED_MAX}\n")
     return "\n".join([*lines, link]) + "\n"

@@ -58,7 +58,7 @@ def format_text(news: News) -> str:
     return (
         alert.text
         if alert.key == _TEST_KEY
-        else f"{alert.cluster}: {'resolved: ' if news.is_over and not news.is_event else ''}{alert.text}"
+        else f"{alert.cluster}: {'resolved: ' if news.is_over and not news.is_event else ''}{news.text}"
     )
 
 

@@ -3,12 +3,16 @@
 import pytest
 from msgspec.structs import replace
 
+from standfast.alerting.alerts import Alert, News
+from standfast.alerting.mail_message import format_body
+from standfast.alerting.webhook_formats import format_text
 from standfast.ledger.absences import find_absences
 from standfast.ledger.tests import nights
 from standfast.ledger.tests.nights import START_MS, night
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.monitoring.node_notifications import NodeAlertState, extract_event_alerts, update_alert_state
 from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
+from standfast.wire.health import Severity
 from standfast.wire.ledger import Cause, CauseKind
 from standfast.wire.monitoring import Link, Monitoring
 
@@ -158,3 +162,17 @@ def test_failback_sends_no_outage_alert() -> None:
         (12, "service.started", "service:web", {"node": "vapp2"}),
     )
     assert extract_event_alerts(lines, 0) == ()
+
+
+def test_all_clear_omits_the_remedy() -> None:
+    alert = Alert(
+        cluster="shop",
+        severity=Severity.DOWN,
+        text="service:db is not running: disk full; next step: standfast service cleanup db",
+        summary="db: cannot start: disk full",
+        since_ms=0,
+        seen_ms=1,
+    )
+    assert "next step" in format_text(News(alert, is_over=False))
+    assert format_text(News(alert, is_over=True)) == "shop: resolved: db: cannot start: disk full"
+    assert "next step" not in format_body([News(alert, is_over=True)], "")
