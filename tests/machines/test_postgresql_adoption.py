@@ -162,7 +162,7 @@ class TestRefusals:
     def test_drained_node_is_refused(self, cluster: OcfCluster) -> None:
         cluster.run("vapp1", "standfast drain vapp1")
         try:
-            assert "vapp1 is drained" in read_refusal(cluster)
+            assert "vapp1 is in standby" in read_refusal(cluster)
         finally:
             cluster.run("vapp1", "standfast undrain vapp1")
 

@@ -62,7 +62,7 @@ ROLES = {
     "viewer": Role("Viewer", "read-only access", frozenset({Right.VIEW})),
     "operator": Role(
         "Operator",
-        "also starts, stops and moves services, and drains and fences nodes",
+        "also starts, stops and moves services, puts nodes in standby, and fences them",
         frozenset({Right.VIEW, Right.SERVICE_CMD, Right.NODE_CMD}),
     ),
     "manager": Role(

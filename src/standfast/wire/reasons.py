@@ -134,7 +134,7 @@ class ReasonCode(Enum):
     FORGOTTEN = "no longer in the configuration"
     NO_BETTER_NODE = "no better node"
     BETTER_NODE = "{node} is preferred in its failover domain"
-    HOME_UNDRAINED = "{node} is no longer drained"
+    HOME_UNDRAINED = "{node} is no longer in standby"
     DEPENDENCY_DOWN = "{service} is not started"
     REQUESTED = "an operator asked to {operation} it"
     REQUESTED_WHILE_LOST = "an operator asked to {operation} it while its owner was lost"
@@ -143,7 +143,7 @@ class ReasonCode(Enum):
     STORED_STATE = "it was {state} earlier"
     OWNER_LEAVING = "its node is leaving the cluster"
     OWNER_LEFT = "its node left the cluster"
-    OWNER_DRAINED = "its node is drained"
+    OWNER_DRAINED = "its node is in standby"
     OWNER_MANAGER_STOPPED = "rgmanager is stopped on its node"
     OWNER_FENCED = "its node was fenced"
     OWNER_FENCED_MANUALLY = "its node was fenced by an operator"
@@ -163,7 +163,9 @@ class ReasonCode(Enum):
 
     # Why no node can run a service
     MANAGERS_STOPPED = "rgmanager is stopped on {nodes}; start it with: service rgmanager start"
-    ALL_DRAINED = "the nodes that could run it are drained ({nodes}); undrain one of them"
+    ALL_DRAINED = (
+        "the nodes that could run it are in standby ({nodes}); end that with: standfast node unstandby NODE"
+    )
     NO_EMPTY_NODE = "it is exclusive, and every node that could run it has other services"
     ALL_EXCLUSIVE = "every node that could run it has an exclusive service"
     DOMAIN_EMPTY = 'failover domain "{domain}" has no members; add a node to it'
@@ -201,7 +203,7 @@ class ReasonCode(Enum):
     )
     MIGRATION_NEEDS_START = "it is {state}, and only a started virtual machine can migrate"
     TARGET_OFFLINE = "the target is not online"
-    TARGET_DRAINED = "{node} is drained; undrain it with: standfast node unstandby {node}"
+    TARGET_DRAINED = "{node} is in standby; end that with: standfast node unstandby {node}"
     TARGET_MANAGER_STOPPED = "rgmanager is stopped on {node}; start it there with: service rgmanager start"
     TARGET_OUTSIDE_DOMAIN = 'the target is not in failover domain "{domain}"'
     TARGET_RESTRICTED = 'the node is not in failover domain "{domain}", which is restricted'
@@ -231,7 +233,9 @@ class ReasonCode(Enum):
     VICTIM_RESPONDS = "{node} is still responding; power it off, and try again when it is unreachable"
     REQUESTER_INACTIVE = "{node} is not an active cluster member"
     ALREADY_FENCING = "{node} is already being fenced from {name}; wait for the result"
-    DRILL_NEEDS_DRAIN = "a service may run on {node} now; drain it first with: standfast node standby {node}"
+    DRILL_NEEDS_DRAIN = (
+        "a service may run on {node} now; move it off first with: standfast node standby {node}"
+    )
 
     # Membership and votes
     NEW_VIEW = "view {number}"
@@ -251,9 +255,9 @@ class ReasonCode(Enum):
     FOUND_AFTER_MAINTENANCE = "it was found running after maintenance"
     STOPPED_IN_MAINTENANCE = "it stopped during maintenance"
     UNLOCK_REQUESTED = "an operator unlocked the services"
-    DRAIN_REQUESTED = "an operator drained it"
-    UNDRAIN_REQUESTED = "an operator undrained it"
-    ROLLOUT_DRAIN_LIFTED = "a rollout had drained it, and no other node is left to run {service}"
+    DRAIN_REQUESTED = "an operator put it in standby"
+    UNDRAIN_REQUESTED = "an operator ended its standby"
+    ROLLOUT_DRAIN_LIFTED = "a rollout had put it in standby, and no other node is left to run {service}"
     EXPECTED_VOTES_SET = "an operator set the expected votes to {votes}"
     VOTES_SET = "an operator set the node's votes to {votes}"
     TOO_FEW_VOTES = "the quorum would be {quorum} votes, and the members have {votes}"

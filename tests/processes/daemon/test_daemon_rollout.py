@@ -134,7 +134,7 @@ def test_command_whose_end_nobody_has_seen_is_not_run_again_unasked(cluster: Tow
     (vapp2.root / "hold").unlink()
     assert "vapp2: the result of the command is unknown" in rollout(vapp1).stdout
     assert (
-        "vapp2 stays drained until you run: standfast node unstandby vapp2"
+        "vapp2 stays in standby until you run: standfast node unstandby vapp2"
         in rollout(vapp1, "--cancel").stdout
     )
     assert updated(cluster) == ["vapp2"]
@@ -209,7 +209,7 @@ def test_command_that_is_too_long_or_not_there_is_named(cluster: Town) -> None:
 def test_no_second_node_goes_out_and_none_that_quorum_needs(cluster: Town) -> None:
     vapp1, _, vapp3 = cluster.nodes
     vapp1.ask(DrainNode(nodename="vapp3", drained=True))
-    assert "vapp3 is drained; undrain it" in update(cluster).stderr
+    assert "vapp3 is in standby; end that" in update(cluster).stderr
     vapp1.ask(DrainNode(nodename="vapp3", drained=False))
     vapp3.ask(LeaveCluster())
     vapp3.daemon.wait(60)

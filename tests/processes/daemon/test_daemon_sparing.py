@@ -97,7 +97,9 @@ def test_drain_of_a_stopped_rollout_is_lifted_when_the_other_node_dies(cluster: 
     run(vapp2, "rollout", "--cancel")
     vapp2.ask(DrainNode(nodename="vapp2", drained=True))  # an operator's drain holds
     eventually(lambda: (db := vapp2.service("db")).state == "stopped" and not db.under_way)
-    assert vapp2.service("db").because.endswith("are drained (vapp2); undrain one of them")
+    assert vapp2.service("db").because.endswith(
+        "in standby (vapp2); end that with: standfast node unstandby NODE"
+    )
 
 
 def test_last_node_to_stop_lists_the_decisions_that_will_be_forgotten() -> None:

@@ -37,7 +37,9 @@ def render_outcome(rollout: Rollout) -> str:
     if not rollout.is_cancelled:
         lines.append(RESUME_HINT)
     elif rollout.phase not in {RolloutPhase.WAITING, RolloutPhase.REFILLING}:
-        lines.append(f"{rollout.node} stays drained until you run: standfast node unstandby {rollout.node}")
+        lines.append(
+            f"{rollout.node} stays in standby until you run: standfast node unstandby {rollout.node}"
+        )
     return "".join(f"{line}\n" for line in lines)
 
 

@@ -45,7 +45,7 @@ def describe_unusable_node(node: NodeStatus) -> str:
     """Return why a node cannot run services and how to proceed, or ""."""
     if found := describe_node_absence(node):
         return f"{found}; bring it back, or skip it: --without {node.name}"
-    return f"{node.name} is drained; undrain it, or skip it: --without {node.name}" if node.drained else ""
+    return f"{node.name} is in standby; end that, or skip it: --without {node.name}" if node.drained else ""
 
 
 def describe_unavailable_peers(status: Status, order: RolloutOrder, name: str) -> str:

@@ -142,7 +142,9 @@ class NodeRolloutRunner:
                 return
             self._moves = self._cluster.drain(self._name, drained=True).moves
         if not self._is_drained():
-            self._stop(rollout, "its drain was lifted; the node accepts services again", RolloutPhase.WAITING)
+            self._stop(
+                rollout, "its standby was ended; the node accepts services again", RolloutPhase.WAITING
+            )
             return
         status = self._cluster.fetch_status()
         here = (f"{name} is still here" for name in obstacles.list_running_services(status, on=self._name))

@@ -65,7 +65,7 @@ def describe_node_unavailability(nodeid: NodeId, state: ClusterState, context: S
     if nodeid in context.placement.without_manager:
         return "its rgmanager is stopped"
     if nodeid in context.drained:
-        return "it is drained"
+        return "it is in standby"
     if nodeid in context.leaving:
         return "it is leaving the cluster"
     member = state.member(nodeid)
@@ -90,7 +90,7 @@ def _explain_rejection(nodeid: NodeId, choice: _PlacementChoice, context: placem
     if owner == intent.origin and not intent.tried:
         return f"the service is restarted in place on {chosen}"
     if owner == get_drain_target(intent):
-        return f"{chosen} was the best node when the drain began"
+        return f"{chosen} was the best node when the standby began"
     if owner == intent.target:
         return f"{chosen} was requested" if intent.request is not None else f"{chosen} is the failback target"
     if nodeid == intent.origin:

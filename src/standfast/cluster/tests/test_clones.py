@@ -175,7 +175,7 @@ def test_drain_and_leave(copies: int) -> None:
     scene = Scene(make_clone(copies))
     before = scene.running
     scene.run("drain 1 by=1")
-    assert (scene.running, scene.explain(1)) == ([2, 3], "its node is drained")
+    assert (scene.running, scene.explain(1)) == ([2, 3], "its node is in standby")
     scene.run("undrain 1 by=1")
     assert scene.running == before
     scene.run("leave 1")

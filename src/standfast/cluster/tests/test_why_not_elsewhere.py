@@ -24,7 +24,7 @@ OUTSIDER = 'the node is not in failover domain "front", which has an online memb
     [
         (TWO, {"node1": AS_GOOD, "node3": AS_GOOD}),
         ((*TWO, "daemon 3 dies"), {"node1": AS_GOOD, "node3": "its daemon is not running"}),
-        ((*TWO, "drain 3 by=1"), {"node1": AS_GOOD, "node3": "it is drained"}),
+        ((*TWO, "drain 3 by=1"), {"node1": AS_GOOD, "node3": "it is in standby"}),
         (
             (*TWO, "ask -d web by=1"),
             dict.fromkeys(("node1", "node2", "node3"), "it could run there, but is disabled"),

@@ -14,7 +14,7 @@ from standfast.wire.paths import Paths
 
 _TMPFS_OPTIONS = "mode=0750,size=64m"  # a crash dumps corosync's 8 MB black box there
 INTERVAL_S = 10.0
-_REMEDY = "check the kernel log (dmesg), then drain the node and repair its disk"
+_REMEDY = "check the kernel log (dmesg), then put the node in standby and repair its disk"
 
 logger = logging.getLogger(__name__)
 

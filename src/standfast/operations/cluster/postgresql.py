@@ -102,7 +102,7 @@ def _choose_nodes(context: ClusterContext, request: AdoptPostgresql) -> tuple[st
         text = "the cluster is in maintenance mode, so it would not start the server; end that first"
         raise StandfastError(text, code="request-failed")
     if idle := [node.name for node in nodes if node.drained or node.manager_stopped]:
-        text = f"{idle[0]} is drained or runs no services; see: standfast status"
+        text = f"{idle[0]} is in standby or runs no services; see: standfast status"
         raise StandfastError(text, code="nodes-unfit")
     return tuple(node.name for node in nodes)
 
