@@ -28,7 +28,7 @@ from tests.torture.postgresql import trial as database_trial
 from tests.torture.postgresql.trial import DatabaseTrial, create_database
 from tests.torture.postgresql.workload import DatabaseWorkload
 from tests.torture.recovery import await_recovery
-from tests.torture.report_check import check_report
+from tests.torture.report.judge import check_report
 from tests.torture.statements.judge import check_statements
 from tests.torture.statements.lost_node import check_statements_before_fencing
 from tests.torture.trial import Transcript, Trial

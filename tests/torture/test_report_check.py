@@ -2,7 +2,7 @@
 
 import pytest
 from tests.torture.judge import Event
-from tests.torture.report_check import Gap, find_gaps, find_mismatch
+from tests.torture.report.judge import Gap, find_gaps, find_mismatch
 from tests.torture.trial import Injection
 
 KILLED = Gap("script1", "vapp1", 100.0, 110.0, "")
