@@ -11,6 +11,7 @@ from standfast.alerting.status_problems import assess_status
 from standfast.cli.services.status_summary import SummaryStyle, render_summary
 from standfast.cli.services.wait import assess_progress
 from standfast.cluster.explanation.fence_status import build_fence_report
+from standfast.cluster.explanation.service_reason import explain_failed_request
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.state import DrainRequest
@@ -92,10 +93,7 @@ CASES = {
     ),
     "disabled dependency": (
         ("ask -d service:db by=1",),
-        [
-            ("service-waiting", "app: waiting", (), "service enable db"),
-            ("service-disabled", "db: disabled", (), "service enable db"),
-        ],
+        [("service-disabled", "db: disabled", ("service:app",), "service enable db")],
     ),
     "frozen": (
         ("ask -Z service:db by=1", "ask -Z service:app by=1"),
@@ -218,13 +216,31 @@ def test_wait_continues_until_the_first_probe_is_complete(convert):
     assert [(one.headline, one.planned) for one in status.problems] == [("db: not started yet", True)]
 
 
-def test_wait_reports_a_failed_stop_with_its_remedy():
-    outcome = assess_progress(
-        get_status(play(*CASES["failed stop"][0])), ["service:db"], needs_all_nodes=False
+def test_wait_reports_a_failed_stop_once_with_its_remedy():
+    status = get_status(play(*CASES["failed stop"][0]))
+    assert assess_progress(status, None, needs_all_nodes=False).problems == (
+        (
+            "service:db is failed: stop failed on node3: exit 1; this affects app; fix the cause, then run: "
+            "standfast service cleanup db"
+        ),
     )
-    assert outcome.problems == (
-        "service:db is failed: stop failed on node3: exit 1; fix the cause, then run: standfast service cleanup db",
-    )
+    (line,) = assess_progress(status, ["service:app"], needs_all_nodes=False).problems
+    assert line.startswith("service:app is waiting: ")
+
+
+def test_failed_stop_has_the_same_cause_and_remedy_in_every_text():
+    scene = play(*CASES["failed stop"][0])
+    status = get_status(scene)
+    (because,) = (row.because for row in status.services if row.state == "failed")
+    assert because.startswith("the stop failed on node3: exit 1; ")
+    assert re.findall(r"standfast service (\S+)", because) == ["cleanup", "confirm-stopped"]
+    assert explain_failed_request("service:db", "the replicated outcome", scene.state) == because
+    assert "standfast" not in status.problems[0].text
+
+
+def test_freeze_is_planned():
+    (problem,) = get_status(play(*CASES["frozen"][0])).problems
+    assert (problem.planned, problem.severity) == (True, Severity.HINT)
 
 
 def test_summary_shows_each_service_once_without_internal_names():

@@ -87,7 +87,7 @@ QUESTIONS = (
         lambda n: (n.hit, "status"),
         lambda _: (
             f"{WEB}: it has failed {DEATHS} times",
-            f"standfast service disable {QUEUE}, then start it with",
+            f"standfast service cleanup {QUEUE}",
         ),
     ),
     Question(
@@ -137,8 +137,8 @@ QUESTIONS = (
         "will the failed service be tried again?",
         lambda n: (n.hit, f"why {QUEUE}"),
         lambda _: (
-            "after a reboot or fencing of",
-            f"standfast service disable {QUEUE}, then start it with: standfast service enable {QUEUE}",
+            "until a reboot or fencing of",
+            f"standfast service cleanup {QUEUE}",
         ),
     ),
     Question(

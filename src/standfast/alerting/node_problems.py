@@ -21,6 +21,7 @@ from standfast.wire.health import (
     Remedy,
     RemedyOperation,
     Severity,
+    split_remedy,
 )
 
 _QUORUM_RISK = "one more node failure would lose quorum and stop all services"
@@ -149,7 +150,9 @@ def _describe_lost_quorum(status: Status, absent: Sequence[NodeStatus]) -> Probl
     count = f" ({votes.total_votes} of {votes.quorum} required votes)" if votes else ""
     names = tuple(node.name for node in absent)
     cause = f"{format_names(names)} {'is' if len(names) == 1 else 'are'} unreachable" if names else ""
-    warnings = [text for node in status.nodes for text in node.warnings]
+    warnings = [(node.name, *split_remedy(text)) for node in status.nodes for text in node.warnings]
+    cause = "; ".join(f"{node}: {what}" for node, what, _ in warnings) or cause
+    remedies = "; ".join(remedy for _, _, remedy in warnings if remedy)
     problem = Problem(
         severity=Severity.DOWN,
         text=f"no quorum{count}, so services cannot run; {advice}",
@@ -160,12 +163,13 @@ def _describe_lost_quorum(status: Status, absent: Sequence[NodeStatus]) -> Probl
         state=f"no quorum{count}",
         cause=cause,
         affected=tuple(sorted(status.unknown_services)),
-        advice="; ".join(warnings) or (advice if _lacks_device_vote(status) or not names else ""),
+        advice=remedies or (advice if _lacks_device_vote(status) or not names else ""),
     )
     if status.maintenance is not None:
         text = f"no quorum during maintenance; {advice}"
         problem = replace(problem, severity=Severity.DANGER, text=text, affected=())
-    return _add_start_remedy(problem, names[0]) if names else problem
+    # With a warning about its connections, this node cannot tell a stopped node from one behind a broken link.
+    return _add_start_remedy(problem, names[0]) if names and not remedies else problem
 
 
 def _add_start_remedy(problem: Problem, node: str) -> Problem:
@@ -198,6 +202,7 @@ def _assess_node(node: NodeStatus, status: Status) -> Problem | None:
                 kind=ProblemKind.NODE_OFFLINE.value,
                 state="offline, in standby" if node.drained else "offline",
                 cause="it was fenced and has not rejoined" if node.was_fenced else "",
+                advice="if it is running, fix its network; otherwise start it" if node.was_fenced else "",
                 since_s=node.membership.fenced_s if node.was_fenced else 0,
                 planned=is_planned,
             )

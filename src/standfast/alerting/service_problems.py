@@ -174,6 +174,8 @@ def _describe_failed_row(row: ServiceStatus, cause: Cause) -> Problem:
     predicate = "could not be stopped" if row.is_copy else "could not be stopped and cannot start on any node"
     state = "blocked after a failure" if cause.action not in ("", "stop") else "stop failed"
     found = _build_problem(row, ProblemKind.SERVICE_FAILED, predicate, f"{state}{node and f' on {node}'}")
+    if cause.kind == CauseKind.FAILURE:
+        found = replace(found, text=f"{row.name} {predicate}: {found.state}: {cause.text}")
     found = replace(found, node=node, cure=("clusvcadm", "-d", row.name))
     if row.state != "failed" or row.waits_for == "removal":  # it is not meant to start again
         return _add_remedy(found, RemedyOperation.DISABLE, row.name)
@@ -247,27 +249,22 @@ def _attribute_to_dependencies(
     rows = {str(row.name): row for row in list_all_rows(status)} if waiting else {}
     affected: dict[str, list[str]] = {}
     for name in waiting:
-        root, nearest, seen = name, name, set()
+        root, seen = name, set()
         while root in waiting and root not in seen:
             seen.add(root)
-            nearest, root = root, (waiting[root].cause or _NO_CAUSE).service
+            root = (waiting[root].cause or _NO_CAUSE).service
         if root in seen or root not in rows:
             continue
         if root in nodes:
             found.effects.append(NodeEffect(nodes[root], name, own.pop(name).severity))
-        elif root in own and own[root].planned and own[root].kind != ProblemKind.SERVICE_WAITING:
-            # The operator has stopped only the dependency, perhaps unaware of this service.
-            own[name] = replace(own[name], remedy=own[root].remedy, cure=own[root].cure)
-            if name != nearest:
-                affected.setdefault(nearest, []).append(name)
-                del own[name]
         elif root in own:
             affected.setdefault(root, []).append(name)
             del own[name]
         elif rows[root].planned or not waiting[name].last_owner:
             own[name] = replace(own[name], severity=Severity.HINT, planned=True)
     for root, names in affected.items():
-        own[root] = add_effects(own[root], names)
+        severity = Severity.HINT if own[root].planned else Severity.DOWN
+        own[root] = add_effects(replace(own[root], severity=severity), names)
 
 
 def _assess_replication(status: Status, found: ServiceProblems) -> None:
@@ -315,7 +312,8 @@ def _find_freezes_and_remarks(status: Status) -> Iterator[Problem]:
         if row.frozen and row.unfreeze_name not in covered and name not in covered:
             target = name if name in frozen_clones else row.unfreeze_name
             problem = Problem(
-                severity=Severity.DANGER,
+                severity=Severity.HINT,
+                planned=True,
                 text=f"{target} is frozen and will not be recovered if it fails",
                 place=Place("services", name),
                 about="frozen",

@@ -91,8 +91,13 @@ def _render_health(status: Status, services: Sequence[ServiceSummary], style: Su
         word, colour = "in maintenance", _YELLOW
     elif worst is Severity.DANGER:
         word, colour = "at risk", _YELLOW
+    elif running == enabled:
+        word, colour = "healthy", _GREEN
     else:
-        word, colour = ("healthy", _GREEN) if running == enabled else ("in transition", _YELLOW)
+        is_changing = any(
+            one.condition in (ServiceCondition.STARTING, ServiceCondition.STOPPING) for one in services
+        )
+        word, colour = "in transition" if is_changing else "planned outage", _YELLOW
     nodes = _list_nodes(status)
     online = sum(node.online and not node.victim for node in nodes)
     counts = f"{online} of {len(nodes)} nodes online"

@@ -7,6 +7,7 @@ from time import monotonic, sleep
 from msgspec import Struct, json
 
 from standfast.alerting.conditions import is_caused_by
+from standfast.alerting.problem_builder import format_names
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.services.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
@@ -184,7 +185,7 @@ def assess_progress(
     if status.maintenance is not None and status.services is not None:
         return WaitOutcome(settled=True, healthy=False, pending=(), problems=(MAINTENANCE_NOTE,), running={})
     status = assess_status(status)
-    pending, problems = list(_list_cluster_transitions(status, needs_all_nodes=needs_all_nodes)), []
+    pending, failing = list(_list_cluster_transitions(status, needs_all_nodes=needs_all_nodes)), []
     selected = select_services(status, services)
     causes = {
         name: one for one in reversed(status.problems or ()) for name in one.subjects if one.kind in _OUTAGES
@@ -202,7 +203,12 @@ def assess_progress(
         elif one.state == "stopped" and (_awaits_cluster(one) or (is_busy and not one.waits_for)):
             pending.append(f"{one.name} has not started yet")  # it may depend on one of the busy services
         else:
-            problems.append(_describe_problem(one, causes.get(one.service or one.name)))
+            failing.append(one)
+    own = {one.name: causes.get(one.service or one.name) for one in failing}
+    covered = {name for problem in own.values() if problem for name in problem.affected}
+    problems = [
+        _describe_problem(one, own[one.name]) for one in failing if (one.service or one.name) not in covered
+    ]
     return WaitOutcome(
         settled=not pending,
         healthy=not pending and not problems,
@@ -217,15 +223,17 @@ def assess_progress(
 def _describe_problem(row: ServiceStatus, problem: Problem | None) -> str:
     """Return the line for a row that falls short, with the remedy from its service's own problem, if it has one."""
     cause = row.cause
+    state = row.condition if row.condition == ServiceCondition.WAITING else row.state
+    effects = f"; this affects {format_names(problem.affected)}" if problem and problem.affected else ""
     if problem is None or problem.remedy is None or cause is None or cause.kind != CauseKind.FAILURE:
-        return f"{row.name} is {row.state}: {row.because}"
+        return f"{row.name} is {state}: {row.because}{effects}"
     remedy = Remedy(
         problem.remedy.operation,
         tuple(one for one in problem.remedy.targets if one in (row.name, row.service)),
     )
     command = shlex.join((remedy if remedy.targets else problem.remedy).command)
-    where = cause.node and f" on {cause.node}"
-    return f"{row.name} is {row.state}: {cause.action} failed{where}: {cause.text}; fix the cause, then run: {command}"
+    where = cause.node and f"{', most recently' if row.state == 'stopped' else ''} on {cause.node}"
+    return f"{row.name} is {state}: {cause.action} failed{where}: {cause.text}{effects}; fix the cause, then run: {command}"
 
 
 def _is_in_transition(service: ServiceStatus) -> bool:

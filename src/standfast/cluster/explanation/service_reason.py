@@ -3,6 +3,7 @@
 from itertools import islice
 
 from standfast.cluster.explanation.order_waits import describe_order_wait
+from standfast.cluster.explanation.service_cause import convert_reason_to_cause
 from standfast.cluster.replication.releases import CONFIRMED_STOP_SINCE
 from standfast.cluster.roles.role_state import find_barrier
 from standfast.cluster.state import ClusterState
@@ -16,6 +17,7 @@ from standfast.services.on_fail import is_left_untouched
 from standfast.services.operator_advice import (
     explain_blocked_start,
     explain_failed_service,
+    format_cleanup_command,
     format_service_command,
     format_unfreeze_command,
     suggest_stop_confirmation,
@@ -25,6 +27,7 @@ from standfast.services.record import ServiceRecord, ServiceState
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.services.targets import is_stuck
 from standfast.services.waiting import explain_stopped_service
+from standfast.wire.reasons import ReasonCode
 from standfast.wire.remedy_names import rename_commands
 
 NAMES_SHOWN = 5
@@ -64,10 +67,28 @@ def advise_on_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
     return f"{limit}; {suggest_stop_confirmation(record.name)}"
 
 
-def advise_after_failed_request(name: ServiceName, state: ClusterState) -> str:
-    """Return the clauses to append to the result of a request for a service or clone that has failed to stop, or ""."""
-    records = (r for r in state.services if name in (r.name, get_configured_name(r.name)))
-    return next(filter(None, (advise_on_failed_stop(record, state) for record in records)), "")
+def explain_failed_request(name: ServiceName, outcome: str, state: ClusterState) -> str:
+    """Return the result of a failed request, with the cause and remedy if the service or clone has failed to stop."""
+    records = [r for r in state.services if name in (r.name, get_configured_name(r.name))]
+    if failed_stop := next(filter(None, (_describe_failed_stop(record, state) for record in records)), ""):
+        return failed_stop
+    return outcome + next(filter(None, (advise_on_failed_stop(record, state) for record in records)), "")
+
+
+def _describe_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
+    """Return the cause and remedy of a failed stop that a cleanup can repeat, or ""."""
+    if record.state is not ServiceState.FAILED or record.failed_stop is None or record.removed:
+        return ""
+    if not is_stuck(record) or record.last_owner is None or record.because.code is ReasonCode.ON_FAIL_BLOCK:
+        return ""
+    node = state.name_of(record.last_owner)
+    cause = convert_reason_to_cause(record.because, node)
+    resource = f' of {cause.resource_type} "{cause.resource}"' if cause.resource else ""
+    return (
+        f"the {cause.action or 'stop'}{resource} failed on {node}: {cause.text}; it may still run there until a reboot "
+        f"or fencing of {node}; fix the cause, then run: {format_cleanup_command(record.name)}"
+        f"{advise_on_failed_stop(record, state)}"
+    )
 
 
 def _describe_role_wait(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> str:
@@ -106,7 +127,7 @@ def explain_service_state(record: ServiceRecord, state: ClusterState, context: S
             f"repeat the stop with: {format_service_command('disable', record.name)}{advise_on_failed_stop(record, state)}"
         )
     if record.state is ServiceState.FAILED:
-        return (
+        return _describe_failed_stop(record, state) or (
             f"{explain_failed_service(record, names, context.victims)}{advise_on_failed_stop(record, state)}"
         )
     if record.state is ServiceState.DISABLED and names and not record.is_new:

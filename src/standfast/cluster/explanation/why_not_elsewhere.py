@@ -12,7 +12,6 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.failed_nodes import has_failed_attempt
 from standfast.services.operator_advice import (
     explain_blocked_start,
-    explain_failed_service,
     format_cleanup_command,
     format_unfreeze_command,
 )
@@ -75,7 +74,8 @@ def _explain_not_running(record: ServiceRecord, service: Service, context: Sched
     """Return why a service is not running although a node is eligible for it."""
     names = context.placement.names
     if record.state is ServiceState.FAILED:
-        return str(explain_failed_service(record, names))
+        hosts = ", ".join(names.get(nodeid, str(nodeid)) for nodeid in record.may_run_on)
+        return f"it is failed{hosts and f', and may still run on {hosts}'}"
     if record.frozen:
         command = rename_commands(format_unfreeze_command(record.name))
         return f"it could run there, but is frozen; unfreeze it with: {command}"

@@ -118,8 +118,8 @@ def test_worst_comes_first() -> None:
     )
     assert problems(heard("a", said), heard("b", said)) == [
         (Severity.DOWN, "service:c could not be stopped and cannot start on any node: its stop failed"),
-        (Severity.DANGER, "service:b is frozen and will not be recovered if it fails"),
         (Severity.HINT, "service:a is disabled"),
+        (Severity.HINT, "service:b is frozen and will not be recovered if it fails"),
     ]
 
 

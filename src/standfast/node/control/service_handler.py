@@ -2,7 +2,7 @@
 
 import time
 
-from standfast.cluster.explanation.service_reason import advise_after_failed_request
+from standfast.cluster.explanation.service_reason import explain_failed_request
 from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.participant import compute_permission
 from standfast.cluster.replicas.replica_set import ReplicaRequest
@@ -184,7 +184,7 @@ class ServiceHandler:
         owner = None if outcome.owner is None else self._context.get_node_name(outcome.owner)
         text, state = str(outcome.text), self._context.get_participant().session.state
         if text and state is not None and outcome.code in (Code.ABORT, Code.WARNING):
-            text += advise_after_failed_request(request.service, state)
+            text = explain_failed_request(request.service, text, state)
         is_elsewhere = outcome.code is Code.SUCCESS and request.target not in (None, outcome.owner)
         if not text and (outcome.code is Code.RELOCATE_FAILED or is_elsewhere):
             text = self._describe_agent_failures(request.service, began_at)

@@ -39,7 +39,7 @@ def test_first_page_tells_what_is_wrong_in_all_clusters_worst_first(visitor: Vis
     page = look(visitor, "/")
     assert page.findtext(".//h1") == "3 critical problems"
     words = [text.split()[0] for text in texts(page, "head")]
-    assert words == ["Down", "Down", "Down", "At", "Planned"]
+    assert words == ["Down", "Down", "Down", "Planned", "Planned"]
     assert [text.split()[0] for text in texts(page, "tile")] == ["billing", "harbour", "votus"]
 
 
