@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 from msgspec import structs
+from tests.console.chromium import running_chromium
 from tests.emulated.conftest import kernel  # noqa: F401 - a fixture
 from tests.lab_logs import report_lab_logs
+from tests.machines.console_site import Site, User
 from tests.machines.debian_kernel import Machine
 
 from standfast.errors import StandfastError
@@ -84,3 +86,21 @@ def eight() -> Iterator[BootSite]:
     """Eight machines that were never on."""
     with site_of(build_rack_hardware(8)) as site:
         yield site
+
+
+@pytest.fixture(scope="module")
+def admin(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
+    """A browser in which admin is signed in to the console of the module's `site`."""
+    with running_chromium(tmp_path_factory.mktemp("chromium")) as page:
+        user = User(page, site.url)
+        page.sign_in(site.run_console_command("--login"))
+        site.api = site.sign_in()  # setting the password has ended the other sessions
+        site.await_members(len(site.fetch_cluster()["nodes"]))
+        yield user
+
+
+@pytest.fixture
+def guest(site: Site, tmp_path: Path) -> Iterator[User]:
+    """A second browser, which is not signed in."""
+    with running_chromium(tmp_path / "chromium") as page:
+        yield User(page, site.url)

@@ -1,23 +1,28 @@
 """A corosync lab with a real console, and an administrator in Chromium whose clicks are counted."""
 
+import http.server
 import json
 import os
 import re
 import signal
 import socket
+import socketserver
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
 from tests.console.browser import Browser, signed_in
-from tests.console.chromium import Chromium
+from tests.console.chromium import PASSWORD, PROGRAM, Chromium
 from tests.corosync.waiting import eventually
 from tests.lab_logs import report_lab_logs
 
+from standfast.console.tests.test_mail import MailServer
 from standfast.lab.cluster import Lab, LabOptions, fetch_pairing_code, wait_until_ready
 from standfast.lab.starting import is_running
 
@@ -26,6 +31,11 @@ WAIT_S = float(os.environ.get("CONSOLE_WAIT_S", "180"))
 SCREENSHOTS = os.environ.get("CONSOLE_SCREENSHOTS", "")
 KEPT_LAB = os.environ.get("CONSOLE_LAB", "")
 WIDTHS = {"wide": 1366, "narrow": 375}
+MARKS = [
+    pytest.mark.lab,
+    pytest.mark.timeout(1200),
+    pytest.mark.skipif(os.geteuid() != 0 or not PROGRAM, reason="requires root and chromium"),
+]
 _SEND_LISTENER = """import socket
 listener = socket.create_server(("127.0.0.1", 0))
 socket.send_fds(socket.socket(fileno=0), [b"."], [listener.fileno()])"""
@@ -98,13 +108,17 @@ class Site:
         return {one["name"].removeprefix("service:"): one["owner"] for one in started}
 
     def await_members(self, count: int) -> None:
+        """Wait until the nodes are members and the services run."""
+        self.await_nodes(count)
+        self.run("vapp1", "standfast", "wait")
+
+    def await_nodes(self, count: int) -> None:
         def is_complete() -> bool:
             return [(one["state"], one["daemon"]) for one in self.fetch_cluster()["nodes"]] == [
                 ("member", "running")
             ] * count
 
         eventually(is_complete, within_s=WAIT_S)
-        self.run("vapp1", "standfast", "wait")
 
 
 @contextmanager
@@ -177,12 +191,34 @@ class User:
         return self.page.run(f"document.querySelector({json.dumps(selector)}).innerText")
 
     def choose_action(self, row: str, label: str) -> None:
-        """Open the menu of a table row, and choose an action."""
-        self.click(f'tr[data-key="{row}"] .menu summary')
-        self.press(label, f'tr[data-key="{row}"]')
+        """Open the menu of a table row or a node's card, and choose an action."""
+        place = f':is(tr, .node-card)[data-key="{row}"]'
+        self.click(f"{place} .menu summary")
+        self.press(label, place)
+
+    def choose_from_menu(self, menu: str, label: str) -> None:
+        """Open a menu that has a label, and choose an item."""
+        self.press(menu, ".menu")
+        self.press(label, ".menu")
+
+    def follow(self, text: str, part: str = "") -> None:
+        """Press a link or button that leads to another page, and wait for that page."""
+        self.page.run("window.isLeft = true")
+        self.press(text, part)
+        self.page.until("!window.isLeft", WAIT_S)
+
+    def open_tab(self, name: str) -> None:
+        self.follow(name, ".tabs")
+
+    def count(self, selector: str) -> int:
+        return self.page.run(f"document.querySelectorAll({json.dumps(selector)}).length")
+
+    def await_count(self, selector: str, count: int) -> None:
+        self.page.until(f"document.querySelectorAll({json.dumps(selector)}).length === {count}", WAIT_S)
 
     def choose(self, field: str, value: str) -> None:
         """Choose from a list in a confirmation, and wait for the new preview."""
+        self.see(f"dialog [name={field}]")
         self.fill({field: value})
         self.page.until(
             f"document.querySelector('dialog [type=hidden][name={field}][value=\"{value}\"]')", WAIT_S
@@ -224,3 +260,43 @@ class User:
                 Path(SCREENSHOTS, f"{re.sub(r'[^a-zA-Z0-9]+', '-', name).strip('-')}-{kind}.png"),
                 is_whole=not self.page.run("Boolean(document.querySelector('dialog[open]'))"),
             )
+
+
+def sign_in(user: User, name: str) -> None:
+    user.open("/login")
+    user.fill({"user": name, "password": PASSWORD})
+    user.press("Sign in")
+    user.see("main", "VMCluster")
+
+
+@contextmanager
+def _serve_beside_console(site: Site, handler: type) -> Iterator[int]:
+    """Run a server that the console can reach, and yield its port."""
+    with socketserver.ThreadingTCPServer(("", 0), handler, bind_and_activate=False) as server:
+        server.socket.close()
+        server.socket = site.listen_beside_console()
+        thread = threading.Thread(target=server.serve_forever)
+        thread.start()
+        try:
+            yield server.socket.getsockname()[1]
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+@contextmanager
+def receive_alerts(site: Site) -> Iterator[tuple[int, list[bytes], int, list[str]]]:
+    """Run a mail server and a webhook beside the console. Yield the port of each, and what it has received."""
+    mails, posts = [], []
+
+    class Webhook(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            posts.append(self.rfile.read(int(self.headers["content-length"])).decode())
+            self.send_response(204)
+            self.end_headers()
+
+    with (
+        _serve_beside_console(site, type("Server", (MailServer,), {"taken": mails})) as mail_port,
+        _serve_beside_console(site, Webhook) as hook_port,
+    ):
+        yield mail_port, mails, hook_port, posts

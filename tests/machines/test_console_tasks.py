@@ -10,38 +10,38 @@ cluster as the last one left it. Call pytest directly, because `./run test` ends
     ./run lab down --dir /tmp/kept
 """
 
-import http.server
 import json
-import os
 import re
 import shutil
 import signal
-import socketserver
 import subprocess
-import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 from lxml import html
 from starlette.routing import compile_path
-from tests.console.chromium import PASSWORD, PROGRAM, running_chromium
+from tests.console.chromium import PASSWORD
 from tests.console.test_console_behind_nginx import running_nginx
 from tests.console.test_console_in_chromium import axe  # noqa: F401 - a fixture
 from tests.corosync.waiting import eventually
-from tests.machines.console_site import ONE, WAIT_S, WIDTHS, Site, User, open_site
+from tests.machines.console_site import (
+    MARKS,
+    ONE,
+    WAIT_S,
+    WIDTHS,
+    Site,
+    User,
+    open_site,
+    receive_alerts,
+    sign_in,
+)
 
 from standfast.console.certificate import make_certificate
 from standfast.console.serving import ROUTES
-from standfast.console.tests.test_mail import MailServer
 
-pytestmark = [
-    pytest.mark.lab,
-    pytest.mark.timeout(1200),
-    pytest.mark.skipif(os.geteuid() != 0 or not PROGRAM, reason="requires root and chromium"),
-]
+pytestmark = MARKS
 
 HTTP = "service:VirtualHTTP"
 PAGES = [one.path for one in ROUTES if one.method == "GET" and not one.path.startswith(("/api/", "/live/"))]
@@ -51,30 +51,6 @@ PAGES = [one.path for one in ROUTES if one.method == "GET" and not one.path.star
 def site() -> Iterator[Site]:
     with open_site(nodes=3) as opened:
         yield opened
-
-
-@pytest.fixture(scope="module")
-def admin(site: Site, tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
-    with running_chromium(tmp_path_factory.mktemp("chromium")) as page:
-        user = User(page, site.url)
-        page.sign_in(site.run_console_command("--login"))
-        site.api = site.sign_in()  # setting the password has ended the other sessions
-        site.await_members(len(site.fetch_cluster()["nodes"]))
-        yield user
-
-
-@pytest.fixture
-def guest(site: Site, tmp_path: Path) -> Iterator[User]:
-    """A second browser, which is not signed in."""
-    with running_chromium(tmp_path / "chromium") as page:
-        yield User(page, site.url)
-
-
-def sign_in(user: User, name: str) -> None:
-    user.open("/login")
-    user.fill({"user": name, "password": PASSWORD})
-    user.press("Sign in")
-    user.see("main", "VMCluster")
 
 
 def pick_other_node(site: Site) -> str:
@@ -89,21 +65,6 @@ def count_starts(site: Site, service: str) -> int:
     return len(re.findall(rf"service\.started +{service}\b", site.run("vapp3", "standfast", "history")))
 
 
-@contextmanager
-def serve_beside_console(site: Site, handler: type) -> Iterator[int]:
-    """Run a server that the console can reach, and yield its port."""
-    with socketserver.ThreadingTCPServer(("", 0), handler, bind_and_activate=False) as server:
-        server.socket.close()
-        server.socket = site.listen_beside_console()
-        thread = threading.Thread(target=server.serve_forever)
-        thread.start()
-        try:
-            yield server.socket.getsockname()[1]
-        finally:
-            server.shutdown()
-            thread.join()
-
-
 def test_sign_in(admin: User, guest: User) -> None:
     guest.open("/login")
     guest.fill({"user": "admin", "password": "a wrong password"})
@@ -114,8 +75,8 @@ def test_sign_in(admin: User, guest: User) -> None:
 
 
 def test_add_a_service_with_an_address_and_a_process(site: Site, admin: User) -> None:
-    with admin.count_clicks(5):
-        admin.press("Add a service")
+    with admin.count_clicks(6):
+        admin.choose_from_menu("Add", "Add a service")
         admin.click("a[href$='form=process']")
         admin.fill(
             {"a:name": "shop", "a:address": "10.1.4.160", "a:command": "/usr/bin/python3 -m http.server 8080"}
@@ -131,8 +92,8 @@ def test_add_a_service_with_an_address_and_a_process(site: Site, admin: User) ->
 
 
 def test_add_and_assign_a_failover_domain(site: Site, admin: User) -> None:
-    with admin.count_clicks(5):
-        admin.press("Add a failover domain")
+    with admin.count_clicks(6):
+        admin.choose_from_menu("Add", "Add a failover domain")
         admin.fill({"a:name": "east"})
         admin.page.insert_text("[name='priority:vapp3']", "1")
         admin.page.insert_text("[name='priority:vapp2']", "2")
@@ -147,7 +108,7 @@ def test_add_and_assign_a_failover_domain(site: Site, admin: User) -> None:
 
 def test_add_a_constraint(site: Site, admin: User) -> None:
     with admin.count_clicks(5):
-        admin.press("Add a constraint")
+        admin.choose_from_menu("Add", "Add a constraint")
         admin.fill({"a:service": "shop", "a:other": "VirtualHTTP"})
         admin.click("[name='a:rule'][value=after]")
         admin.save_screenshots("task constraint form")
@@ -159,8 +120,8 @@ def test_add_a_constraint(site: Site, admin: User) -> None:
 
 
 def test_add_a_fence_device(site: Site, admin: User) -> None:
-    with admin.count_clicks(6):
-        admin.press("Set up fencing")
+    with admin.count_clicks(7):
+        admin.choose_from_menu("Add", "Set up fencing")
         admin.click("a[href$='agent=fence_lab']")
         admin.see("form.sheet code", "fence_lab")
         ports = {f"a:vapp{number}/port": f"vapp{number}" for number in (1, 2, 3)}
@@ -177,7 +138,8 @@ def test_add_a_fence_device(site: Site, admin: User) -> None:
 
 def test_move_a_service(site: Site, admin: User) -> None:
     target = pick_other_node(site)
-    with admin.count_clicks(5):
+    with admin.count_clicks(6):
+        admin.open_tab("Services")
         admin.choose_action(HTTP, "Move")
         admin.choose("target", target)
         admin.see("dialog .effects", f"→ {target}")
@@ -189,20 +151,20 @@ def test_move_a_service(site: Site, admin: User) -> None:
 def test_drain_a_node_and_undrain_it(site: Site, admin: User) -> None:
     node = site.list_owners()["VirtualHTTP"]
     with admin.count_clicks(4):
-        admin.choose_action(node, "Drain")
-        admin.confirm("Drain")
+        admin.choose_action(node, "Standby")
+        admin.confirm("Standby")
     eventually(
         lambda: len(owners := site.list_owners()) == 2 and node not in owners.values(), within_s=WAIT_S
     )
     with admin.count_clicks(3):
-        admin.press("Undrain", ".problems")
-        admin.confirm("Undrain")
+        admin.press("End standby", ".problems")
+        admin.confirm("End standby")
     await_owner(site, node)
 
 
 def test_drain_two_nodes(site: Site, admin: User) -> None:
     before = count_starts(site, HTTP)
-    for action in ("Drain", "Undrain"):
+    for action in ("Standby", "End standby"):
         with admin.count_clicks(6):
             admin.press("Nodes", ".tabs")
             admin.click("[name='on:vapp1']")
@@ -211,7 +173,7 @@ def test_drain_two_nodes(site: Site, admin: User) -> None:
             admin.see("dialog .effects", "VirtualHTTP")
             admin.save_screenshots(f"task {action} two nodes")
             assert "vapp1, vapp2: vapp1, vapp2:" not in admin.confirm(action)
-        if action == "Drain":
+        if action == "Standby":
             await_owner(site, "vapp3")
             assert count_starts(site, HTTP) == before + 1
 
@@ -229,7 +191,7 @@ def test_kill_a_node_and_watch(site: Site, admin: User) -> None:
 
 def test_find_out_why(admin: User) -> None:
     with admin.count_clicks(2):
-        admin.press("vapp3", "table.nodes")
+        admin.press("vapp3", ".node-card")
         admin.press("Why was vapp3 fenced?")
         admin.see("[data-key=fenced] .loaded", "fence_lab")
     admin.save_screenshots("task why fenced")
@@ -238,7 +200,7 @@ def test_find_out_why(admin: User) -> None:
 def test_edit_the_text(site: Site, admin: User) -> None:
     with admin.count_clicks(5):
         admin.press("Configuration", ".tabs")
-        admin.press("Edit as text")
+        admin.press("Text", ".spans")
         admin.edit_text(
             "</rm>", '<service name="spare" autostart="0"><ip address="10.1.4.161"/></service></rm>'
         )
@@ -287,7 +249,7 @@ def test_add_a_viewer(admin: User, guest: User) -> None:
         admin.press("Add")
         admin.see("main", "Viewer")
     sign_in(guest, "eva")
-    guest.open()
+    guest.open(f"{ONE}/services")
     guest.see("table.services", "shop")
     assert (
         guest.page.run("document.querySelectorAll('main a[href*=\"/do/\"], main a[href*=compose]').length")
@@ -329,18 +291,7 @@ def test_read_the_api_description(site: Site, admin: User) -> None:
 
 
 def test_mail_and_webhook(site: Site, admin: User) -> None:
-    mails, posts = [], []
-
-    class Webhook(http.server.BaseHTTPRequestHandler):
-        def do_POST(self) -> None:
-            posts.append(self.rfile.read(int(self.headers["content-length"])).decode())
-            self.send_response(204)
-            self.end_headers()
-
-    with (
-        serve_beside_console(site, type("Server", (MailServer,), {"taken": mails})) as mail_port,
-        serve_beside_console(site, Webhook) as hook_port,
-    ):
+    with receive_alerts(site) as (mail_port, mails, hook_port, posts):
         with admin.count_clicks(4):
             admin.press("Alerts")
             addresses = {"recipients": "oncall@example.com", "sender": "standfast@example.com"}
@@ -364,7 +315,7 @@ def test_nginx_with_a_sub_path(site: Site, admin: User, guest: User, tmp_path: P
             guest.url = f"{origin}/ha"
             sign_in(guest, "admin")
             before = count_starts(site, "service:first")
-            guest.open()
+            guest.open(f"{ONE}/services")
             guest.choose_action("service:first", "Restart")
             guest.confirm("Restart")
             eventually(lambda: count_starts(site, "service:first") == before + 1, within_s=WAIT_S)
@@ -387,7 +338,7 @@ def test_own_certificate(site: Site, admin: User, tmp_path: Path) -> None:
             ("curl", "-sf", "--noproxy", "*", "--cacert", certificate_file, f"{site.url}/login"), check=True
         )
         admin.open()
-        admin.see("table.services", "shop")
+        admin.see(".node-card", "shop")
     finally:
         site.stop_console()
         site.start_console()
@@ -432,7 +383,8 @@ def test_move_without_scripts(site: Site, admin: User, guest: User) -> None:
     before = site.list_owners()["first"]
     guest.page.block_urls("*.js", "*.js?*")
     sign_in(guest, "admin")
-    with guest.count_clicks(3):
+    with guest.count_clicks(4):
+        guest.open_tab("Services")
         guest.choose_action("service:first", "Move")
         guest.press("Move", "main > .dialog-content")
         guest.see("main > .task")
@@ -440,8 +392,8 @@ def test_move_without_scripts(site: Site, admin: User, guest: User) -> None:
 
 
 def test_maintenance_mode(site: Site, admin: User) -> None:
-    with admin.count_clicks(3):
-        admin.press("Enter maintenance mode")
+    with admin.count_clicks(4):
+        admin.choose_from_menu("Cluster", "Enter maintenance mode")
         admin.confirm("Enter maintenance mode")
     eventually(lambda: site.fetch_cluster()["status"]["maintenance"], within_s=WAIT_S)
     with admin.count_clicks(3):
@@ -454,19 +406,19 @@ def test_maintenance_mode(site: Site, admin: User) -> None:
 
 def test_ban_and_clone(site: Site, admin: User) -> None:
     before = site.list_owners()["second"]
-    admin.open()
+    admin.open(f"{ONE}/services")
     admin.choose_action("service:second", "Ban from a node")
     admin.choose("for", "30m")
     admin.see("dialog .effects", f"{before} →")
     admin.save_screenshots("task ban")
     admin.confirm("Ban from a node")
     eventually(lambda: site.list_owners().get("second", before) != before, within_s=WAIT_S)
-    admin.choose_action("service:second", "Clear bans")
-    admin.confirm("Clear bans")
-    admin.press("second", "table.services")
-    admin.press("Clone")
+    admin.choose_action("service:second", "Remove bans")
+    admin.confirm("Remove bans")
+    admin.follow("second", "table.services")
+    admin.choose_from_menu("More", "Run on several nodes")
     admin.choose("copies", "2")
-    admin.confirm("Clone")
+    admin.confirm("Run on several nodes")
     eventually(
         lambda: sum(name.startswith("copy:second") for name in site.list_owners()) == 2, within_s=WAIT_S
     )
@@ -533,8 +485,8 @@ def test_resume_after_a_console_crash(site: Site, admin: User) -> None:
 def test_cluster_test(site: Site, admin: User) -> None:
     for name in ("shop", "first", "second", "slow"):
         site.run("vapp1", "standfast", "service", "disable", name)
-    with admin.count_clicks(4):
-        admin.press("Test cluster")
+    with admin.count_clicks(5):
+        admin.choose_from_menu("Cluster", "Test cluster")
         admin.see("dialog .output", "fence vapp1")
         admin.save_screenshots("task cluster test")
         admin.click("[name=oath]")
@@ -608,7 +560,7 @@ def test_dark_mode(page_faults: dict[str, list[object]]) -> None:
 
 def test_remove_a_node(site: Site, admin: User) -> None:
     with admin.count_clicks(6):
-        admin.press("vapp3", "table.nodes")
+        admin.press("vapp3", ".node-card")
         admin.click("a[href$='/vapp3/remove']")
         admin.click("[name=stops][value=yes]")
         admin.click("[name=oath]")
@@ -631,9 +583,9 @@ def test_three_hundred_services(site: Site, admin: User) -> None:
     admin.save_screenshots("task 300 services")
     admin.open(f"{ONE}/services?q=app30")
     admin.click("[name=all]")
-    admin.press("Start")
-    admin.see("dialog h1", "Start app30, app300")
-    admin.confirm("Start")
+    admin.press("Enable")
+    admin.see("dialog h1", "app30, app300")
+    admin.confirm("Enable")
     eventually(
         lambda: {name for name in site.list_owners() if "app" in name[:3]} == {"app30", "app300"},
         within_s=WAIT_S,

@@ -1,7 +1,7 @@
 """Shows and validates the forms for cluster.conf elements, and applies them to the draft."""
 
 from collections.abc import Mapping, Sequence
-from urllib.parse import urlencode
+from urllib.parse import unquote, urlencode
 
 from starlette.responses import Response
 
@@ -115,6 +115,8 @@ def _describe_edit(form: forms.Form, typed: Mapping[str, str]) -> str:
     if form.subject.section == forms.SETTINGS:
         return f"{form.title}: changed"
     done = "changed" if form.subject.place else "added"
+    if form.subject.kind == CLONE:  # it is named after its service
+        return f"clone {typed.get('name') or unquote(form.subject.place.rpartition(':')[2])} {done}"
     return f"{describe_element(Element(name=form.subject.kind, attributes=tuple(typed.items())))} {done}"
 
 
