@@ -129,7 +129,7 @@ def test_two_who_edit_by_forms_at_once_lose_nothing(admin: Browser, cluster: Tow
     here = "/clusters/town/compose"
     odd = "a b'\"&<;$(x)"
     for browser in (admin, kim):
-        browser.get(f"{here}/services")
+        browser.get("/clusters/town/services")
     web = {"at": "rm:/service:web", "a:name": "web", "a:priority": "7"}
     assert admin.send(f"{here}/part", **web).status == 303
     assert kim.send(f"{here}/part", kind="service", **{"a:name": odd, "a:autostart": "0"}).status == 303

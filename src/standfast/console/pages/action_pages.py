@@ -9,6 +9,7 @@ from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
 from standfast.console.pages import actions, bulk_actions
 from standfast.console.pages.action import Action, Values, build_preview
+from standfast.console.pages.badges import label_service
 from standfast.console.pages.ban_actions import map_ban_actions
 from standfast.console.pages.clone_actions import list_clone_actions
 from standfast.console.pages.cluster_pages import resolve_selected_services
@@ -81,8 +82,10 @@ def _get_requested_action(visit: RequestContext, fields: Mapping[str, str]) -> A
     values = {key: value.strip() for key, value in fields.items()}
     action = _find_action(cluster, visit.path_params["action"], name, values)
     if action is None or (target and target not in action.targets):
+        lacks_quorum = cluster.status is not None and not cluster.quorate
+        remedy = " while the cluster has no quorum; start more nodes" if lacks_quorum else "; reload the page"
         raise ConflictError(
-            f'this action is no longer available for "{name or cluster.name}"; reload the page',
+            f'this action is no longer available for "{label_service(name) or cluster.name}"{remedy}',
             code="deed-over",
         )
     return action

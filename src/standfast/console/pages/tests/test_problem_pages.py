@@ -164,6 +164,11 @@ def test_services_stay_listed_without_quorum(tmp_path):
     assert texts(look(visitor, "/"), "sums") == ["3 unknown"]
 
 
+def test_action_is_refused_with_the_missing_quorum_as_its_reason(tmp_path):
+    status, text = visit(tmp_path, STATES["no quorum"]).get(f"{ONE}/do/restart?name=service:db")
+    assert (status, "while the cluster has no quorum" in text) == (409, True)
+
+
 def test_maintenance_is_shown_as_planned(tmp_path):
     page = look(visit(tmp_path, STATES["maintenance"]), ONE)
     assert (texts(page, "state")[0], texts(page, "head")) == ("Maintenance", ["Planned"])
