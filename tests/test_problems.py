@@ -136,6 +136,7 @@ def test_services_are_unknown_without_quorum():
     assert [(one.kind, one.cause) for one in status.problems] == [
         ("no-quorum", "node2, node3 are unreachable")
     ]
+    assert [one.condition for one in status.nodes] == ["online", "lost", "lost"]
 
 
 @pytest.mark.parametrize(

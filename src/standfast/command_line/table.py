@@ -126,7 +126,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("service delete", "Stop a service and remove its definition", "standfast.cli.admin.services"),
         ("service enable", "Start a service now and whenever the cluster starts"),
         ("service disable", "Stop a service, and keep it stopped until it is enabled"),
-        ("service restart", "Stop a service and start it again on the same node"),
+        ("service restart", "Stop a service and start it again; a clone, one copy at a time"),
         ("service move", "Move a service to another node (switchover)", "standfast.cli.services.move"),
         ("service repair", "Start the stopped resources of a running service"),
         ("service cleanup", "Reset the failures of a service, and retry a failed start or stop"),

@@ -114,7 +114,7 @@ def extract_event_alerts(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Al
         shares = divider.divide_outage(one, trace_causes(one.first, lines), until_ms)
         if unplanned := next((share for share in shares if not share.is_planned), None):
             text = (
-                f"{one.service} was down for {_format_outage_duration(one, until_ms)} and is now running on "
+                f"{one.service} was down for {_format_outage_duration(one, until_ms)} and started again on "
                 f"{one.target}"
             )
             key = f"{one.service} {one.lines[-1].id}"

@@ -49,8 +49,9 @@ def describe_existing_data(server: PostgresqlServer, account: ServerAccount) -> 
         return "a copy of this database that the cluster did not make"
     # After a crash, and on a standby, the WAL may hold more than the files show.
     state = "in production" if find_postmaster(server.directory) else "shut down"
-    if control.get("Database cluster state") == state and not _has_user_data(data, account):
-        return ""
+    if not _has_user_data(data, account):
+        is_complete = control.get("Database cluster state") == state
+        return "" if is_complete else "another database, which was not shut down cleanly"
     return f"another database (system identifier {identity}, not {server.identity})"
 
 

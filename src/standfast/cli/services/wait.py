@@ -27,6 +27,7 @@ QUIET_S = (
 RESTARTS_MAX = 2  # this many restarts during one wait are a crash loop
 TIMED_OUT = 3
 
+_TRANSITIONS = {"recoverable": "being recovered", "recovering": "being recovered"}
 _OUTAGES = frozenset(
     {
         ProblemKind.SERVICE_FAILED,
@@ -195,7 +196,8 @@ def assess_progress(
     for one in selected:
         if _is_in_transition(one):
             blocker = f": {one.because}" if " waits " in one.because else ""
-            pending.append(f"{one.name} is {'being changed' if one.state in SETTLED else one.state}{blocker}")
+            state = "being changed" if one.state in SETTLED else _TRANSITIONS.get(one.state, one.state)
+            pending.append(f"{one.name} is {state}{blocker}")
         elif not _falls_short(one) or (one.idle and one.service not in without_copies):
             continue
         elif _awaits_cluster(one) and one.owner:

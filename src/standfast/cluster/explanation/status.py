@@ -51,7 +51,7 @@ from standfast.services.recovery import list_counted_restarts
 from standfast.services.scheduler_context import SchedulerContext
 from standfast.wire.capacity import CapacityUsage
 from standfast.wire.control import CloneStatus, NodeStatus, ServiceStatus, Status
-from standfast.wire.health import Problem
+from standfast.wire.health import FencingPhase, FencingProgress, Problem
 
 
 def build_cluster_status(
@@ -198,7 +198,7 @@ def _build_node_statuses(
                 silent_s=0 if victim is None else victim.heard_s or victim.since_s,
                 fencing=build_fencing_progress(victim, state, is_decided=is_decided)
                 if state and victim
-                else None,
+                else _find_loss_without_quorum(node, nodeid),
                 was_fenced=state is not None
                 and not victim
                 and not _is_online(node, nodeid)
@@ -207,6 +207,16 @@ def _build_node_statuses(
             )
         )
     return tuple(lines)
+
+
+def _find_loss_without_quorum(node: Participant, nodeid: NodeId) -> FencingProgress | None:
+    """Describe a member that has become unreachable, but is not yet a victim because there is no quorum."""
+    state = node.session.state
+    if state is None or node.session.quorate is not False or state.maintenance is not None:
+        return None
+    if state.member(nodeid) is None or _is_online(node, nodeid):
+        return None
+    return FencingProgress(phase=FencingPhase.PENDING.value, cause="it is unreachable")
 
 
 def _describe_node(node: Participant, nodeid: NodeId, time_s: int, *, drained: bool) -> str:

@@ -133,7 +133,7 @@ def _list_events(report: _Report) -> Iterator[_Event]:
         )
         if lost_its_node or (outage.is_failure and outage.target != outage.source):
             text = (
-                f"{outage.service} was down for {outage.ms / 1000:.1f} s and is now running on {outage.target}: "
+                f"{outage.service} was down for {outage.ms / 1000:.1f} s and started again on {outage.target}: "
                 f"{outage.why}"
             )
             yield _Event(outage.service, text, outage.from_ms, outage.until_ms)

@@ -101,8 +101,8 @@ def test_lack_of_quorum_is_not_over_because_the_daemon_has_died() -> None:
 def test_fencing_and_short_interruptions_are_told_once_and_a_relocation_is_not() -> None:
     assert told((0, look(STARTED)), (60, look(STARTED)), ledger=night()) == [
         (41, "event: vapp1 was fenced (method single, agent fence_ipmilan)"),
-        (42, "event: service:db was down for 12.0 s and is now running on vapp2: vapp1 was lost: its machine does not answer"),  # noqa: E501
-        (61, "event: service:web was down for 1.0 s and is now running on vapp2: web.sh status returned 1: no answer on port 80"),  # noqa: E501
+        (42, "event: service:db was down for 12.0 s and started again on vapp2: vapp1 was lost: its machine does not answer"),  # noqa: E501
+        (61, "event: service:web was down for 1.0 s and started again on vapp2: web.sh status returned 1: no answer on port 80"),  # noqa: E501
     ]  # fmt: skip
 
 
