@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from itertools import pairwise
 
 from tests.torture.workload import MARKER, map_servers
 
@@ -39,6 +40,7 @@ class Expectations:
 
     def expire_decisions(self, boot_ids: Mapping[str, str]) -> None:
         """Expire temporary decisions that no running node knows, and those about services that may have been removed."""
+        self._pass_on_decisions()
         for (flag, subject), decision in self.decisions.items():
             decision.witnesses = dict(decision.witnesses.items() & boot_ids.items())
             removed = flag != DRAINED and any(
@@ -48,6 +50,17 @@ class Expectations:
             )
             if (removed and decision.value) or not (decision.witnesses or decision.permanent):
                 decision.value = None
+
+    def _pass_on_decisions(self) -> None:
+        """A renamed service keeps its decisions. So a new name for the servers of a flagged service may be flagged."""
+        if len(self.versions) == 1:
+            return
+        owners = [map_servers(self.versions[version]) for version in sorted(self.versions)]
+        for before, after in pairwise(owners):
+            for server, name in after.items():
+                for flag in (DISABLED, FROZEN) if name not in before.values() and server in before else ():
+                    if self.get_flag(flag, before[server]) is not False:
+                        self.decisions.setdefault((flag, name), Decision())
 
     def find_prohibition(self, server: str, node: str) -> str:
         """Name the acknowledged decision that forbids launching the server on the node, or return ""."""

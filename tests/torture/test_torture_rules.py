@@ -65,6 +65,14 @@ def test_decision_holds_for_its_lifetime(key: tuple[str, str], permanent: bool) 
     assert bool(expected.list_differences({"version-1": "n2", "db": "n1"})) == permanent
 
 
+def test_decision_may_follow_a_rename() -> None:
+    expected = Expectations(make_services())
+    expected.decisions[DISABLED, "a"] = Decision(True, True)
+    expected.versions[2] = make_services("b")
+    expected.expire_decisions({})
+    assert (expected.get_flag(DISABLED, "b"), expected.get_flag("frozen", "b")) == (None, False)
+
+
 def test_update_binds_once_it_is_acknowledged() -> None:
     expected = Expectations(make_services())
     expected.versions[2] = ()
