@@ -198,7 +198,7 @@ def _assess_node(node: NodeStatus, status: Status) -> Problem | None:
             problem = replace(
                 base,
                 severity=Severity.HINT if is_planned else Severity.DANGER,
-                text=f"{node.name} is down{node.note and f': {node.note}'}",
+                text=f"{node.name} is down{node.note and f': {split_remedy(node.note)[0]}'}",
                 kind=ProblemKind.NODE_OFFLINE.value,
                 state="offline, in standby" if node.drained else "offline",
                 cause="it was fenced and has not rejoined" if node.was_fenced else "",
