@@ -11,6 +11,9 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 SERVICES = '<service name="web"><apache name="web"/></service>'
 HASTY = "[Manager]\nDefaultTimeoutStopSec=8s\n"
+LEAVES_WORKER = """[Service]
+ExecStart=/bin/sh -c '(trap "" TERM; touch /run/worker; exec sleep 9999) & exec sleep 9999'
+"""
 NEW_LOG = 'logging { channel new { file "/tmp/named.log"; }; category default { new; }; };'
 OTHER_LOG = "[global]\nlog file = /tmp/samba.log"
 SAVES = """[Service]
@@ -148,3 +151,42 @@ def test_unit_that_may_not_be_killed_goes_on_and_its_stop_has_failed(node: Boote
         "infinity",
     )
     assert agent(node, "systemd", "stop", unit="crane", shutdown_wait="1").returncode == 0
+
+
+def test_leftovers_of_a_crashed_unit_get_a_short_wait(node: BootedMachine) -> None:
+    node.write("/run/systemd/system/hoist.service", LEAVES_WORKER + "TimeoutStopSec=1h\n")
+    assert agent(node, "systemd", "start", unit="hoist").returncode == 0
+    eventually("the worker runs", node.seen("/run/worker").exists)
+    node.must("kill", "-9", node.unit("hoist", "MainPID"))
+    stopped = agent(node, "systemd", "stop", unit="hoist")
+    assert (stopped.returncode, "did not exit within 20 s" in stopped.stdout) == (0, True), stopped.stdout
+
+
+def test_triggers_stop_with_their_unit_and_enabled_ones_return_with_it(node: BootedMachine) -> None:
+    units = {
+        "winch.service": "[Unit]\nRequires=winch.socket\n[Service]\nExecStart=/bin/sleep 9999\n",
+        "winch.socket": "[Socket]\nListenStream=/run/winch.socket\n",
+        "winch.timer": "[Timer]\nOnActiveSec=1h\n[Install]\nWantedBy=timers.target\n",
+        "winch.path": "[Path]\nPathExists=/run/winch.flag\n",
+    }
+    for name, text in units.items():
+        node.write(f"/run/systemd/system/{name}", text)
+    node.must("sh", "-c", "systemctl enable --runtime --now winch.timer && systemctl start winch.path winch")
+    assert agent(node, "systemd", "stop", unit="winch").returncode == 0
+    assert node.run("systemctl", "is-active", *units).stdout.split() == ["inactive"] * 4
+    assert agent(node, "systemd", "start", unit="winch").returncode == 0
+    assert node.run("systemctl", "is-active", *units).stdout.split() == [*["active"] * 3, "inactive"]
+    assert "systemctl disable winch.timer" in agent(node, "systemd", "status", unit="winch").stdout
+
+
+def test_configured_start_timeout_replaces_the_default_of_systemd(node: BootedMachine) -> None:
+    node.write("/etc/systemd/system.conf.d/start.conf", "[Manager]\nDefaultTimeoutStartSec=8s\n")
+    node.write("/run/systemd/system/jib.service", "[Service]\nExecStartPre=sleep 9\nExecStart=sleep 9999\n")
+    node.must("systemctl", "daemon-reload")
+    try:
+        refused = agent(node, "systemd", "start", unit="jib")
+        started = agent(node, "systemd", "start", unit="jib", RGMANAGER_meta_timeout="300")
+        assert "within its TimeoutStartSec of 8s; raise the resource's start.timeout" in refused.stdout
+        assert (started.returncode, node.unit("jib", "TimeoutStartUSec")) == (0, "8s"), started.stdout
+    finally:
+        node.must("sh", "-c", "rm /etc/systemd/system.conf.d/start.conf; systemctl daemon-reload")

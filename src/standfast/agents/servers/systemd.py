@@ -5,6 +5,8 @@ as Debian's postgresql.service does: then those are checked, and awaited. Source
 
 A unit gets the resource's stop timeout instead of systemd's default of 90 seconds, unless it sets TimeoutStopSec=.
 SendSIGKILL=no acts as kill="no". A reload applies a new timeout to a running stop (systemd.kill(5); tested with 252).
+A configured start timeout replaces systemd's default likewise. The sockets, timers and paths that trigger a unit stop
+with it, since they would start it again on a node that no longer owns it.
 """
 
 import math
@@ -14,7 +16,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TextIO
+from typing import Literal, TextIO
 
 from standfast.agents import systemd_ordering
 from standfast.agents.contract import (
@@ -29,7 +31,7 @@ from standfast.agents.contract import (
     time_left_s,
     warn,
 )
-from standfast.agents.program_stop import ProcessStopper
+from standfast.agents.program_stop import FAILED_S, ProcessStopper
 from standfast.agents.programs import run_checked, run_program, summarize_failure
 from standfast.agents.servers import server_process
 from standfast.agents.servers.resource_processes import check_not_suspended, is_suspended
@@ -38,20 +40,20 @@ from standfast.wire.agent_calls import UNIT_UP, normalize_unit_name
 ANSWER_S_MAX = 20.0  # how long to retry while systemd is unresponsive
 INSIST_S = 5.0  # how long to repeat a start or stop request that has no visible effect
 QUICK_S = 0.5  # a unit that stops within this time needs no more than systemd gives it
+SLOW_START_S = 2.0  # a start that takes longer is worth the reloads that lift systemd's timeout
+
+_Job = Literal["Start", "Stop"]
 
 _PAUSE_S = 0.2
 _NOTHING = re.compile(r"\{ path=(/usr)?/bin/true ;")
 _UNDER_WAY = frozenset(("activating", "deactivating"))
 _DOWN = frozenset(("inactive", "failed"))
+_SIGNALLED = frozenset(("stop-sigterm", "final-sigterm"))  # substates: waiting for processes to exit
 _PROPERTIES = (
     "LoadState,ActiveState,SubState,Result,MainPID,UnitFileState,"
-    "ExecStart,ConsistsOf,Wants,FragmentPath,TimeoutStopUSec,SendSIGKILL"
+    "ExecStart,ConsistsOf,Wants,FragmentPath,TimeoutStartUSec,TimeoutStopUSec,SendSIGKILL,TriggeredBy"
 )
 _ENABLED = frozenset(("enabled", "enabled-runtime"))
-_DROP_IN = "zz-standfast-stop.conf"
-_DROP_IN_TEXT = (
-    "# The cluster is stopping this unit and enforces the timeout.\n[Service]\nTimeoutStopSec=infinity\n"
-)
 
 
 def _get_unit_name(env: Mapping[str, str]) -> str:
@@ -103,11 +105,10 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             Exit.NOT_INSTALLED, f"{unit} is {found.get('LoadState', 'unknown')} on this node; install it"
         )
     if found.get("ActiveState") != "active":
-        _, trouble = _change_unit_state(env, "start", unit, UNIT_UP)
-        if trouble:
-            raise OperationError(
-                Exit.GENERIC, f"{unit} failed to start: {trouble}; see: journalctl -u {unit}"
-            )
+        for trigger in _list_enabled_triggers(env, found):  # a socket cannot start after its service
+            _change_unit_state(env, "start", trigger, UNIT_UP)
+        if trouble := _start_unit(env, unit, found):
+            raise OperationError(Exit.GENERIC, _explain_failed_start(env, unit, found, trouble))
         found = _read_unit_properties(env, unit)
     systemd_ordering.add_shutdown_ordering(unit)  # only now: it takes systemd longer than most starts
     if _is_grouping_unit(found):
@@ -115,9 +116,49 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
             found
         ):  # one that has died is not started by a wrapper that is active
             systemd_ordering.add_shutdown_ordering(part)
-            _change_unit_state(env, "start", part, UNIT_UP)
+            _start_unit(env, part, _read_unit_properties(env, part))
         found = _check_wrapped_units(env, unit, found, out)
     server_process.record_main_process(env, int(found.get("MainPID") or 0))
+
+
+def _start_unit(env: Mapping[str, str], unit: str, found: Mapping[str, str]) -> str:
+    """Start a unit, and return systemctl's error or "". `found` holds its previously read properties."""
+    if not read_integer_parameter(env, "RGMANAGER_meta_timeout"):  # cluster.conf sets no start timeout
+        return _change_unit_state(env, "start", unit, UNIT_UP)[1]
+    slow_at = time.monotonic() + SLOW_START_S
+    try:
+        return _change_unit_state(env, "start", unit, UNIT_UP, SLOW_START_S)[1]
+    except OperationError:
+        if time.monotonic() < slow_at:
+            raise
+    if _has_default_timeout(found, "Start"):
+        _lift_timeout(unit, "Start")
+    try:
+        return _change_unit_state(env, "start", unit, UNIT_UP)[1]  # joins the job that is under way
+    finally:
+        _restore_timeout(unit, "Start")
+
+
+def _explain_failed_start(env: Mapping[str, str], unit: str, found: Mapping[str, str], trouble: str) -> str:
+    if _read_unit_properties(env, unit).get("Result") != "timeout":
+        return f"{unit} failed to start: {trouble}; see: journalctl -u {unit}"
+    setting = "the resource's start.timeout" if _has_default_timeout(found, "Start") else "it in the unit"
+    return (
+        f"{unit} did not start within its TimeoutStartSec of {found.get('TimeoutStartUSec')}; raise {setting}"
+    )
+
+
+def _list_triggers(found: Mapping[str, str]) -> list[str]:
+    """Return the sockets, timers and paths that can start a unit. systemd lists only those that are loaded."""
+    return sorted(found.get("TriggeredBy", "").split())
+
+
+def _list_enabled_triggers(env: Mapping[str, str], found: Mapping[str, str]) -> list[str]:
+    return [
+        trigger
+        for trigger in _list_triggers(found)
+        if _read_unit_properties(env, trigger).get("UnitFileState") in _ENABLED
+    ]
 
 
 def _is_grouping_unit(found: Mapping[str, str]) -> bool:
@@ -164,7 +205,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
 def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[str, str]) -> None:
     """Stop a unit under the common stop policy. `found` holds its previously read properties."""
     wait_s = ProcessStopper(env, out, wait_s=read_integer_parameter(env, "shutdown_wait") or math.inf).wait_s
-    kill_at = time.monotonic() + wait_s
+    begun_at = time.monotonic()
     if is_suspended(int(found.get("MainPID") or 0)):  # else its ExecStop= waits in vain
         run_program(("systemctl", "kill", "--signal=CONT", "--", unit), package="systemd")
     has_died = server_process.has_main_process_ended(env)
@@ -172,17 +213,19 @@ def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[st
         systemd_ordering.delete_ordering_drop_in(unit)
     else:
         systemd_ordering.remove_shutdown_ordering(unit)
+    if triggers := _list_triggers(found):  # do not wait: they may be ordered to stop after the unit
+        _request_stop(env, *triggers)
     ended = _stop_with_timeout(env, unit, min(QUICK_S, wait_s))
     if ended is None:
         # A busy systemd may have missed the request. Never kill a unit that was not asked to stop.
-        with suppress(OperationError):
-            run_program(
-                ("systemctl", "stop", "--no-block", "--", unit), package="systemd", limit_s=time_left_s(env)
-            )
+        _request_stop(env, unit)
         if has_died:
             systemd_ordering.reload_units()
-        disable_stop_timeout(env, unit, found)
-        ended = _stop_with_timeout(env, unit, kill_at - time.monotonic())
+            if may_kill(env, found) and _has_only_leftovers(_read_unit_properties(env, unit)):
+                wait_s = min(wait_s, FAILED_S)
+        if parameter(env, "shutdown_wait") or not may_kill(env, found) or _has_default_timeout(found, "Stop"):
+            _lift_timeout(unit, "Stop")
+        ended = _stop_with_timeout(env, unit, begun_at + wait_s - time.monotonic())
     lost = "and was killed; unwritten data is lost"
     if ended is None:
         if not may_kill(env, found):
@@ -197,7 +240,10 @@ def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[st
     state, trouble = ended
     if state not in _DOWN:
         raise OperationError(Exit.GENERIC, f"{unit} failed to stop and is {state}: {trouble}")
-    restore_stop_timeout(unit)
+    _restore_timeout(unit, "Stop")
+    _restore_timeout(unit, "Start")  # left by a start that was killed
+    if triggers:
+        _await_stopped_triggers(env, unit, triggers)
     if (
         state == "failed"
         and found.get("ActiveState") not in _DOWN
@@ -205,6 +251,28 @@ def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[st
     ):
         within = f"within its TimeoutStopSec of {found.get('TimeoutStopUSec')}"
         warn(out, f"{unit} on {os.uname().nodename} did not exit {within} {lost}")
+
+
+def _has_only_leftovers(found: Mapping[str, str]) -> bool:
+    """Return whether a unit without a main process waits for its other processes, and not for a stop command."""
+    return found.get("MainPID") == "0" and found.get("SubState") in _SIGNALLED
+
+
+def _request_stop(env: Mapping[str, str], *units: str) -> None:
+    """Ask systemd to stop units, without waiting. Failures are ignored."""
+    with suppress(OperationError):
+        run_program(
+            ("systemctl", "stop", "--no-block", "--", *units), package="systemd", limit_s=time_left_s(env)
+        )
+
+
+def _await_stopped_triggers(env: Mapping[str, str], unit: str, triggers: list[str]) -> None:
+    """Stop the triggers of a stopped unit, then the unit, which one may have started again. Raises OperationError."""
+    for one in (*triggers, unit):
+        if _read_unit_properties(env, one).get("ActiveState") not in _DOWN:
+            state, trouble = _change_unit_state(env, "stop", one, _DOWN)
+            if state not in _DOWN:
+                raise OperationError(Exit.GENERIC, f"{one} failed to stop and is {state}: {trouble}")
 
 
 def _stop_with_timeout(env: Mapping[str, str], unit: str, limit_s: float) -> tuple[str, str] | None:
@@ -236,6 +304,8 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
         )
     if found.get("UnitFileState") in _ENABLED:
         warn(out, f"{unit} also starts at boot; disable it with: systemctl disable {unit}")
+    for trigger in _list_enabled_triggers(env, found):
+        warn(out, f"{trigger} can start {unit} at boot; disable it with: systemctl disable {trigger}")
     if _is_grouping_unit(found):
         found = _check_wrapped_units(env, unit, found, out)
     pid = int(found.get("MainPID") or 0)
@@ -248,23 +318,33 @@ def may_kill(env: Mapping[str, str], found: Mapping[str, str]) -> bool:
     return not is_false_value(parameter(env, "kill")) and found.get("SendSIGKILL") != "no"
 
 
-def disable_stop_timeout(env: Mapping[str, str], unit: str, found: Mapping[str, str]) -> None:
-    """Keep systemd from killing the unit, unless that is what the unit itself asks for."""
-    with suppress(OSError, OperationError):
+def _has_default_timeout(found: Mapping[str, str], job: _Job) -> bool:
+    """Return whether a unit has systemd's default timeout, and so presumably sets none of its own."""
+    with suppress(OperationError):
         usual = run_checked(
-            ("systemctl", "show", "--property=DefaultTimeoutStopUSec", "--value"), package="systemd"
+            ("systemctl", "show", f"--property=DefaultTimeout{job}USec", "--value"), package="systemd"
         )
-        is_ours = parameter(env, "shutdown_wait") or not may_kill(env, found)
-        if unit.endswith(".service") and (is_ours or found.get("TimeoutStopUSec") == usual.strip()):
-            (systemd_ordering.UNITS / f"{unit}.d").mkdir(exist_ok=True)
-            (systemd_ordering.UNITS / f"{unit}.d" / _DROP_IN).write_text(_DROP_IN_TEXT)
+        return found.get(f"Timeout{job}USec") == usual.strip()
+    return False
+
+
+def _locate_timeout_drop_in(unit: str, job: _Job) -> Path:
+    return systemd_ordering.UNITS / f"{unit}.d" / f"zz-standfast-{job.lower()}.conf"
+
+
+def _lift_timeout(unit: str, job: _Job) -> None:
+    """Keep systemd from timing out a service's start or stop, also one that is under way."""
+    if unit.endswith(".service"):
+        file = _locate_timeout_drop_in(unit, job)
+        with suppress(OSError):
+            file.parent.mkdir(exist_ok=True)
+            file.write_text(f"# The cluster enforces this timeout.\n[Service]\nTimeout{job}Sec=infinity\n")
             systemd_ordering.reload_units()
 
 
-def restore_stop_timeout(unit: str) -> None:
-    """Restore the stop timeout of a unit that has stopped."""
+def _restore_timeout(unit: str, job: _Job) -> None:
     with suppress(OSError):
-        (systemd_ordering.UNITS / f"{unit}.d" / _DROP_IN).unlink()
+        _locate_timeout_drop_in(unit, job).unlink()
         systemd_ordering.reload_units()
 
 
