@@ -45,11 +45,10 @@ class Workloads:
     def build_command(self, name: str, port: str = "") -> str:
         return f"{sys.executable} -IS {self.directory}/server.py {self._log} {name} {port}".strip()
 
-    def build_service(self, name: str, rules: str = "", *, port: str = "", settings: str = "") -> str:
-        """Return a service with a process that is checked every two seconds."""
-        check = '<action name="status" interval="2"/>'
-        process = f'<process name="{name}" command="{self.build_command(name, port)}">{check}</process>'
-        return f'<service name="{name}" {settings}>{rules}{process}</service>'
+    def build_service(self, name: str, rules: str = "", *, port: str = "") -> str:
+        """Return a service with one server process."""
+        process = f'<process name="{name}" command="{self.build_command(name, port)}"/>'
+        return f'<service name="{name}">{rules}{process}</service>'
 
     def build_script_service(self, name: str) -> str:
         """Return a service whose start or stop prints the file NAME.bad-start or NAME.bad-stop, and fails."""
