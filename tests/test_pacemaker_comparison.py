@@ -1,19 +1,21 @@
 """`standfast import pacemaker --compare` with the real crm_simulate, on configurations made with the real pcs."""
 
-import io
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.pacemaker_tools import build_environment, change_cib, create_cib
+from tests.pacemaker_tools import build_environment, change_cib, create_cib, provide_tools
 
-from standfast.cli.migration.compare import run_comparison
+from standfast.cli.migration.compare import CrmSimulate
 from standfast.cli.migration.source import load_import
+from standfast.pacemaker.comparison import Comparison
 
 NODES = ["node3", "node2", "node1"]  # Pacemaker breaks a tie by name, and Standfast by node ID
 BASE = """
@@ -77,13 +79,17 @@ def compare(cib: Path, translated: Path | None = None) -> dict[tuple[str | None,
     imported = load_import(str(cib), None, environ)
     if translated:
         imported = replace(imported, translation=load_import(str(translated), None, environ).translation)
+    simulator = CrmSimulate(str(provide_tools() / "crm_simulate"), environ)
+    scenarios = Comparison(
+        imported.cib_xml, imported.cib, imported.translation, simulator.simulate
+    ).iter_scenarios()
     return {
         (scenario.lost_node, row.subject.resource + "*" * row.subject.is_primary): (
             " ".join(row.pacemaker),
             " ".join(row.standfast),
             row.result,
         )
-        for scenario in run_comparison(imported, environ, io.StringIO()).scenarios
+        for scenario in takewhile(lambda one: one.failure is None, scenarios)
         for row in scenario.rows
     }
 
@@ -184,7 +190,7 @@ def compare_with_web_disabled_only_in_pacemaker(cib: Path):
     return compare(cib, translated)
 
 
-def test_unsupported_quorum_policy_announces_only_the_differences_without_quorum(cib):
+def test_quorum_policy_announces_only_the_differences_without_quorum(cib):
     run_tool(cib, "crm_attribute", "-n", "no-quorum-policy", "-v", "freeze")
     start_cluster(cib)
     run_tool(cib, "crm_simulate", "-x", str(cib), "-S", "-O", str(cib), "--node-down=node3")
@@ -274,3 +280,47 @@ def test_termination_leaves_no_copy(cib, tmp_path):
     done = run_import(cib, environ=install_crm_simulate(tmp_path, "kill -TERM $PPID; exec sleep 5"))
     assert (done.returncode, done.stderr) == (130, "")
     assert not any((tmp_path / "tmp").iterdir())
+
+
+def compare_failures(cib: Path) -> dict[tuple[str, str], dict[str, tuple[str, str, str]]]:
+    """Return the rows of the JSON output by failed resource and action. "!" marks a restart."""
+    failures = json.loads(run_import(cib, "--json").stdout)["comparison"]["failures"]
+    return {
+        (one["resource"] + "*" * one["primary"], one["action"]): {
+            row["resource"] + "*" * row["primary"]: (
+                *(" ".join(row[side]) + "!" * row[f"{side}_restarts"] for side in ("pacemaker", "standfast")),
+                row["result"],
+            )
+            for row in one["placements"]
+        }
+        for one in failures
+    }
+
+
+def test_failed_monitor_and_start_of_each_resource_are_compared(cib):
+    set_scores(cib, "forever", node1=10, node2=5, node3=1)
+    failures = compare_failures(change_cib(cib, "constraint location web prefers node3=20 node2=10"))
+    assert {name for name, _ in failures} == {"fs", "httpd", "db", "db*", "vip"}
+    assert failures["httpd", "monitor"] == {"httpd": ("node3!", "node3!", "same")}
+    assert failures["httpd", "start"] == dict.fromkeys(("fs", "httpd"), ("node2", "node2", "same"))
+    assert failures["db*", "monitor"]["vip"] == ("node1!", "node1!", "same")
+    assert failures["vip", "start"]["db*"] == ("node2", "node2", "same")
+    assert all("unannounced" not in list_results(rows) for rows in failures.values())
+
+
+def test_restart_of_a_whole_group_is_an_announced_difference(cib):
+    done = run_import(change_cib(cib, "resource meta web migration-threshold=3"))
+    table = done.stdout.partition("After a failed monitor of httpd on node1:")[2]
+    assert " ".join(table.splitlines()[2].split()).startswith(
+        "fs node1 node1 (restart) different, announced: web"
+    )
+
+
+def test_newer_feature_set_disabled_resource_and_shutdown_are_modelled(cib):
+    start_cluster(cib)
+    run_tool(cib, "crm_resource", "-r", "web", "--meta", "-p", "target-role", "-v", "Stopped")
+    run_tool(cib, "crm_attribute", "-l", "reboot", "-N", "node3", "-n", "shutdown", "-v", "1700000000")
+    cib.write_text(re.sub('crm_feature_set="[^"]*"', 'crm_feature_set="99.0.0"', cib.read_text()))
+    rows = compare(cib)
+    assert rows[None, "fs"] == ("", "", "same")
+    assert rows[None, "db"] == ("node1 node2", "node1 node2", "same")

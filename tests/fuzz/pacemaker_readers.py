@@ -7,7 +7,7 @@ from tests.fuzz.reader import Reader
 from tests.fuzz.reading import plain
 
 from standfast.conf import parse
-from standfast.pacemaker import corosync
+from standfast.pacemaker import corosync, sysconfig
 from standfast.pacemaker.cib import PacemakerInputError
 from standfast.pacemaker.parse import parse_cib
 from standfast.pacemaker.translate import translate
@@ -35,5 +35,14 @@ PACEMAKER_READERS = (
             lambda data: translate(parse_cib("cib.xml", WEB), corosync.parse_corosync_conf("c", data))
         ),
         refuses=(PacemakerInputError,),
+    ),
+    Reader(
+        name="the environment file of Pacemaker or sbd",
+        writer="a package, or an administrator",
+        bytes_max=sysconfig.CHARS_MAX,
+        depth="–",
+        sound=st.just(b'# sbd\nSBD_DEVICE="/dev/sdb"\nSBD_PACEMAKER=yes\n'),
+        read=plain(lambda data: sysconfig.parse_environment_file(data.decode(errors="replace"))),
+        is_cut_before=True,
     ),
 )

@@ -17,7 +17,7 @@ SERVER_AGENTS = {  # what people call a server, and the agent of ours that runs 
 }
 
 
-def find_closest_name(word: str, known: Iterable[str]) -> str | None:
+def find_closest_name(word: str, known: Iterable[str], likeness_min: float = LIKENESS_MIN) -> str | None:
     """Return the known name that is most like the word, None where none is; of equals, the first in the alphabet."""
     from difflib import get_close_matches
 
@@ -25,7 +25,7 @@ def find_closest_name(word: str, known: Iterable[str]) -> str | None:
     if len(names) > KNOWN_MAX:
         return None
     by_lower = {name.lower(): name for name in sorted(names, reverse=True)}
-    found = get_close_matches(word.lower(), sorted(by_lower), n=1, cutoff=LIKENESS_MIN)
+    found = get_close_matches(word.lower(), sorted(by_lower), n=1, cutoff=likeness_min)
     return by_lower[found[0]] if found else None
 
 

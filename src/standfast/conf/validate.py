@@ -31,6 +31,7 @@ from standfast.conf.replication_checks import check_replication
 from standfast.conf.resource_conflicts import check_resource_conflicts
 from standfast.conf.resource_manager import Agents, check_resource_manager
 from standfast.conf.rule_conflicts import check_rule_conflicts
+from standfast.conf.rule_spelling import check_rule_spelling
 from standfast.conf.service_checks import check_dependency_cycles, check_names_of_resources
 from standfast.conf.service_elements import strip_policy
 from standfast.conf.single_failures import check_link_monitoring, check_quorum_after_node_failure
@@ -70,6 +71,7 @@ def validate(
     if late := (
         *check_self_fencing(root, cluster),
         *check_rule_conflicts(root, cluster),
+        *check_rule_spelling(root, cluster),
         *check_replication(root, cluster),
         *check_resource_conflicts(cluster.rm, machine.disks),
     ):

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from standfast.conf.document import Comment, Element
+from standfast.conf.redact import HIDDEN
 from standfast.conf.values import read_integer
 from standfast.pacemaker.cib import Operation, Resource, Role, Setting
 from standfast.pacemaker.draft import ATTRIBUTE_NAME, Attributes, Draft, Member, ServiceDraft, build_comment
@@ -22,6 +23,8 @@ STORAGE_SECTIONS = {
 """The agents of daemons that Standfast runs itself, and the sections of cluster.conf that enable them."""
 
 _TIMEOUT_MS = 20_000  # Pacemaker's default for every operation
+# The systemd agent ends its wait this long before an action's timeout, to kill the unit and to report the result.
+_SYSTEMD_MARGINS_S = {"start": 10, "stop": 20}
 _HANA = "replace the HANA hook that sets attributes in the CIB, and test the agent: it calls many Pacemaker commands"
 _ADVICE = {
     "ocf:linbit:drbd": 'if DRBD uses crm-fence-peer.sh, replace it with "standfast drbd-fence-peer"',
@@ -61,6 +64,11 @@ def explain_unsupported_agent(member: Member) -> str:
     resource = member.resource
     if AGENT_NAME.format(resource) == "ocf:pacemaker:remote":
         return "remote nodes are not supported"
+    if resource.standard == "ocf" and resource.agent in {"azure-events", "azure-events-az"}:
+        return (
+            "the agent needs Pacemaker's crm_resource and crm_simulate to evacuate a node; remove it, and run "
+            '"standfast node standby" before a scheduled event'
+        )
     if member.meta.take("remote-node"):
         return "guest nodes are not supported"
     if resource.standard not in {"ocf", "lsb", "systemd", "service"}:
@@ -78,6 +86,12 @@ def accept_parameter(
     """Return whether an agent's parameter can become an XML attribute, and report it if not."""
     if setting.value == "lrm://":
         text = "the value is stored outside the CIB; read it with cibsecret, and add it to cluster.conf"
+        draft.log.add_unsupported(setting.source, text, ids)
+    elif setting.value == HIDDEN:
+        text = (
+            f"the value is masked as {HIDDEN}, as in a crm_report or sos report; import the output of "
+            '"cibadmin --query", or add the real value to cluster.conf'
+        )
         draft.log.add_unsupported(setting.source, text, ids)
     elif setting.name in reserved:
         draft.log.add_unsupported(setting.source, "cluster.conf uses this parameter name itself", ids)
@@ -166,8 +180,10 @@ def translate_operations(draft: Draft, service: ServiceDraft, member: Member) ->
         draft.log.add_difference(
             resource.source, "probes and checks share the longer of their timeouts", [resource.id]
         )
+    margins_s = _SYSTEMD_MARGINS_S if resource.standard in {"systemd", "service"} else {}
     actions.elements = [
-        draft.build_element("action", {"name": n, "timeout": f"{s}s"}) for n, s in timeouts.items()
+        draft.build_element("action", {"name": name, "timeout": f"{timeout_s + margins_s.get(name, 0)}s"})
+        for name, timeout_s in timeouts.items()
     ]
     actions.elements += _build_checks(draft, service, resource, monitors, probe_s)
     return actions

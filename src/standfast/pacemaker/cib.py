@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from enum import StrEnum
+from itertools import pairwise, product
 
 from msgspec import Struct
 
@@ -241,6 +242,28 @@ class Cib(Struct, frozen=True, kw_only=True):
         """Yield every resource, parents first."""
         for resource in self.resources:
             yield from resource.walk()
+
+    def list_dependencies(self, *, is_required: bool = False) -> list[tuple[str, str]]:
+        """Return each primitive with one that depends on it by a group, a colocation or a mandatory order.
+
+        With `is_required`, only those pairs in which the second cannot start without the first.
+        """
+        primitives = {one.id: [part.id for part in one.list_primitives()] for one in self.walk_resources()}
+        pairs = [pair for top in self.resources for pair in pairwise(primitives[top.id])]
+        colocations = (
+            one for one in self.colocations if (one.score == INFINITY if is_required else one.score)
+        )
+        orders = (
+            one
+            for one in self.orders
+            if one.kind == "Mandatory" and (not is_required or one.first_action == one.then_action == "start")
+        )
+        for first, then in (
+            *((one.primary, one.dependent) for one in colocations),
+            *((one.first, one.then) for one in orders),
+        ):
+            pairs += product(primitives.get(first, ())[-1:], primitives.get(then, ())[:1])
+        return pairs
 
 
 def flatten_settings(blocks: Settings) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Compares where Pacemaker and Standfast place each resource, now and after the loss of each node.
+"""Compares where Pacemaker and Standfast place each resource, now and after the failure of each node and resource.
 
 Two different choices are equally good if Pacemaker's own scores tie, and if Pacemaker arrives at Standfast's whole
 placement once its ties are settled that way. That it would leave a placement alone proves nothing: with enough
@@ -7,14 +7,21 @@ stickiness, it accepts any placement that is allowed.
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
-from itertools import pairwise, product
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from standfast.pacemaker.cib import Cib
+from standfast.pacemaker.cib import Cib, Role
 from standfast.pacemaker.findings import Finding, Scope
-from standfast.pacemaker.places import ImportedCluster, Places, Subject, read_places
-from standfast.pacemaker.simulation_input import assume_attributes, build_start, confine_resources, set_quorum
+from standfast.pacemaker.places import Failure, ImportedCluster, Outcome, Places, Subject, read_places
+from standfast.pacemaker.simulation_input import (
+    add_plain_scores,
+    assume_attributes,
+    build_start,
+    confine_resources,
+    inject_failure,
+    set_quorum,
+)
 from standfast.pacemaker.simulation_output import Transition, parse_transition
 from standfast.pacemaker.translate import Translation
 
@@ -45,14 +52,29 @@ class Row(Struct, frozen=True, kw_only=True):
     before: tuple[str, ...]
     pacemaker: tuple[str, ...]
     standfast: tuple[str, ...]
+    pacemaker_restarts: bool = False  # compared only after a failure
+    standfast_restarts: bool = False
     result: Result
     findings: tuple[Finding, ...] = ()
 
+    @property
+    def is_affected(self) -> bool:
+        """Whether either scheduler starts, stops, moves or restarts the subject."""
+        return (
+            self.pacemaker_restarts
+            or self.standfast_restarts
+            or not self.before == self.pacemaker == self.standfast
+        )
+
 
 class Scenario(Struct, frozen=True, kw_only=True):
-    """The cluster after the loss of `lost_node`, or as it is now if that is None."""
+    """The cluster after the loss of `lost_node`, after a `failure`, or as it is now if both are None.
+
+    After a failure, `rows` has only the subjects that it affects.
+    """
 
     lost_node: str | None
+    failure: Failure | None = None
     has_quorum: bool
     rows: tuple[Row, ...]
 
@@ -67,6 +89,13 @@ class _Simulation(Struct, frozen=True):
     def places(self) -> Places:
         return self.transitions[-1].after
 
+    @property
+    def outcome(self) -> Outcome:
+        stops: dict[Subject, frozenset[str]] = {}
+        for transition in self.transitions:
+            stops |= {one: nodes | stops.get(one, _NOWHERE) for one, nodes in transition.stops.items()}
+        return Outcome(self.places, stops)
+
 
 class Comparison:
     """Runs both schedulers. Raises PacemakerInputError, as the simulator may.
@@ -78,50 +107,107 @@ class Comparison:
     def __init__(self, cib_xml: bytes, cib: Cib, translation: Translation, simulate: Simulator) -> None:
         self._cib, self._translation, self._simulate = cib, translation, simulate
         self._cluster = ImportedCluster(cib, translation)
+        self._operations = {one.id: one.operations for one in cib.walk_resources()}
         self._followers = _index_followers(cib)
-        reported = {node.name: node.attributes for node in cib.status if node.is_online}
+        reported = {node.name: add_plain_scores(node.attributes) for node in cib.status if node.is_online}
         self.is_cold, self.assumed = not reported, assume_attributes(cib)
         self._online = [name for name in self._cluster.nodeids if self.is_cold or name in reported]
         self._attributes = {name: self.assumed | reported.get(name, {}) for name in self._online}
-        self._start = build_start(cib_xml, self._online, self.assumed, is_cold=self.is_cold)
+        self._start = build_start(cib_xml, cib, self._attributes, is_cold=self.is_cold)
 
     def iter_scenarios(self) -> Iterator[Scenario]:
-        """Yield the present, then the loss of each online node. Every loss starts from Pacemaker's placement."""
-        scenario, now = self._compare(self._start, read_places(self._cib), None)
+        """Yield the present, the loss of each online node, and the failures. These start from Pacemaker's placement."""
+        scenario, now = self._compare_loss(self._start, read_places(self._cib), None)
         yield scenario
         for node in self._online if len(self._online) > 1 else ():
-            yield self._compare(now.cib_xml, now.places, node)[0]
+            yield self._compare_loss(now.cib_xml, now.places, node)[0]
+        if scenario.has_quorum:
+            yield from self._iter_failures(now)
 
-    def _compare(self, cib_xml: bytes, start: Places, lost: str | None) -> tuple[Scenario, _Simulation]:
+    def _compare_loss(self, cib_xml: bytes, start: Places, lost: str | None) -> tuple[Scenario, _Simulation]:
         online = [name for name in self._online if name != lost]
-        predicted = self._cluster.predict_places(start, online, self._attributes)
-        ours = predicted or {}
-        cib_xml = set_quorum(cib_xml, has_quorum=predicted is not None)
-        options = [f"--node-fail={lost}"] if lost else []
-        theirs = self._run(cib_xml, options)
-        differing = self._find_differences(theirs.places, ours)
-        real = self._settle_ties(cib_xml, options, theirs, ours)
-        announcements = self._find_announcements(real, theirs.places, ours, has_quorum=predicted is not None)
+        ours = self._cluster.predict_places(start, online, self._attributes)
+        cib_xml = set_quorum(cib_xml, has_quorum=ours is not None)
+        scenario = Scenario(lost_node=lost, has_quorum=ours is not None, rows=())
+        return self._compare(
+            scenario, cib_xml, [f"--node-fail={lost}"] if lost else [], start, Outcome(ours or {}, {})
+        )
+
+    def _iter_failures(self, now: _Simulation) -> Iterator[Scenario]:
+        """Yield a failed monitor and a failed start of each subject. Skip those that move even without a failure."""
+        cluster, start = self._cluster, now.places
+        unsettled = self._find_differences(
+            start, cluster.predict_places(start, self._online, self._attributes) or {}
+        )
+        unsettled |= self._find_differences(start, now.transitions[-1].before)
+        for subject in cluster.subjects:
+            nodes = start.get(subject, _NOWHERE).intersection(self._online)
+            if not subject.is_primary:
+                nodes -= start.get(Subject(subject.resource, is_primary=True), _NOWHERE)
+            if (
+                not nodes
+                or not cluster.is_managed(subject.resource)
+                or unsettled.intersection(_list_subjects([subject.resource]))
+            ):
+                continue
+            interval_ms = self._find_monitor_interval_ms(subject)
+            for is_start in (False, True) if interval_ms else (True,):
+                failure = Failure(subject, min(nodes), is_start)
+                ours = cluster.predict_recovery(start, self._online, self._attributes, failure)
+                scenario = Scenario(lost_node=None, failure=failure, has_quorum=True, rows=())
+                scenario, _ = self._compare(
+                    scenario, *inject_failure(now.cib_xml, failure, interval_ms), start, ours
+                )
+                rows = (row for row in scenario.rows if row.is_affected and row.subject not in unsettled)
+                yield replace(scenario, rows=tuple(rows))
+
+    def _find_monitor_interval_ms(self, subject: Subject) -> int:
+        """Return the interval of the subject's most frequent monitor, or 0 if its failure would go unnoticed."""
+        intervals = (
+            one.interval_ms
+            for one in self._operations[subject.resource]
+            if one.name == "monitor"
+            and one.interval_ms
+            and one.role is not Role.STOPPED
+            and (one.role is Role.PROMOTED) == subject.is_primary
+        )
+        return min(intervals, default=0) if self._cluster.is_checked(subject.resource) else 0
+
+    def _compare(
+        self, scenario: Scenario, cib_xml: bytes, options: Sequence[str], start: Places, ours: Outcome
+    ) -> tuple[Scenario, _Simulation]:
+        """Run Pacemaker's side of a scenario, and return the scenario with its rows."""
+        simulation = self._run(cib_xml, options)
+        theirs = simulation.outcome if scenario.failure else Outcome(simulation.places, {})
+        differing = self._find_differences(theirs.places, ours.places)
+        real = self._settle_ties(cib_xml, options, simulation, ours.places)
+        real |= {
+            one
+            for one in self._cluster.subjects
+            if one not in differing and theirs.is_restarted(one) != ours.is_restarted(one)
+        }
+        announcements = self._find_announcements(real, theirs.places, ours.places, scenario)
         rows = []
         for subject in self._cluster.subjects:
             result = Result.ANNOUNCED if subject in announcements else Result.UNANNOUNCED
             if subject not in real:
                 result = Result.EQUALLY_GOOD if subject in differing else Result.SAME
             before, pacemaker, standfast = (
-                tuple(sorted(places.get(subject, ()))) for places in (start, theirs.places, ours)
+                tuple(sorted(places.get(subject, ()))) for places in (start, theirs.places, ours.places)
             )
-            findings = tuple(announcements.get(subject, ()))
             rows.append(
                 Row(
                     subject=subject,
                     before=before,
                     pacemaker=pacemaker,
                     standfast=standfast,
+                    pacemaker_restarts=theirs.is_restarted(subject),
+                    standfast_restarts=ours.is_restarted(subject),
                     result=result,
-                    findings=findings,
+                    findings=tuple(announcements.get(subject, ())),
                 )
             )
-        return Scenario(lost_node=lost, has_quorum=predicted is not None, rows=tuple(rows)), theirs
+        return replace(scenario, rows=tuple(rows)), simulation
 
     def _run(self, cib_xml: bytes, options: Sequence[str]) -> _Simulation:
         transitions: list[Transition] = []
@@ -164,10 +250,11 @@ class Comparison:
         )
 
     def _find_announcements(
-        self, real: set[Subject], theirs: Places, ours: Places, *, has_quorum: bool
+        self, real: set[Subject], theirs: Places, ours: Places, scenario: Scenario
     ) -> dict[Subject, list[Finding]]:
         """Return the findings that cover each differing subject, or else one that it follows and that differs too."""
         found: dict[Subject, list[Finding]] = {}
+        failed = scenario.failure.subject.resource if scenario.failure else None
         for finding in self._translation.findings:
             concerned = real.intersection(_list_subjects(finding.resources))
             if finding.scope is Scope.NO_QUORUM:
@@ -177,15 +264,21 @@ class Comparison:
                     one for one in real if finding.node in theirs.get(one, _NOWHERE) | ours.get(one, _NOWHERE)
                 }
             for subject in concerned:
-                is_choice = len(theirs.get(subject, ())) == len(ours.get(subject, ()))
+                is_elsewhere = theirs.get(subject) != ours.get(subject)
+                is_choice = is_elsewhere and len(theirs.get(subject, ())) == len(ours.get(subject, ()))
                 scopes = {
                     Scope.ANY: True,
-                    Scope.NO_QUORUM: not has_quorum,
+                    Scope.RECOVERY: failed in finding.resources,
+                    Scope.DEPENDENCY: failed is not None and failed not in finding.resources,
+                    Scope.NO_QUORUM: not scenario.has_quorum,
                     Scope.NODES: is_choice,
                     Scope.PRIMARY: is_choice and subject.is_primary,
                 }
                 if scopes.get(finding.scope):
                     found.setdefault(subject, []).append(finding)
+        if scenario.failure and (subject := scenario.failure.subject) in found:  # it takes its leaders along
+            group = next(one for one in _group_related(real, self._followers) if subject in one)
+            found = dict.fromkeys(group, found[subject]) | found
         pending = sorted(found)
         for subject in pending:
             for follower in sorted(real.intersection(self._followers.get(subject, ())) - found.keys()):
@@ -214,18 +307,13 @@ def _find_first_placed(group: Collection[Subject], simulation: _Simulation) -> S
 
 def _index_followers(cib: Cib) -> _Graph:
     """Map each subject to those whose place depends on it: by a group, a role, a colocation or a mandatory order."""
-    primitives = {one.id: [part.id for part in one.list_primitives()] for one in cib.walk_resources()}
-    pairs = [pair for top in cib.resources for pair in pairwise(primitives[top.id])]
-    constraints = [
-        *((one.primary, one.dependent) for one in cib.colocations if one.score),
-        *((one.first, one.then) for one in cib.orders if one.kind == "Mandatory"),
-    ]
-    for first, then in constraints:
-        pairs += product(primitives.get(first, ())[-1:], primitives.get(then, ())[:1])
     graph: dict[Subject, set[Subject]] = {}
     for top in cib.resources:
-        graph |= {Subject(name): {Subject(name, is_primary=True)} for name in primitives[top.id]}
-    for first, then in pairs:
+        graph |= {
+            Subject(name): {Subject(name, is_primary=True)}
+            for name in (one.id for one in top.list_primitives())
+        }
+    for first, then in cib.list_dependencies():
         for subject in _list_subjects([first]):
             graph.setdefault(subject, set()).update(_list_subjects([then]))
     return graph

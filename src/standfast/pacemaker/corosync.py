@@ -14,7 +14,7 @@ BYTES_MAX = 1024 * 1024
 DEPTH_MAX = 16
 FILE = "corosync.conf"
 
-_OPENING = re.compile(r"([\w.-]+)\s*:?\s*\{")
+_OPENING = re.compile(r"([\w.-]+)\s*(?::\s*)?\{")
 _SETTING = re.compile(r"([\w.-]+)\s*:\s*(.*)")
 _CONTROL = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 
@@ -56,10 +56,12 @@ def parse_corosync_conf(name: str, data: bytes) -> Section:
             continue
         if line == "}" and len(stack) > 1:
             stack.pop()
-        elif (match := _OPENING.fullmatch(line)) and len(stack) <= DEPTH_MAX:
+        elif match := _OPENING.fullmatch(line):
+            if len(stack) > DEPTH_MAX:
+                _refuse(f"{name}:{number}", f"sections are nested deeper than the limit of {DEPTH_MAX}")
             stack.append(Section(match[1], number, [], []))
             stack[-2].sections.append(stack[-1])
-        elif not match and (match := _SETTING.fullmatch(line)) and not _CONTROL.search(line):
+        elif (match := _SETTING.fullmatch(line)) and not _CONTROL.search(line):
             path = ".".join((*(one.name for one in stack[1:]), match[1]))
             stack[-1].settings.append(Setting(Source("setting", path, number, FILE), match[1], match[2]))
         else:

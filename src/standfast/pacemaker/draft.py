@@ -100,6 +100,7 @@ class Draft(Struct, kw_only=True):
     replaced: dict[
         str, bool
     ] = {}  # by id: True for fence devices, False for daemons that Standfast runs itself
+    stopped_daemons: list[str] = []  # the ids of replaced daemons that Pacemaker keeps stopped
     check_intervals_s: set[int] = set()
     state: ClusterState = field(default_factory=ClusterState)
     notes: list[str] = []

@@ -12,10 +12,13 @@ from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, WATCHDOG, is_f
 from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
 from standfast.conf.fencing.fence_option_names import PLUG_KEYS
 from standfast.conf.fencing.outlets import find_shared_outlets
+from standfast.conf.values import read_integer
+from standfast.fencing.arguments import RUN_S_MAX
 from standfast.pacemaker.agents import accept_parameter
 from standfast.pacemaker.cib import INFINITY, FencingLevel, Role, Rule, Setting, Source
 from standfast.pacemaker.draft import ATTRIBUTE_NAME, Draft, Member, NodeDraft
 from standfast.pacemaker.node_rules import reduce_rule
+from standfast.pacemaker.sysconfig import SBD_SETTINGS
 from standfast.pacemaker.values import (
     compile_pattern,
     parse_boolean,
@@ -36,6 +39,13 @@ _RESOURCE_OPTIONS = (
     "is-managed",
     "requires",
 )
+_TIMEOUT_MS = 60_000  # Pacemaker's default for fencing-timeout
+_TIMEOUT_SETTINGS = (
+    *(f"pcmk_{action}_timeout" for action in ("reboot", "off", "on", "status", "monitor", "list")),
+    "stonith-timeout",
+)
+_AGENT_TIMEOUTS = ("power_timeout", "login_timeout", "shell_timeout")
+_WITHOUT_AGENT_TIMEOUTS = frozenset({"fence_kdump", "fence_virt", "fence_xvm", WATCHDOG})
 _HOST_KEYS = ("hostname", "hostlist", "instance_name")  # how plugins name the nodes that they fence
 _PLUGINS: dict[str, tuple[str, dict[str, str]]] = {
     "external/ipmi": (
@@ -70,7 +80,10 @@ def translate_fencing(draft: Draft, members: list[Member]) -> None:
     """Add the fence devices, and the fence methods of every node."""
     action = draft.properties.take("fencing-action", "stonith-action")
     is_off = action is not None and action.value in {"off", "poweroff"}
-    built = (_translate_device(draft, member, is_off=is_off) for member in members)
+    timeout_ms = (
+        draft.properties.parse(parse_duration_ms, 0, "fencing-timeout", "stonith-timeout") or _TIMEOUT_MS
+    )
+    built = (_translate_device(draft, member, timeout_ms, is_off=is_off) for member in members)
     devices = {device.source.id: device for device in built if device}
     devices |= _translate_watchdog(draft, devices)
     _drop_shared_outlets(draft, devices)
@@ -138,7 +151,7 @@ def _report_missing_fencing(draft: Draft, unfenced: list[str]) -> None:
         draft.log.add_difference(source, f"not every node has a fence device: {waits}")
 
 
-def _translate_device(draft: Draft, member: Member, *, is_off: bool) -> _Device | None:
+def _translate_device(draft: Draft, member: Member, timeout_ms: int, *, is_off: bool) -> _Device | None:
     resource, log = member.resource, draft.log
     settings = {one.name: one for one in draft.resolver.view(resource.parameters, resource).take_all()}
     is_stopped = member.meta.parse(parse_role, Role.STARTED, "target-role") is Role.STOPPED
@@ -169,10 +182,12 @@ def _translate_device(draft: Draft, member: Member, *, is_off: bool) -> _Device 
         priority=priority,
     )
     argument = settings.pop("pcmk_host_argument", None)
+    timeouts = [settings.pop(name) for name in _TIMEOUT_SETTINGS if name in settings]
     if resource.agent in _PLUGINS:
         _translate_plugin(draft, device, resource.agent, settings)
     for setting in settings.values():
         _translate_option(draft, device, setting)
+    _translate_timeouts(draft, device, timeouts, timeout_ms)
     if argument:
         is_usable = argument.value not in {"none", "name", "nodename"} and ATTRIBUTE_NAME.fullmatch(
             argument.value
@@ -183,7 +198,7 @@ def _translate_device(draft: Draft, member: Member, *, is_off: bool) -> _Device 
         device.plug_option = "port" if is_mapped or agent not in _WITHOUT_PLUG else ""
     if agent == "fence_sbd":
         missing = "" if "devices" in device.options else "set devices to SBD_DEVICE of sbd's settings, and "
-        log.add_difference(device.source, f"{missing}keep the sbd daemon running with SBD_PACEMAKER=no")
+        log.add_difference(device.source, f"{missing}keep the sbd daemon running with {SBD_SETTINGS}")
     return device
 
 
@@ -263,13 +278,37 @@ def _translate_option(draft: Draft, device: _Device, setting: Setting) -> None:
         log.add_difference(
             setting.source, "there is no random delay; in a fence race, one node gets a short head start"
         )
-    elif name.startswith("pcmk_") or name in {"action", "priority", "stonith-timeout"}:
+    elif name.startswith("pcmk_") or name in {"action", "priority"}:
         log.add_difference(
             setting.source,
-            f"{name} is left out: Standfast uses off, status and on, with the agent's own timeouts, and retries",
+            f"{name} is left out: Standfast uses off, status and on, and retries",
         )
     elif accept_parameter(draft, setting, ("name", "agent")):
         device.options[name] = setting.value
+
+
+def _translate_timeouts(draft: Draft, device: _Device, settings: list[Setting], default_ms: int) -> None:
+    """Raise the agent's own timeouts to the longest that Pacemaker allows for an action of the device.
+
+    Under Pacemaker, the agents of fence-agents turn their own timeouts off, unless disable_timeout is false.
+    """
+    log = draft.log
+    limits_ms = {one.name: log.parse_value(one, parse_duration_ms, 0) or default_ms for one in settings}
+    limits_ms.setdefault("pcmk_off_timeout" if device.is_off else "pcmk_reboot_timeout", default_ms)
+    limit_s = round_up_to_seconds(max(limits_ms.values()))
+    if device.agent in _WITHOUT_AGENT_TIMEOUTS or not parse_boolean(
+        device.options.get("disable_timeout", "1")
+    ):
+        for one in settings:
+            log.add_difference(one.source, f"{one.name} is left out: the agent's own timeouts apply")
+        return
+    for name in _AGENT_TIMEOUTS:
+        own_s = read_integer(device.options.get(name, "")) or 0
+        device.options[name] = str(max(own_s, min(limit_s, RUN_S_MAX)))
+    for one in settings:
+        log.add_exact(one.source, f"the agent's {', '.join(_AGENT_TIMEOUTS)}")
+    if limit_s > RUN_S_MAX:
+        log.add_difference(device.source, f"a fence agent may run for {RUN_S_MAX} s, not for {limit_s} s")
 
 
 def _translate_watchdog(draft: Draft, devices: dict[str, _Device]) -> dict[str, _Device]:

@@ -7,6 +7,7 @@ from typing import TypeVar
 from msgspec import Struct
 
 from standfast.pacemaker.cib import Setting, Source
+from standfast.pacemaker.values import describe_expected_value
 
 Value = TypeVar("Value")
 
@@ -31,6 +32,8 @@ class Scope(StrEnum):
     PRIMARY = "primary"  # which copies are promoted, but not how many
     NODES = "nodes"  # on which nodes they run, but not on how many
     ANY = "any"  # also whether they run
+    RECOVERY = "recovery"  # what is restarted or moved, but only after one of them has failed
+    DEPENDENCY = "dependency"  # the same, but only after another resource has failed
     NO_QUORUM = "no-quorum"  # whether any resource runs, but only in a partition without quorum
 
 
@@ -52,7 +55,7 @@ class Finding(Struct, frozen=True, kw_only=True):
     @property
     def affects_placement(self) -> bool:
         """Whether the resources may be placed differently, within the `scope`."""
-        return self.scope is not Scope.NONE
+        return self.scope not in {Scope.NONE, Scope.RECOVERY, Scope.DEPENDENCY}
 
 
 class FindingLog:
@@ -76,6 +79,14 @@ class FindingLog:
     ) -> None:
         """Record a difference that can change where resources run."""
         self._add(source, Verdict.DIFFERENT, text, resources, scope)
+
+    def add_recovery_difference(self, source: Source, text: str, resources: Iterable[str]) -> None:
+        """Record a difference in what follows a failure of one of the resources."""
+        self._add(source, Verdict.DIFFERENT, text, resources, Scope.RECOVERY)
+
+    def add_dependency_difference(self, source: Source, text: str, resources: Iterable[str]) -> None:
+        """Record a difference in how resources react to a failure of one that they depend on."""
+        self._add(source, Verdict.DIFFERENT, text, resources, Scope.DEPENDENCY)
 
     def add_node_difference(self, source: Source, text: str, resources: Iterable[str], node: str) -> None:
         """Record a difference that can change what runs on one node. `resources` run there now."""
@@ -108,7 +119,9 @@ class FindingLog:
         value = parse(setting.value)
         if value is None:
             self.add_difference(
-                setting.source, f"{setting.name} has an invalid value, so the default is used"
+                setting.source,
+                f"{setting.name} has an invalid value, so the default is used; set it to "
+                f"{describe_expected_value(parse)}, and import again",
             )
         return default if value is None else value
 

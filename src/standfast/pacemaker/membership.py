@@ -192,23 +192,25 @@ def _translate_quorum(draft: Draft, corosync: Section | None, cman: _Xml) -> Non
 
 
 def _report_quorum_policy(draft: Draft, policy: Setting, *, is_one_node_enough: bool) -> None:
-    """Report a policy other than stop. Stopping is always safe, so an unsupported one disables no service."""
+    """Report a policy other than stop. Standfast always stops, which is safe but may be an outage."""
     log, value = draft.log, policy.value.lower()
     name = f"no-quorum-policy={value}"
     if value == "stop":
         return
-    if is_one_node_enough and value == "ignore":
+    if value not in {*_KEPT_WITHOUT_QUORUM, "fence", "suicide"}:
+        text = f"no-quorum-policy has an invalid value, so {_WITHOUT_QUORUM}, as in Pacemaker; set it to stop"
+        log.add_difference(policy.source, text)
+    elif is_one_node_enough and value == "ignore":
         log.add_exact(policy.source, f"{name}: a single node has quorum")
     elif is_one_node_enough:
         text = f"{name} is left out: a single node keeps quorum; if you add nodes, {_WITHOUT_QUORUM}"
         log.add_difference(policy.source, text)
-    elif value not in _KEPT_WITHOUT_QUORUM or (value == "ignore" and len(draft.nodes) == 2):
+    elif value not in _KEPT_WITHOUT_QUORUM:
         text = f"{name} has no counterpart: {_WITHOUT_QUORUM}"
         log.add_placement_difference(policy.source, text, (), Scope.NO_QUORUM)
     else:
         text = (
-            f"{name} is not supported where a node can lose quorum: Pacemaker then {_KEPT_WITHOUT_QUORUM[value]}, "
-            "but Standfast stops all services on that node until quorum returns; if that is acceptable, run "
-            '"crm_attribute --name no-quorum-policy --update stop" and import again'
+            f"{name} is left out: without quorum, Pacemaker {_KEPT_WITHOUT_QUORUM[value]}, but Standfast stops all "
+            "services on that node until quorum returns"
         )
-        log.add_unsupported(policy.source, text, scope=Scope.NO_QUORUM)
+        log.add_placement_difference(policy.source, text, (), Scope.NO_QUORUM)

@@ -1,10 +1,12 @@
 """Where Pacemaker's resources run, and where Standfast's scheduler would put them after an import."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
-from standfast.cluster.forecast.placement_forecast import forecast_owners
+from standfast.cluster.forecast.dry_run import DryRunCluster
+from standfast.cluster.forecast.placement_forecast import settle_cluster
+from standfast.cluster.forecast.planned_actions import Action
 from standfast.conf.instances import (
     get_configured_name,
     is_primary,
@@ -13,10 +15,14 @@ from standfast.conf.instances import (
     make_primary_name,
 )
 from standfast.conf.load import load
+from standfast.conf.model import walk_resources
+from standfast.conf.structural_edits import INDEPENDENT
 from standfast.ids import NodeId, ServiceName
 from standfast.pacemaker.cib import Cib, PacemakerInputError, Role
 from standfast.pacemaker.translate import Translation
 from standfast.pacemaker.values import parse_boolean
+from standfast.resources.ocf_agents import ID_ATTRIBUTE
+from standfast.services.record import ServiceState
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 
 
@@ -32,6 +38,25 @@ Places = Mapping[Subject, frozenset[str]]
 
 NodeAttributes = Mapping[str, Mapping[str, str]]
 """Values by node and attribute name."""
+
+
+class Failure(Struct, frozen=True):
+    """A subject is found stopped on its node. With `is_start`, it also cannot start there again."""
+
+    subject: Subject
+    node: str
+    is_start: bool
+
+
+class Outcome(Struct, frozen=True):
+    """Where the subjects run after a scenario, and the nodes on which they were stopped or demoted during it."""
+
+    places: Places
+    stops: Places
+
+    def is_restarted(self, subject: Subject) -> bool:
+        """Return True if a subject was interrupted on a node on which it runs again."""
+        return bool(self.places.get(subject, frozenset()) & self.stops.get(subject, frozenset()))
 
 
 def read_places(cib: Cib) -> Places:
@@ -67,6 +92,13 @@ class ImportedCluster:
             for one in top.list_primitives()
             if one.id in translation.services
         }
+        self._elements = {
+            element.get(ID_ATTRIBUTE) or element.get("name"): element
+            for one in cluster.rm.services
+            for element in walk_resources(one.element.children)
+        }
+        self._frozen = set(map(_add_prefix, translation.frozen))
+        self._disabled = {one.name for one in cluster.rm.services if not one.autostart} - self._frozen
         promotable = {name for name, clone in self._clones.items() if clone.primaries}
         self.subjects = tuple(
             Subject(resource, is_role)
@@ -74,35 +106,86 @@ class ImportedCluster:
             for is_role in ((False, True) if service in promotable else (False,))
         )
 
+    def is_managed(self, resource: str) -> bool:
+        """Return False if failures of a resource are ignored, because its service is frozen."""
+        return self._services[resource] not in self._frozen
+
+    def is_checked(self, resource: str) -> bool:
+        """Return True if a resource has a recurring check."""
+        return any(dict(action).get("interval", "0") != "0" for action in self._elements[resource].actions)
+
     def predict_places(
         self, start: Places, online: Collection[str], transient: NodeAttributes
     ) -> Places | None:
         """Return the places in which Standfast settles, or None without quorum. The other nodes are fenced first."""
+        dry_run = self._settle(start, online, transient)
+        return None if dry_run is None else self._read_places(dry_run)
+
+    def predict_recovery(
+        self, start: Places, online: Collection[str], transient: NodeAttributes, failure: Failure
+    ) -> Outcome:
+        """Return how Standfast recovers from a failure. The `online` nodes must have quorum."""
+        dry_run = self._settle(start, online, transient)
+        assert dry_run is not None
+        resource, nodeid = failure.subject.resource, self.nodeids[failure.node]
+        element, service = self._elements[resource], self._services[resource]
+        if element.get(INDEPENDENT) and not failure.is_start:  # the node restarts it without the scheduler
+            subtree = (one.get(ID_ATTRIBUTE) or one.get("name") or "" for one in walk_resources([element]))
+            return Outcome(
+                self._read_places(dry_run), dict.fromkeys(map(Subject, subtree), frozenset({failure.node}))
+            )
+        instance = make_copy_name(service, failure.node) if service in self._clones else service
+        dry_run.actions.clear()
+        dry_run.fail_check(nodeid, instance)
+        if failure.is_start:
+            dry_run.fail_starts(nodeid, instance)
+        dry_run.run()
+        if victims := [one.nodeid for one in dry_run.state.fence.victims if one.nodeid in dry_run.works]:
+            dry_run.fail_nodes(*victims)
+            dry_run.run()
+        stops = ((one.service, one.nodeid) for one in dry_run.actions if one.action is Action.STOP)
+        return Outcome(self._read_places(dry_run), self._map_to_subjects(stops))
+
+    def _settle(
+        self, start: Places, online: Collection[str], transient: NodeAttributes
+    ) -> DryRunCluster | None:
         translation = self._translation
-        standby = {node for node, values in transient.items() if parse_boolean(values.get("standby", ""))}
-        frozen, unpromoted = (
-            set(map(_add_prefix, names)) for names in (translation.frozen, translation.unpromoted)
-        )
+        leaving = {node for node, values in transient.items() if _is_leaving(values)}
+        unpromoted = set(map(_add_prefix, translation.unpromoted))
         instances = [one.name for one in list_instances(self._cluster)]
-        owners = forecast_owners(
+        return settle_cluster(
             self._cluster,
             self._list_nodeids(online),
-            dict(self._list_running(start)),
+            # Pacemaker is about to stop a disabled resource that still runs, whereas Standfast would adopt it.
+            {
+                name: node
+                for name, node in self._list_running(start)
+                if get_configured_name(name) not in self._disabled
+            },
             (
                 *_list_attributes(translation.node_attributes, AttributeKind.DURABLE),
                 *_list_attributes(transient, AttributeKind.TRANSIENT),
             ),
-            drained=self._list_nodeids({*translation.standby, *standby}),
-            frozen={name for name in instances if get_configured_name(name) in frozen},
+            drained=self._list_nodeids({*translation.standby, *leaving}),
+            frozen={name for name in instances if get_configured_name(name) in self._frozen},
             disabled={
                 name for name in instances if is_primary(name) and get_configured_name(name) in unpromoted
             },
         )
-        if owners is None:
-            return None
+
+    def _read_places(self, dry_run: DryRunCluster) -> Places:
+        return self._map_to_subjects(
+            (record.name, record.owner)
+            for record in dry_run.state.services
+            if record.state is ServiceState.STARTED
+            and record.owner is not None
+            and record.owner in dry_run.works
+        )
+
+    def _map_to_subjects(self, instances: Iterable[tuple[ServiceName, NodeId]]) -> Places:
         names = {nodeid: name for name, nodeid in self.nodeids.items()}
         found: dict[tuple[ServiceName, bool], set[str]] = {}
-        for instance, nodeid in owners.items():
+        for instance, nodeid in instances:
             found.setdefault((get_configured_name(instance), is_primary(instance)), set()).add(names[nodeid])
         return {
             subject: frozenset(nodes)
@@ -126,6 +209,14 @@ class ImportedCluster:
                         make_copy_name(service, node) if service in self._clones else service,
                         self.nodeids[node],
                     )
+
+
+def _is_leaving(attributes: Mapping[str, str]) -> bool:
+    """Return True if a node's transient attributes put it in standby, or show that it is shutting down."""
+    return bool(parse_boolean(attributes.get("standby", ""))) or attributes.get("shutdown", "0") not in {
+        "",
+        "0",
+    }
 
 
 def _add_prefix(name: str) -> ServiceName:

@@ -37,10 +37,6 @@ _DIFFERENCES: dict[tuple[str, ...], tuple[object, str]] = {
     ("migration-limit",): ("-1", "a node handles two live migrations at a time"),
     ("transition-delay", "crmd-transition-delay"): ("0", "decisions are not delayed"),
     ("shutdown-escalation",): (None, "a shutdown waits until all services have stopped"),
-    ("fencing-timeout", "stonith-timeout"): (
-        None,
-        "fencing waits for the agent's own timeouts, up to 10 minutes",
-    ),
     ("fencing-max-attempts", "stonith-max-attempts"): (None, "failed fencing is retried until it succeeds"),
     ("fencing-reaction", "fence-reaction"): (
         "stop",

@@ -46,7 +46,7 @@ def _nest_resources(
         )
     elif len(service.members) > 1:
         restarts = "" if has_subtrees else "a failed member restarts all members, and "
-        draft.log.add_difference(
+        draft.log.add_recovery_difference(
             source, f"{restarts}the group never runs in part when a member cannot start", service.ids
         )
     inner: list[Element] = []
@@ -75,7 +75,7 @@ def _translate_threshold(draft: Draft, service: ServiceDraft) -> bool:
         service.xml |= {"max_restarts": threshold - 1, "restart_expire_time": expiry}
     shared = ", and the lowest one counts the failures of all members" if len(limits) > 1 else ""
     text = f"migration-threshold moves the service, but does not ban the node afterwards{shared}"
-    draft.log.add_difference(service.top.source, text, service.ids)
+    draft.log.add_recovery_difference(service.top.source, text, service.ids)
     return True
 
 
@@ -106,7 +106,7 @@ def _translate_on_fail(draft: Draft, service: ServiceDraft, settings: list[tuple
             is_same = setting.value == "restart"
             behavior = f"after a failed {name}, the service is recovered, on another node if possible"
         if not is_same:
-            log.add_difference(
+            log.add_recovery_difference(
                 setting.source, f"on-fail={setting.value} is not kept exactly: {behavior}", ids
             )
     return response != "restart"
@@ -124,7 +124,7 @@ def _report_other_meta(draft: Draft, member: Member) -> None:
             ids,
         )
     if (setting := member.meta.take("critical")) and parse_boolean(setting.value) is False:
-        log.add_difference(
+        log.add_recovery_difference(
             setting.source,
             "critical=false is left out: a member that keeps failing moves its whole service",
             ids,

@@ -64,15 +64,28 @@ def translate_relations(draft: Draft) -> None:
     written: set[tuple[object, ...]] = set()
     for link in sorted(links, key=lambda one: (not one.is_required, -abs(one.score))):
         draft.log.add_exact(link.source, f"{link.service.name}: <{link.element}> {link.other.name}", link.ids)
-        if link.awaits_all_copies and not link.is_local and (link.service, link.other) not in colocated:
-            draft.log.add_difference(
-                link.source, "the dependent waits for one copy of the clone, not for all", link.ids
-            )
+        is_colocated = (link.service, link.other) in colocated
+        if text := _describe_reaction(link, is_colocated=is_colocated, is_ordered=link.edge in ordered):
+            draft.log.add_dependency_difference(link.source, text, link.service.ids)
         key = (link.element, link.edge, link.role, link.is_required, link.is_local, link.mode)
         is_implied = link.element == "after" and link.edge in ordered and (link.mode or not link.is_required)
         if key not in written and not is_implied:
             written.add(key)
             _add_link(draft, link)
+
+
+def _describe_reaction(link: _Link, *, is_colocated: bool, is_ordered: bool) -> str:
+    """Return how a service reacts differently when the other one of a link fails, or "" if it does not."""
+    if link.awaits_all_copies and not link.is_local and not is_colocated:
+        return "the dependent waits for one copy of the clone, not for all, and is not restarted with a copy"
+    if link.element == "colocate" and link.is_required and link.role == "primary" and not is_ordered:
+        return "the follower is restarted when the primary fails, even if the same node is promoted again"
+    is_stopped = link.element == "after" and link.is_required and link.mode != "soft"
+    if is_stopped and not (is_colocated or link.service.is_clone):
+        return (
+            "a dependent that was stopped for its dependency is placed anew, so it may start on another node"
+        )
+    return ""
 
 
 def _link_group_parts(draft: Draft, service: ServiceDraft) -> list[_Link]:

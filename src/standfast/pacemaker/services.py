@@ -30,7 +30,7 @@ def translate_services(draft: Draft) -> list[Member]:
                 draft.replaced[resource.id] = True
             elif storage := STORAGE_SECTIONS.get(AGENT_NAME.format(resource)):
                 sections.update(storage)
-                _replace_storage_daemon(draft, member, storage[-1])
+                _replace_storage_daemon(draft, top, member, storage[-1])
             elif problem := explain_unsupported_agent(member):
                 _discard(draft, member)
                 draft.log.add_unsupported(resource.source, problem, draft.list_primitive_ids(top.id))
@@ -38,7 +38,30 @@ def translate_services(draft: Draft) -> list[Member]:
                 members.append(member)
         _add_services(draft, top, members)
     draft.sections += [draft.build_element(name, {"enabled": 1}) for name in sorted(sections, reverse=True)]
+    _disable_dependents_of_stopped_daemons(draft)
     return devices
+
+
+def _disable_dependents_of_stopped_daemons(draft: Draft) -> None:
+    """Disable the services that only a stopped lock manager keeps from running, because Standfast starts it."""
+    dependents: dict[str, list[str]] = {}
+    for first, then in draft.cib.list_dependencies(is_required=True) if draft.stopped_daemons else ():
+        dependents.setdefault(first, []).append(then)
+    pending = list(draft.stopped_daemons)
+    causes = {name: name for name in pending}
+    for daemon in pending:
+        for name in dependents.get(daemon, ()):
+            if draft.replaced.get(name) is False and name not in causes:
+                causes[name] = causes[daemon]
+                pending.append(name)
+            for service in draft.services_by_id.get(name, ()):
+                service.xml["autostart"] = 0
+                draft.log.add_difference(
+                    service.top.source,
+                    f"the service is disabled, because it needs {causes[daemon]}, which is stopped in Pacemaker; "
+                    f"to start it, run: standfast service enable {service.name}",
+                    service.ids,
+                )
 
 
 def _list_members(draft: Draft, resource: Resource, inherited: Settings) -> list[Member]:
@@ -56,7 +79,12 @@ def _discard(draft: Draft, member: Member) -> None:
     draft.log.mark_used(setting for block in (*blocks, *of_operations) for setting in block.settings)
 
 
-def _replace_storage_daemon(draft: Draft, member: Member, section: str) -> None:
+def _replace_storage_daemon(draft: Draft, top: Resource, member: Member, section: str) -> None:
+    has_no_copies = (
+        top.source.kind == "clone" and draft.resolver.view(top.meta, top).score("clone-max", default=1) < 1
+    )
+    if has_no_copies or _read_target_role(member) is Role.STOPPED:
+        draft.stopped_daemons.append(member.resource.id)
     _discard(draft, member)
     draft.replaced[member.resource.id] = False
     draft.log.add_difference(
@@ -171,7 +199,7 @@ def _translate_clone(draft: Draft, service: ServiceDraft, meta: SettingView) -> 
                 source, "a unique clone with several copies on one node is not supported", service.ids
             )
         else:
-            log.add_difference(
+            log.add_recovery_difference(
                 source,
                 "globally-unique is left out: the copies share one instance id, without a number",
                 service.ids,

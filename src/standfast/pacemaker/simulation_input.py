@@ -7,12 +7,15 @@ from msgspec.structs import replace
 
 from standfast.conf.document import Element
 from standfast.conf.parse import parse
+from standfast.conf.values import read_integer
 from standfast.conf.write import render_xml_node
 from standfast.pacemaker.cib import Cib, Resource, flatten_settings
-from standfast.pacemaker.places import Places
+from standfast.pacemaker.places import Failure, NodeAttributes, Places
 from standfast.pacemaker.values import parse_boolean, parse_score
 
 ASSUMED_SCORE = 1000  # a typical promotion score
+_GENERIC_ERROR, _NOT_RUNNING = 1, 7  # exit statuses of an OCF agent
+_FEATURE_SET = "3.10.0"  # of Pacemaker 2.1.0; crm_simulate aborts on one that is newer than its own
 _PREFIX = "standfast-compare"  # of the ids that are added
 _OLD_PROPERTY_NAMES = {
     "fencing-enabled": "stonith-enabled",
@@ -36,10 +39,16 @@ def assume_attributes(cib: Cib) -> dict[str, str]:
     }
 
 
-def build_start(
-    cib_xml: bytes, online: Collection[str], assumed: Mapping[str, str], *, is_cold: bool
-) -> bytes:
-    """Return the CIB without maintenance mode, and with the assumed attributes on the `online` nodes.
+def add_plain_scores(attributes: Mapping[str, str]) -> dict[str, str]:
+    """Return the attributes with each obsolete promotion score master-R:N also as master-R, which agents set now."""
+    scores = {
+        name.partition(":")[0]: value for name, value in attributes.items() if name.startswith("master-")
+    }
+    return scores | dict(attributes)
+
+
+def build_start(cib_xml: bytes, cib: Cib, online: NodeAttributes, *, is_cold: bool) -> bytes:
+    """Return the CIB without maintenance mode, in which the `online` nodes have these transient attributes.
 
     With `is_cold`, these nodes run nothing. All other cluster nodes count as shut down, because Pacemaker cannot
     complete a transition that involves a node on which only corosync runs.
@@ -49,8 +58,12 @@ def build_start(
         root = _build(
             "cib", {"validate-with": "none", "admin_epoch": "0", "epoch": "1", "num_updates": "0"}, root
         )
+    root = replace(
+        root, attributes=tuple((dict(root.attributes) | {"crm_feature_set": _FEATURE_SET}).items())
+    )
     root = _edit(root, ("configuration", "crm_config"), _adapt_properties)
-    states = root.find_all("status", "node_state")
+    anonymous = _list_anonymous_primitives(cib)
+    states = tuple(_drop_instance_numbers(one, anonymous) for one in root.find_all("status", "node_state"))
     if is_cold:
         ids = {
             one.get("uname"): one.get("id") or "" for one in root.find_all("configuration", "nodes", "node")
@@ -63,7 +76,7 @@ def build_start(
         # Probes would find nothing, and simulating them takes most of the time in a large cluster.
         root = _edit(root, ("configuration", "crm_config"), _disable_probes)
     states = tuple(
-        _add_attributes(state, f"{_PREFIX}-{number}", assumed)
+        _add_attributes(state, f"{_PREFIX}-{number}", online[state.get("uname") or ""])
         if state.get("uname") in online
         else _shut_down(state)
         for number, state in enumerate(states)
@@ -74,6 +87,25 @@ def build_start(
 def set_quorum(cib_xml: bytes, *, has_quorum: bool) -> bytes:
     """Return the CIB with or without quorum. The option --quorum of crm_simulate 2.1.5 has no effect."""
     return _set_root_attribute(cib_xml, "have-quorum", str(int(has_quorum)))
+
+
+def inject_failure(cib_xml: bytes, failure: Failure, interval_ms: int) -> tuple[bytes, list[str]]:
+    """Return the CIB and the options that simulate a failure. `interval_ms` is that of the monitor, or 0 for none."""
+    root, node = parse("cib", cib_xml).root, failure.node
+    state = next(one for one in root.find_all("status", "node_state") if one.get("uname") == node)
+    history = _find_history(state, failure.subject.resource)
+    resource = failure.subject.resource if history is None else history.get("id")
+    options = [f"--op-inject={resource}_monitor_{interval_ms}@{node}={_NOT_RUNNING}"] if interval_ms else []
+    if not failure.is_start:
+        return cib_xml, options
+    # After a failed start, the controller's fail count is INFINITY. crm_simulate 2.1.5 sets 1, but adds up all counts.
+    count = {f"fail-count-{resource}#fatal_0": "INFINITY"}
+    states = tuple(
+        _add_attributes(one, f"{_PREFIX}-failure", count) if one is state else one
+        for one in root.find_all("status", "node_state")
+    )
+    root = _edit(root, ("status",), lambda status: replace(status, children=states))
+    return _render(root), [*options, f"--op-inject={resource}_start_0@{node}={_GENERIC_ERROR}"]
 
 
 def disable_validation(cib_xml: bytes) -> bytes:
@@ -102,6 +134,51 @@ def confine_resources(cib_xml: bytes, cib: Cib, places: Places) -> bytes:
             _build("rsc_location", {"id": name, "rsc": clones.get(subject.resource, subject.resource)}, rule)
         )
     return _render(_edit(root, ("configuration", "constraints"), lambda section: _append(section, *bans)))
+
+
+def _find_history(state: Element, resource: str) -> Element | None:
+    """Return a node's history of a resource. Among several instances of a clone, the one that ran last counts."""
+    histories = state.find_all("lrm", "lrm_resources", "lrm_resource")
+    own = (one for one in histories if (one.get("id") or "").partition(":")[0] == resource)
+    return max(own, key=_find_last_active_call, default=None)
+
+
+def _find_last_active_call(history: Element) -> int:
+    calls = (
+        read_integer(entry.get("call-id") or "") or 0
+        for entry in history.elements("lrm_rsc_op")
+        if entry.get("operation") != "stop" and entry.get("rc-code") != str(_NOT_RUNNING)
+    )
+    return max(calls, default=-1)
+
+
+def _drop_instance_numbers(state: Element, anonymous: Collection[str]) -> Element:
+    """Return a node's state with one history for each anonymous clone, without the number that old releases add.
+
+    With the numbers, crm_simulate records its actions for the wrong instances, and then moves these around.
+    """
+    kept = []
+    for history in state.find_all("lrm", "lrm_resources", "lrm_resource"):
+        name = (history.get("id") or "").partition(":")[0]
+        if name not in anonymous:
+            kept.append(history)
+        elif history is _find_history(state, name):
+            kept.append(replace(history, attributes=tuple((dict(history.attributes) | {"id": name}).items())))
+    return (
+        _edit(state, ("lrm", "lrm_resources"), lambda old: replace(old, children=tuple(kept)))
+        if kept
+        else state
+    )
+
+
+def _list_anonymous_primitives(cib: Cib) -> set[str]:
+    return {
+        one.id
+        for top in cib.resources
+        if top.source.kind == "clone"
+        and not parse_boolean(flatten_settings(top.meta).get("globally-unique", ""))
+        for one in top.list_primitives()
+    }
 
 
 def _set_root_attribute(cib_xml: bytes, name: str, value: str) -> bytes:

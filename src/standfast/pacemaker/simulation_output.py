@@ -23,6 +23,7 @@ class Transition(Struct, frozen=True, kw_only=True):
 
     before: Places
     after: Places
+    stops: Places  # for a primary, the demotions
     scores: Mapping[Subject, Mapping[str, Mapping[str, int]]]
 
     def is_tie(self, subject: Subject, chosen: str, other: str) -> bool:
@@ -61,6 +62,7 @@ def parse_transition(output: bytes) -> Transition:
     return Transition(
         before=_read_places(root.get_section("cluster_status")),
         after=_read_places(root.get_section("revised_cluster_status")),
+        stops=_read_stops(root),
         scores=scores,
     )
 
@@ -70,7 +72,7 @@ def _read_places(status: Element) -> Places:
     places: dict[Subject, frozenset[str]] = {}
     for resource in walk(status.get_section("resources")):
         nodes = {name for one in resource.elements("node") if (name := one.get("name")) and name in online}
-        if resource.name == "resource" and nodes:
+        if resource.name == "resource" and nodes and not _is_blocked_failure(resource):
             name = _strip_number(resource.get("id") or "")
             for subject in {
                 Subject(name),
@@ -78,6 +80,19 @@ def _read_places(status: Element) -> Places:
             }:
                 places[subject] = places.get(subject, frozenset()) | nodes
     return places
+
+
+def _is_blocked_failure(resource: Element) -> bool:
+    return resource.get("failed") == "true" and resource.get("managed") == "false"
+
+
+def _read_stops(root: Element) -> Places:
+    stops: dict[Subject, frozenset[str]] = {}
+    for action in root.get_section("transition").elements("rsc_action"):
+        if action.get("op") in {"stop", "demote"}:
+            subject = Subject(_strip_number(action.get("resource") or ""), action.get("op") == "demote")
+            stops[subject] = stops.get(subject, frozenset()) | {action.get("node") or ""}
+    return stops
 
 
 def _strip_number(instance: str) -> str:

@@ -3,6 +3,7 @@
 docs/dev/decisions/pacemaker-import.md describes the design.
 """
 
+import re
 from collections.abc import Iterator
 from math import gcd
 
@@ -72,6 +73,7 @@ def translate(cib: Cib, corosync: Section | None = None) -> Translation:
     translate_locations(draft)
     translate_resources(draft)
     _report_placement_strategy(draft)
+    _report_failures(draft)
     translate_alerts_and_tickets(draft)
     translate_properties(draft)
     report_leftovers(draft)
@@ -124,6 +126,28 @@ def _report_placement_strategy(draft: Draft) -> None:
     if ids and (setting := draft.properties.take("placement-strategy")):
         text = "capacity is respected, but a service goes to the node with the fewest services and is not repacked"
         draft.log.add_placement_difference(setting.source, text, ids)
+
+
+def _report_failures(draft: Draft) -> None:
+    """Report the services whose recorded failures may keep them off a node, or blocked, in Pacemaker."""
+    failed = {one.resource for node in draft.cib.status for one in node.failed}
+    failed |= {
+        match[1]
+        for node in draft.cib.status
+        for name, value in node.attributes.items()
+        if value != "0" and (match := re.match("fail-count-([^:#]+)", name))
+    }
+    text = (
+        "its failures are not imported, so it may run where Pacemaker avoids it; run: crm_resource --cleanup"
+    )
+    for service in draft.services:
+        if not failed.isdisjoint(service.ids):
+            moved = [service]
+            for follower in moved:  # Pacemaker also keeps its leaders off the node
+                moved += {leader for leader, _ in follower.leaders}.difference(moved)
+            draft.log.add_placement_difference(
+                service.top.source, text, sorted(n for one in moved for n in one.ids)
+            )
 
 
 def _describe_status(cib: Cib) -> Iterator[str]:

@@ -4,6 +4,7 @@ Source: Pacemaker Explained, "Option Value Types".
 """
 
 import re
+from collections.abc import Callable
 
 from standfast.pacemaker.cib import INFINITY, Role
 
@@ -17,14 +18,9 @@ _BOOLEANS = {
     **dict.fromkeys(("0", "false", "off", "no", "n"), False),
 }
 _ROLES = {**{role.lower(): role for role in Role}, "master": Role.PROMOTED, "slave": Role.UNPROMOTED}
-_UNITS_MS = {
-    **dict.fromkeys(("us", "usec"), 0.001),
-    **dict.fromkeys(("ms", "msec"), 1),
-    **dict.fromkeys(("", "s", "sec"), 1000),
-    **dict.fromkeys(("m", "min"), 60_000),
-    **dict.fromkeys(("h", "hr"), 3_600_000),
-}
-_DURATION = re.compile(r"([0-9]{1,12})(?:\.[0-9]*)?\s*([a-z]*)")
+_UNITS_MS = {"us": 0.001, "ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
+# Pacemaker reads only the beginning of a unit, so "5mins" and "30secs" are valid.
+_DURATION = re.compile(r"\+?([0-9]{1,12})(?:\.[0-9.]*)?\s*(?:(us|ms|s|m|h).*)?")
 # Pacemaker also accepts hours and seconds without the T. Before it, M would mean months.
 _ISO_DURATION = re.compile(r"p(?:Nw)?(?:Nd)?(?![0-9]+m)t?(?:Nh)?(?:Nm)?(?:Ns)?".replace("N", "([0-9]{1,9})"))
 _ISO_UNITS_S = (604_800, 86_400, 3600, 60, 1)
@@ -69,10 +65,21 @@ def parse_duration_ms(text: str) -> int | None:
     """Parse a number with an optional unit, by default seconds, or an ISO 8601 duration such as PT5M."""
     word = text.strip().lower()
     if match := _DURATION.fullmatch(word):
-        return int(int(match[1]) * _UNITS_MS[match[2]]) if match[2] in _UNITS_MS else None
+        return int(int(match[1]) * _UNITS_MS[match[2] or "s"])
     if (match := _ISO_DURATION.fullmatch(word)) and any(match.groups()):
         return 1000 * sum(int(n or 0) * unit for n, unit in zip(match.groups(), _ISO_UNITS_S, strict=True))
     return None
+
+
+def describe_expected_value(parse: Callable[[str], object]) -> str:
+    """Return what one of these parsers accepts, as a noun phrase. Any other parser is taken to read integers."""
+    forms: dict[Callable[[str], object], str] = {
+        parse_score: "an integer or INFINITY",
+        parse_boolean: "true or false",
+        parse_role: "Started, Stopped, Promoted or Unpromoted",
+        parse_duration_ms: "a duration such as 30s or 5min",
+    }
+    return forms.get(parse, "an integer")
 
 
 def round_up_to_seconds(duration_ms: int) -> int:

@@ -14,10 +14,11 @@ from standfast.pacemaker.cib import (
     SettingSet,
     Source,
 )
-from standfast.pacemaker.values import parse_role, parse_score
+from standfast.pacemaker.values import describe_expected_value, parse_role, parse_score
 
 RECORDS_MAX = 1_000_000  # settings, conditions and constraint pairs, after references and sets are expanded
 _RULE_DEPTH_MAX = 32
+_SHOWN_CHARS_MAX = 40  # of an invalid value in a message
 _CONDITIONS = ("expression", "date_expression", "rsc_expression", "op_expression")
 _CONDITION_FIELDS = (
     "attribute",
@@ -79,7 +80,10 @@ class XmlReader:
         text = self.get(element, name)
         value = parse(text) if text else default
         if text and value is None:
-            self.refuse(element, f'has an invalid {name} "{text}"')
+            shown = text if len(text) <= _SHOWN_CHARS_MAX else f"{text[:_SHOWN_CHARS_MAX]}..."
+            self.refuse(
+                element, f'has an invalid {name} "{shown}", which must be {describe_expected_value(parse)}'
+            )
         return default if value is None else value
 
     def read_role(self, element: Element, name: str) -> Role | None:

@@ -37,6 +37,7 @@ from standfast.node.files import files
 from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.node_paths import NodePaths, create_node_directories
 from standfast.node.startstop.systemctl import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, Systemd
+from standfast.pacemaker import sysconfig
 from standfast.ricci import node_checks, node_files, pacemaker_tools, takeover_files
 from standfast.wire import takeover_steps
 from standfast.wire.attributes import AttributeKind
@@ -88,6 +89,10 @@ def _inspect_node(step: takeover_steps.InspectTakeover, paths: NodePaths, name_o
         uses_dlm=any(Path("/sys/kernel/dlm").glob("*")) or systemd.is_busy("dlm.service"),
         uses_sbd=systemd.is_busy("sbd.service") or systemd.is_enabled("sbd.service"),
         drbd_files=takeover_files.list_drbd_files_to_convert(_ETC),
+        missing_sbd_settings=sysconfig.list_missing_sbd_settings(
+            takeover_files.read_environment(_ETC, "sbd")
+        ),
+        agent_variables=sysconfig.list_agent_variables(takeover_files.read_environment(_ETC, "pacemaker")),
     )
     if not step.conf:
         return StepResult(facts=facts, takeover=found)

@@ -131,6 +131,10 @@ class TakeoverFacts(Struct, frozen=True, kw_only=True):
     uses_sbd: bool = False
     drbd_files: tuple[str, ...] = ()  # those that name Pacemaker's fence handlers
     warnings: tuple[str, ...] = ()
+    missing_sbd_settings: tuple[str, ...] = ()  # assignments without which sbd needs Pacemaker
+    agent_variables: tuple[
+        str, ...
+    ] = ()  # the names of those that Pacemaker's environment file passes to agents
 
 
 class PlannedOperation(Struct, frozen=True):

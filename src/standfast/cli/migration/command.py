@@ -45,7 +45,7 @@ Command("standfast import")
     ),
     Option("-o, --output <file>", "Write cluster.conf to this file, which other users cannot read"),
     Option("--force", "Replace an existing output file, and keep it as FILE.old"),
-    Option("--compare", "Compare the placement with crm_simulate's, now and after the loss of each node"),
+    Option("--compare", "Compare with crm_simulate, now and after the failure of each node and resource"),
     *takeover.OPTIONS,
     JSON,
     description="The report lists each construct as translated exactly, translated with a difference, or unsupported. "

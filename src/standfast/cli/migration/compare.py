@@ -14,6 +14,7 @@ from standfast.cli.migration.source import Imported
 from standfast.command_line.interruption import interrupt_on_termination
 from standfast.pacemaker.cib import PacemakerInputError
 from standfast.pacemaker.comparison import Comparison, Result, Row, Scenario
+from standfast.pacemaker.places import Subject
 from standfast.pacemaker.report import escape_control_characters
 from standfast.pacemaker.simulation_input import disable_validation
 from standfast.text import format_table
@@ -21,6 +22,7 @@ from standfast.this_machine.facts import build_search_path
 
 SIMULATION_S_MAX = 300  # for one run of crm_simulate
 _INVALID_CONFIGURATION = 78  # exit status of Pacemaker's tools
+_EQUAL = frozenset({Result.SAME, Result.EQUALLY_GOOD})
 _LABELS = {
     Result.SAME: "same",
     Result.EQUALLY_GOOD: "equally good",
@@ -50,10 +52,10 @@ class Compared(Struct, frozen=True):
     @property
     def has_differences(self) -> bool:
         """Whether there is a real difference, announced or not."""
-        return not self.counts.keys() <= {Result.SAME, Result.EQUALLY_GOOD}
+        return not self.counts.keys() <= _EQUAL
 
 
-class _Simulator:
+class CrmSimulate:
     """Runs crm_simulate. `is_validating` turns False once it has rejected the CIB's schema."""
 
     def __init__(self, program: str, environ: Mapping[str, str]) -> None:
@@ -78,6 +80,9 @@ class _Simulator:
                 "it must be from Pacemaker 2.1 or later and accept the CIB, so check: "
                 "crm_simulate --version; crm_simulate -V --simulate --xml-file FILE"
             )
+            if b"invalid transition" in error.stdout + error.stderr:
+                problem = "Pacemaker's scheduler produced an invalid transition"
+                advice = "compare with the cluster's own Pacemaker release, while the cluster is idle"
         except subprocess.TimeoutExpired:
             problem = f"no result within {SIMULATION_S_MAX} s"
             advice = "export the CIB, and compare on a faster or idle machine"
@@ -114,7 +119,7 @@ def run_comparison(imported: Imported, environ: Mapping[str, str], progress: Tex
             "pacemaker-cli-utils (RHEL and SLES: pacemaker-cli)",
             code="pacemaker-compare",
         )
-    simulator = _Simulator(program, environ)
+    simulator = CrmSimulate(program, environ)
     comparison = Comparison(imported.cib_xml, imported.cib, imported.translation, simulator.simulate)
     scenarios = []
     for scenario in comparison.iter_scenarios():
@@ -127,11 +132,18 @@ def run_comparison(imported: Imported, environ: Mapping[str, str], progress: Tex
 def render_comparison(compared: Compared, imported: Imported) -> str:
     """Return the assumptions, a table for each scenario, and the totals."""
     counts = compared.counts
+    failures = [one for one in compared.scenarios if one.failure]
+    equal = len(failures) - sum(map(_is_worth_a_table, failures))
     totals = ", ".join(f"{counts[result]} {words}" for result, words in _TOTALS.items())
     return "\n".join(
         (
             "".join(f"{escape_control_characters(line)}\n" for line in _describe_start(compared, imported)),
-            *map(_render_scenario, compared.scenarios),
+            *map(_render_scenario, filter(_is_worth_a_table, compared.scenarios)),
+            *(
+                [f"Failed monitors and starts: {equal} of {len(failures)} are recovered alike.\n"]
+                if failures
+                else []
+            ),
             f"Placements: {totals}.\n",
         )
     )
@@ -152,6 +164,18 @@ def build_json_comparison(compared: Compared, imported: Imported) -> dict[str, o
                 "placements": [_build_json_row(row, imported) for row in one.rows],
             }
             for one in compared.scenarios
+            if one.failure is None
+        ],
+        "failures": [
+            {
+                "resource": one.failure.subject.resource,
+                "primary": one.failure.subject.is_primary,
+                "node": one.failure.node,
+                "action": "start" if one.failure.is_start else "monitor",
+                "placements": [_build_json_row(row, imported) for row in one.rows],
+            }
+            for one in compared.scenarios
+            if one.failure
         ],
     }
 
@@ -171,17 +195,31 @@ def _describe_start(compared: Compared, imported: Imported) -> Iterator[str]:
 
 
 def _describe_scenario(scenario: Scenario) -> str:
-    lost = scenario.lost_node
+    lost, failure = scenario.lost_node, scenario.failure
+    if failure:
+        action = "start" if failure.is_start else "monitor"
+        return escape_control_characters(
+            f"After a failed {action} of {_describe_subject(failure.subject)} on {failure.node}"
+        )
     return "Now" if lost is None else f"After the loss of {escape_control_characters(lost)}"
+
+
+def _describe_subject(subject: Subject) -> str:
+    return subject.resource + " (primary)" * subject.is_primary
+
+
+def _describe_nodes(nodes: Sequence[str], *, is_restarted: bool) -> str:
+    return (" ".join(nodes) or "-") + " (restart)" * is_restarted
+
+
+def _is_worth_a_table(scenario: Scenario) -> bool:
+    """Return False for a failure from which both schedulers recover equally well."""
+    return scenario.failure is None or any(row.result not in _EQUAL for row in scenario.rows)
 
 
 def _render_scenario(scenario: Scenario) -> str:
     """Return a table. After a loss it omits the subjects that both schedulers leave alone."""
-    rows = [
-        row
-        for row in scenario.rows
-        if scenario.lost_node is None or not row.before == row.pacemaker == row.standfast
-    ]
+    rows = [row for row in scenario.rows if scenario.lost_node is None or row.is_affected]
     cells = [("", "Resource", "Pacemaker", "Standfast", "Result")] if rows else []
     for row in rows:
         sources = dict.fromkeys(
@@ -190,9 +228,9 @@ def _render_scenario(scenario: Scenario) -> str:
         cells.append(
             (
                 "",
-                row.subject.resource + " (primary)" * row.subject.is_primary,
-                " ".join(row.pacemaker) or "-",
-                " ".join(row.standfast) or "-",
+                _describe_subject(row.subject),
+                _describe_nodes(row.pacemaker, is_restarted=row.pacemaker_restarts),
+                _describe_nodes(row.standfast, is_restarted=row.standfast_restarts),
                 _LABELS[row.result] + (f": {', '.join(sources)}" if sources else ""),
             )
         )
@@ -214,6 +252,8 @@ def _build_json_row(row: Row, imported: Imported) -> dict[str, object]:
         "before": row.before,
         "pacemaker": row.pacemaker,
         "standfast": row.standfast,
+        "pacemaker_restarts": row.pacemaker_restarts,
+        "standfast_restarts": row.standfast_restarts,
         "result": row.result,
         "announced_by": [
             {"id": one.source.id, "line": one.source.line, "text": one.text} for one in row.findings

@@ -91,6 +91,7 @@ class DryRunCluster:
         """
         self._decisions_max = decisions_max
         self._unloadable = unloadable
+        self._failing_starts: set[tuple[NodeId, ServiceName]] = set()
         self.state = state
         self.activated = state  # the first state that had the present configuration
         self.works = {m.nodeid: _derive_node_work(state, m) for m in state.members if _is_online(m)}
@@ -122,6 +123,14 @@ class DryRunCluster:
         self._view_id += 1
         self._running_tasks = [work for work in self._running_tasks if work[1] in self.works]
         self._fencing = [attempt for attempt in self._fencing if attempt[1] in self.works]
+
+    def fail_check(self, nodeid: NodeId, service: ServiceName) -> None:
+        """Simulate one failed status check of a service that runs on a node."""
+        self.works[nodeid] = node_work.record_check_failure(self.works[nodeid], service, "")
+
+    def fail_starts(self, nodeid: NodeId, service: ServiceName) -> None:
+        """Let every later start of a service on a node fail."""
+        self._failing_starts.add((nodeid, service))
 
     def run(self) -> None:
         """Run until the cluster is idle. Agents finish, fastest first, whenever no other progress is possible."""
@@ -267,7 +276,7 @@ class DryRunCluster:
         record = self.state.service(service)
         runs = record is not None and record.owner == nodeid and get_migration_target(record) == nodeid
         is_start = self.works[nodeid].get_service(service).phase is Phase.STARTING
-        if is_start and service in self._unloadable:
+        if is_start and (service in self._unloadable or (nodeid, service) in self._failing_starts):
             self.works[nodeid] = node_work.record_work_result(
                 self.works[nodeid], service, ok=False, text="", runs=False
             )

@@ -122,7 +122,7 @@ def forecast_placement(
     )
 
 
-def forecast_owners(
+def settle_cluster(
     cluster: Cluster,
     online: Collection[NodeId],
     running: Mapping[ServiceName, NodeId],
@@ -131,8 +131,8 @@ def forecast_owners(
     drained: Collection[NodeId] = (),
     frozen: Collection[ServiceName] = (),
     disabled: Collection[ServiceName] = (),
-) -> dict[ServiceName, NodeId] | None:
-    """Return the node of each instance that runs once the cluster has settled, or None if it has no quorum.
+) -> DryRunCluster | None:
+    """Return a dry run in which the cluster has settled, or None if it has no quorum.
 
     Nodes that are not `online` are fenced first. No attribute is assumed. `frozen` and `disabled` name instances.
     """
@@ -153,11 +153,7 @@ def forecast_owners(
     dry_run = DryRunCluster(reduce(write_attribute, attributes, state), fence_ms=lambda _victim: 0)
     dry_run.fail_nodes(*(nodeid for nodeid in all_nodes if nodeid not in online))
     dry_run.run()
-    return {
-        record.name: record.owner
-        for record in dry_run.state.services
-        if record.state is ServiceState.STARTED and record.owner is not None and record.owner in online
-    }
+    return dry_run
 
 
 def _build_initial_state(

@@ -24,6 +24,7 @@ from standfast.conf.tests.conf_texts import EXAMPLES, cluster, lines, loaded, no
 
 SAMPLE = (EXAMPLES / "policy/shop.xml").read_text()
 DB = '<clone primaries="1"><service name="db"/></clone>'
+UPLINK = '<healthchecks><healthcheck attribute="uplink" link="lo"/></healthchecks>'
 DOMAINS = "<failoverdomains>{}</failoverdomains>".format(
     "".join(
         f'<failoverdomain name="{n}" restricted="1"><failoverdomainnode name="{n}"/></failoverdomain>'
@@ -260,3 +261,26 @@ def test_a_diff_names_clones_and_notices_the_order_of_preferences():
         "rm/service s: the order of preferences becomes separate db, prefer x",
         "rm/clone web is removed",
     )
+
+
+@pytest.mark.parametrize(
+    ("rule", "meant"),
+    [
+        ('<require attribute="uplnk" min="1"/>', ["uplink"]),
+        ('<prefer attribute="Site" equals="south"/>', ["site"]),
+        ('<require attribute="site" equals="South"/>', ["south"]),
+        ('<require attribute="site" not_equals="souht"/>', ["south"]),
+        ('<require attribute="site" equals="south"/>', []),
+        ('<require attribute="site" equals="north"/>', []),
+        ('<require attribute="uplink2" min="1"/>', []),
+        ('<require attribute="set-by-an-agent" min="1"/>', []),
+    ],
+)
+def test_near_miss_of_a_declared_attribute_is_a_warning(rule, meant):
+    text = cluster(
+        f"<rm>{UPLINK}{make_service('a', rule)}</rm>",
+        nodes=node('name="b" nodeid="2"', '<attribute name="site" value="south"/>'),
+    )
+    result = load("f", text.encode())
+    assert result.cluster is not None
+    assert [one.text.split('"')[-2] for one in result.findings if one.code == "I411"] == meant

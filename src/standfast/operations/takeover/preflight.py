@@ -15,6 +15,7 @@ from standfast.pacemaker import handover
 from standfast.pacemaker.cib import Cib
 from standfast.pacemaker.corosync import parse_corosync_conf
 from standfast.pacemaker.findings import Finding, Verdict
+from standfast.pacemaker.sysconfig import SBD_SETTINGS
 from standfast.pacemaker.translate import Translation, translate
 from standfast.resources.drbd_config import HANDLER_SUBCOMMAND
 from standfast.wire.node_steps import KEY_BYTES
@@ -24,12 +25,13 @@ REFUSAL = "the cluster cannot be taken over, so nothing was changed"
 _TRANSFERRED = re.compile(
     "--takeover transfers it|^standby is not part"
 )  # differences of a plain import only
+_SET_VARIABLES = "copy those that they need to /etc/cluster/agents.env"
 _DLM = "DLM cannot run without corosync, and cannot fence without Pacemaker"
 _SBD = "sbd watches Pacemaker and holds the watchdog, and only a restart of corosync changes that"
 
 
-def run_preflight(session: TakeoverSession) -> Journal:
-    """Return the first journal of a takeover. Raises StandfastError with everything that prevents it."""
+def run_preflight(session: TakeoverSession) -> tuple[Journal, Translation]:
+    """Return the first journal of a takeover, and its translation. Raises StandfastError with what prevents it."""
     context = session.context
     if not shutil.which("cibadmin", path=f"{context.environ.get('PATH', '')}:/usr/sbin"):
         refuse_problems(REFUSAL, ["Pacemaker is not installed here; run this command on a cluster node"])
@@ -52,7 +54,9 @@ def run_preflight(session: TakeoverSession) -> Journal:
         context.reporter.warn(line)
     for line in dict.fromkeys(line for found in session.facts.values() for line in found.warnings):
         context.reporter.warn(line.replace(" warning:", "", 1))
-    return Journal(
+    for line in describe_agent_variables(session.facts):
+        context.reporter.warn(line)
+    journal = Journal(
         stage=Stage.PAUSE_PACEMAKER,
         nodes=nodes,
         conf=translation.text,
@@ -62,6 +66,20 @@ def run_preflight(session: TakeoverSession) -> Journal:
         handover=handover.build_takeover_handover(cib, translation),
         serial=session.journal.serial,
     )
+    return journal, translation
+
+
+def describe_agent_variables(facts: Mapping[str, TakeoverFacts]) -> list[str]:
+    """Return a warning for each set of variables that Pacemaker passes to its agents. Values may be secrets."""
+    nodes: dict[tuple[str, ...], list[str]] = {}
+    for node, found in facts.items():
+        if found.agent_variables:
+            nodes.setdefault(found.agent_variables, []).append(node)
+    return [
+        f"{', '.join(names)}: Pacemaker passes {', '.join(variables)} from /etc/sysconfig/pacemaker or "
+        f"/etc/default/pacemaker to its agents, and Standfast does not; {_SET_VARIABLES}"
+        for variables, names in nodes.items()
+    ]
 
 
 def translate_running_cluster(facts: PacemakerFacts, cib: Cib) -> Translation:
@@ -81,10 +99,7 @@ def refuse_live_takeover(cluster: Cluster | None, facts: Mapping[str, TakeoverFa
         uses_sbd |= any(is_fenced_by_watchdog(cluster, node.nodeid) for node in cluster.nodes)
     if not (uses_dlm or uses_sbd):
         return
-    sbd_step = (
-        "On every node, with sbd disks: set SBD_PACEMAKER=no. Without disks: systemctl disable sbd, and set "
-        "STANDFAST_WATCHDOG in /etc/default/standfast"
-    )
+    sbd_step = "With diskless sbd, on every node: systemctl disable sbd; set STANDFAST_WATCHDOG in /etc/default/standfast"
     drbd_files = ", ".join(sorted({path for one in facts.values() for path in one.drbd_files}))
     drbd_step = (
         f'On every node, in {drbd_files}: set fence-peer to "standfast {HANDLER_SUBCOMMAND}", and remove the '
@@ -96,6 +111,8 @@ def refuse_live_takeover(cluster: Cluster | None, facts: Mapping[str, TakeoverFa
             "standfast config check /root/cluster.conf"
         ),
         "standfast cluster keygen; copy /etc/cluster/authkey and /root/cluster.conf to the same paths on every node",
+        *([_describe_sbd_settings(facts)] if uses_sbd else []),
+        *describe_agent_variables(facts),
         "The outage begins. pcs cluster stop --all (or: crm cluster stop --all)",
         *([sbd_step] if uses_sbd else []),
         *([drbd_step] if drbd_files else []),
@@ -115,6 +132,24 @@ def refuse_live_takeover(cluster: Cluster | None, facts: Mapping[str, TakeoverFa
         f"the cluster cannot be taken over while its resources run, so nothing was changed: {reasons}.\n"
         f"This procedure has the shortest outage, one stop and one start of the resources:{procedure}",
         code="nodes-unfit",
+    )
+
+
+def _describe_sbd_settings(facts: Mapping[str, TakeoverFacts]) -> str:
+    """Return the step that lets sbd start without Pacemaker, with the result of checking it on each node."""
+    missing = [
+        f"{node} lacks {' and '.join(one.missing_sbd_settings)}"
+        for node, one in facts.items()
+        if one.missing_sbd_settings
+    ]
+    result = (
+        f"NOT DONE: {'; '.join(missing)}. Repeat this command to check again"
+        if missing
+        else f"Nothing is missing on {', '.join(facts)}"
+    )
+    return (
+        f"With sbd disks, set {SBD_SETTINGS} in /etc/sysconfig/sbd or /etc/default/sbd on every node; "
+        f"otherwise sbd and corosync do not start. {result}"
     )
 
 

@@ -20,6 +20,8 @@ from standfast.operations.takeover.session import (
     refuse_problems,
 )
 from standfast.pacemaker import handover
+from standfast.pacemaker.findings import Scope
+from standfast.pacemaker.translate import Translation
 from standfast.wire.attributes import AttributeKind, SetAttribute
 from standfast.wire.control import Acknowledged
 from standfast.wire.maintenance import ChangeMaintenance, MaintenanceAction, MaintenancePlan
@@ -33,6 +35,13 @@ def list_remaining_stages(last: Stage, *, pacemaker_runs_everywhere: bool) -> li
     if last is Stage.STOP_PACEMAKER and pacemaker_runs_everywhere:
         return TAKEOVER_STAGES  # the recorded state may be outdated
     return TAKEOVER_STAGES[TAKEOVER_STAGES.index(last) :]
+
+
+def describe_consequence(translation: Translation) -> str:
+    """Return what the operator must confirm, which includes a different behavior without quorum."""
+    if any(one.scope is Scope.NO_QUORUM for one in translation.findings):
+        return f"{_CONSEQUENCE}. Afterwards no-quorum-policy no longer applies: a node without quorum stops all its services"
+    return _CONSEQUENCE
 
 
 class TakeOverCluster(Struct, frozen=True):
@@ -50,8 +59,10 @@ class TakeOverCluster(Struct, frozen=True):
             raise StandfastError(
                 f"could not begin, because a revert is unfinished; run: {REVERT}", code="step-failed"
             )
+        consequence = _CONSEQUENCE
         if last is Stage.REVERTED:
-            session.journal = run_preflight(session)
+            session.journal, translation = run_preflight(session)
+            consequence = describe_consequence(translation)
             context.reporter.report(_describe_places(session.journal.handover))
         else:
             context.reporter.report("Resuming an interrupted takeover")
@@ -68,7 +79,7 @@ class TakeOverCluster(Struct, frozen=True):
                 f"{session.state_directory / CIB_FILE}.\nNext: standfast status, standfast doctor. To go back: {REVERT}"
             ),
             changes=tuple(plan),
-            consequence=_CONSEQUENCE,
+            consequence=consequence,
             session=session,
             stages=tuple(stages),
         )

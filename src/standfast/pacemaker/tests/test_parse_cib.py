@@ -1,12 +1,14 @@
 """Reading a CIB: bad input, references, sets and the status section."""
 
+import time
+
 import pytest
 
 from standfast.conf.parse import BYTES_MAX
 from standfast.pacemaker.cib import INFINITY, ActiveResource, PacemakerInputError, Role, flatten_settings
 from standfast.pacemaker.corosync import parse_corosync_conf
 from standfast.pacemaker.parse import parse_cib
-from standfast.pacemaker.tests.cib_text import build_cib, device, primitive
+from standfast.pacemaker.tests.cib_text import build_cib, device, operations, primitive
 from standfast.pacemaker.values import compile_pattern, parse_duration_ms, parse_score
 
 ABCD = "".join(map(primitive, "abcd"))
@@ -219,9 +221,38 @@ def test_invalid_and_slow_patterns_are_refused(pattern):
         ("totem {\n}\n}\n", "c:3: expected"),
         ("<cib/>", "c:1: expected"),
         ("quorum {\n}\n", "no totem section"),
-        ("a {\n" * 100, "c:17: expected"),
+        ("a {\n" * 100, "c:17: sections are nested deeper than the limit of 16"),
     ],
 )
 def test_bad_corosync_conf_is_refused(text, message):
     with pytest.raises(PacemakerInputError, match=message):
         parse_corosync_conf("c", text.encode())
+
+
+@pytest.mark.parametrize(
+    ("text", "expected_ms"),
+    [
+        ("5mins", 300_000),
+        ("30secs", 30_000),
+        ("2 Hours", 7_200_000),
+        ("+9msecs", 9),
+        ("1.5.1m", 60_000),
+        ("5d", None),
+    ],
+)
+def test_unit_of_a_duration_is_recognized_by_its_beginning(text, expected_ms):
+    assert parse_duration_ms(text) == expected_ms
+
+
+def test_malformed_attribute_is_refused_briefly_with_the_expected_form():
+    cib = build_cib(primitive("a", inside=operations(f'name="monitor" interval="1{" " * 900_000}x"')))
+    with pytest.raises(PacemakerInputError, match="must be a duration such as 30s") as refusal:
+        parse_cib("c", cib.encode())
+    assert len(str(refusal.value)) < 300
+
+
+def test_corosync_line_with_many_blanks_is_read_in_linear_time():
+    started_s = time.process_time()
+    with pytest.raises(PacemakerInputError, match="c:1: expected"):
+        parse_corosync_conf("c", b"a" + b" " * 100_000 + b"b")
+    assert time.process_time() - started_s < 2

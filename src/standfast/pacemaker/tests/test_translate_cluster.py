@@ -1,6 +1,7 @@
 """Nodes, quorum, corosync.conf and fencing, and whole clusters that pcs made from the commands in clusters/*.pcs."""
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -77,9 +78,15 @@ def test_state_is_returned_instead_of_written():
             for policy in ("freeze", "demote")
         ),
         *(
-            (None, policy, [], [f"unsupported option-no-quorum-policy: no-quorum-policy={policy} is not"])
+            (
+                None,
+                policy,
+                [],
+                [f"different option-no-quorum-policy: no-quorum-policy={policy} is left out: without"],
+            )
             for policy in ("ignore", "freeze", "demote")
         ),
+        (None, "frozen", [], ["different option-no-quorum-policy: no-quorum-policy has an invalid value"]),
         (None, "suicide", [], ["different option-no-quorum-policy: no-quorum-policy=suicide has no"]),
     ],
 )
@@ -90,12 +97,12 @@ def test_quorum_policy(nodes, policy, cman, findings):
     assert_findings(translation, *findings)
 
 
-def test_freeze_on_two_nodes_without_two_node_is_refused_with_advice():
+def test_freeze_on_two_nodes_without_two_node_states_the_outage():
     cib = build_cib(nodes=PAIR, properties="no-quorum-policy=freeze")
     translation = import_text(cib, "totem {\nversion: 2\n}\nquorum {\nprovider: corosync_votequorum\n}\n")
-    (refusal,) = (one.text for one in translation.findings if one.verdict == "unsupported")
-    assert "Pacemaker then keeps its resources running, but Standfast stops all services" in refusal
-    assert "crm_attribute --name no-quorum-policy --update stop" in refusal
+    (text,) = (one.text for one in translation.findings if one.scope == "no-quorum")
+    assert "Pacemaker keeps its resources running, but Standfast stops all services" in text
+    assert translation.verdict == "different"
 
 
 @pytest.mark.parametrize(
@@ -236,7 +243,10 @@ def test_ipmi_plugin_becomes_a_fence_agent():
         "d", "hostname=node1 ipaddr=192.0.2.9 userid=u passwd=p interface=lanplus", "external/ipmi"
     )
     assert find_elements(import_cib(nodes=PAIR, fencing=plugin), "fencedevice") == [
-        '<fencedevice name="d" agent="fence_ipmilan" ip="192.0.2.9" username="u" password="p" lanplus="1"/>'
+        (
+            '<fencedevice name="d" agent="fence_ipmilan" ip="192.0.2.9" username="u" password="p" lanplus="1" '
+            'power_timeout="60" login_timeout="60" shell_timeout="60"/>'
+        )
     ]
 
 
@@ -253,3 +263,41 @@ def test_watchdog_fencing_is_the_last_method():
     translation = import_cib(properties="stonith-watchdog-timeout=10")
     assert [one.split('"')[1] for one in find_elements(translation, "method")] == ["power", "watchdog"] * 3
     assert_findings(translation, "different option-stonith-watchdog-timeout: fence_watchdog replaces sbd")
+
+
+@pytest.mark.parametrize(
+    ("agent", "parameters", "properties", "expected", "findings"),
+    [
+        ("fence_vmware_rest", "", "", "60", []),
+        ("fence_vmware_rest", "", "stonith-timeout=3min", "180", []),
+        ("fence_vmware_rest", "pcmk_monitor_timeout=120 login_timeout=5", "", "120", []),
+        ("fence_vmware_rest", "pcmk_reboot_timeout=30", "stonith-timeout=900", "30", []),
+        (
+            "fence_vmware_rest",
+            "pcmk_reboot_timeout=900",
+            "",
+            "600",
+            ["different d: a fence agent may run for 600"],
+        ),
+        ("fence_vmware_rest", "disable_timeout=false", "", None, []),
+        (
+            "fence_xvm",
+            "pcmk_off_timeout=90",
+            "",
+            None,
+            ["different d-pcmk_off_timeout: pcmk_off_timeout is left"],
+        ),
+    ],
+)
+def test_fence_agent_gets_the_time_that_pacemaker_allows(agent, parameters, properties, expected, findings):
+    translation = import_cib(fencing=device("d", parameters, agent), properties=properties)
+    (element,) = find_elements(translation, "fencedevice")
+    timeouts = re.findall(r'(?:power|login|shell)_timeout="(\d+)"', element)
+    assert timeouts == ([expected] * 3 if expected else [])
+    assert_findings(translation, *findings)
+
+
+def test_masked_password_is_unsupported_with_its_cause_and_remedy():
+    translation = import_cib(primitive("a", parameters="passwd=****"))
+    assert_findings(translation, "unsupported a-passwd: the value is masked as ****, as in a crm_report")
+    assert 'autostart="0"' in translation.text

@@ -20,6 +20,7 @@ RESOURCES = (
     + clone("d", primitive("d1"))
     + clone("m", primitive("m1"), "promotable=true")
 )
+PLACED_ANEW = "different x: a dependent that was stopped for its dependency is placed anew"
 UNAME = '<expression id="u" attribute="#uname" operation="{}" value="{}"/>'
 
 
@@ -162,6 +163,11 @@ def test_scores_and_stickiness_of_followers_count_for_their_leader():
         (colocation("a", "b"), ['a <colocate service="b"/>'], []),
         (colocation("a", "b", 0), [], []),
         (
+            colocation("a", "m", attributes='with-rsc-role="Promoted"'),
+            ['a <colocate service="m" role="primary"/>'],
+            ["different y: the follower is restarted when the primary fails"],
+        ),
+        (
             colocation("a", "m1", "-INFINITY", 'with-rsc-role="Slave"'),
             ['a <separate service="m" role="secondary"/>'],
             [],
@@ -181,8 +187,8 @@ def test_scores_and_stickiness_of_followers_count_for_their_leader():
             [],
             ["unsupported y: colocation by a node attribute"],
         ),
-        (order("start a", "start b"), ['b <after service="a"/>'], []),
-        (order("stop b", "stop a"), ['b <after service="a"/>'], []),
+        (order("start a", "start b"), ['b <after service="a"/>'], [PLACED_ANEW]),
+        (order("stop b", "stop a"), ['b <after service="a"/>'], [PLACED_ANEW]),
         (order("start a", "start b", 'score="0"'), ['b <after service="a" required="0"/>'], []),
         (order("start a", "start b", 'symmetrical="false"'), ['b <after service="a" mode="soft"/>'], []),
         (order("start a", "promote m"), ['m <after service="a" for="primary"/>'], []),
@@ -197,13 +203,13 @@ def test_scores_and_stickiness_of_followers_count_for_their_leader():
             order("promote m", "start a", 'symmetrical="false"')
             + order("demote m", "stop a", 'symmetrical="false"', "z"),
             ['a <after service="m" role="primary" mode="demote-first"/>'],
-            [],
+            [PLACED_ANEW],
         ),
         (
             order("promote m", "start a", 'symmetrical="false"')
             + order("stop a", "demote m", 'symmetrical="false"', "z"),
             ['a <after service="m" role="primary"/>'],
-            [],
+            [PLACED_ANEW],
         ),
         (order("start a", "stop b"), [], ['different x: the order "start, then stop"']),
         (
@@ -229,7 +235,7 @@ def test_scores_and_stickiness_of_followers_count_for_their_leader():
         (
             order("start a", "start b") + order("start b", "start a", name="z"),
             ['b <after service="a"/>'],
-            ["unsupported z: this order closes a cycle"],
+            ["unsupported z: this order closes a cycle", PLACED_ANEW],
         ),
     ],
 )

@@ -5,10 +5,12 @@ import pytest
 from standfast.conf.load import load_cluster
 from standfast.pacemaker.tests.cib_text import (
     assert_findings,
+    build_cib,
     clone,
     find_elements,
     group,
     import_cib,
+    import_text,
     list_rules,
     operations,
     pairs,
@@ -258,3 +260,45 @@ def test_address_on_the_loopback_interface_can_be_cloned(agent):
 )
 def test_constructs_without_a_counterpart_are_named(resources, keywords, findings):
     assert_findings(import_cib(resources, **keywords), *findings)
+
+
+@pytest.mark.parametrize(("meta", "disabled"), [("", 0), ("target-role=Stopped", 1), ("clone-max=0", 1)])
+def test_services_above_a_stopped_lock_manager_are_disabled(meta, disabled):
+    resources = (
+        clone("dlm-clone", primitive("dlm", agent='class="ocf" provider="pacemaker" type="controld"'), meta),
+        clone("lvm-clone", primitive("lvm", agent='class="ocf" provider="heartbeat" type="lvmlockd"')),
+        clone("fs-clone", primitive("fs")),
+        primitive("other"),
+    )
+    constraints = (
+        '<rsc_order id="a" first="dlm-clone" then="lvm-clone"/><rsc_order id="b" first="lvm-clone" then="fs-clone"/>'
+        '<rsc_order id="c" first="dlm-clone" then="other" kind="Optional"/>'
+    )
+    translation = import_cib("".join(resources), constraints)
+    assert translation.text.count('autostart="0"') == disabled
+    assert translation.text.count('<service name="fs-clone" autostart="0"') == disabled
+    assert (
+        sum("because it needs dlm, which is stopped" in one.text for one in translation.findings) == disabled
+    )
+
+
+def test_systemd_unit_gets_its_whole_timeouts():
+    unit = primitive("a", inside=operations('name="stop" timeout="100"'), agent='class="systemd" type="db"')
+    start, stop, _ = find_elements(import_cib(unit), "action")
+    assert (start, stop) == ('<action name="start" timeout="30s"/>', '<action name="stop" timeout="120s"/>')
+
+
+def test_azure_events_agent_is_unsupported_with_advice():
+    translation = import_cib(primitive("a", agent='class="ocf" provider="heartbeat" type="azure-events-az"'))
+    assert_findings(translation, "unsupported a: the agent needs Pacemaker's crm_resource and crm_simulate")
+
+
+def test_fail_count_is_a_difference_for_the_service_and_its_leader():
+    counts = pairs("instance_attributes", "status", "fail-count-a=INFINITY fail-count-c=0")
+    status = f'<status><node_state uname="n1"><transient_attributes>{counts}</transient_attributes></node_state></status>'
+    cib = build_cib(
+        "".join(map(primitive, "abc")), '<rsc_colocation id="x" rsc="a" with-rsc="b" score="INFINITY"/>'
+    )
+    translation = import_text(cib.replace("</cib>", f"{status}</cib>"))
+    assert_findings(translation, "different a: its failures are not imported")
+    assert [one.resources for one in translation.findings if one.affects_placement] == [("a", "b")]

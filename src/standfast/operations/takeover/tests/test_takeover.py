@@ -7,7 +7,8 @@ from standfast.conf.edit.node_edits import render_initial_conf
 from standfast.conf.load import load_cluster
 from standfast.errors import StandfastError
 from standfast.operations.takeover import revert, take_over
-from standfast.operations.takeover.preflight import refuse_live_takeover
+from standfast.operations.takeover.preflight import describe_agent_variables, refuse_live_takeover
+from standfast.pacemaker.tests.cib_text import import_cib
 from standfast.wire.control import Status
 from standfast.wire.maintenance import Maintenance
 from standfast.wire.node_steps import NodeFacts
@@ -84,3 +85,24 @@ def test_procedure_with_an_outage_replaces_drbd_handlers() -> None:
     facts = TakeoverFacts(uses_dlm=True, drbd_files=("/etc/drbd.d/r0.res",))
     with pytest.raises(StandfastError, match=r'r0\.res: set fence-peer to "standfast drbd-fence-peer"'):
         refuse_live_takeover(None, {"a": facts})
+
+
+def test_sbd_settings_are_checked_before_the_outage() -> None:
+    unready = TakeoverFacts(uses_sbd=True, missing_sbd_settings=("SBD_SYNC_RESOURCE_STARTUP=no",))
+    with pytest.raises(StandfastError) as refusal:
+        refuse_live_takeover(None, {"a": TakeoverFacts(uses_sbd=True), "b": unready})
+    preparation = str(refusal.value).partition("The outage begins")[0]
+    assert "SBD_PACEMAKER=no and SBD_SYNC_RESOURCE_STARTUP=no" in preparation
+    assert "NOT DONE: b lacks SBD_SYNC_RESOURCE_STARTUP=no." in preparation
+
+
+def test_variables_for_agents_are_reported_once() -> None:
+    proxied = TakeoverFacts(agent_variables=("https_proxy",))
+    (warning,) = describe_agent_variables({"a": proxied, "b": TakeoverFacts(), "c": proxied})
+    assert warning.startswith("a, c: Pacemaker passes https_proxy from /etc/sysconfig/pacemaker")
+
+
+@pytest.mark.parametrize(("policy", "is_asked"), [("stop", False), ("freeze", True)])
+def test_another_quorum_policy_is_part_of_the_confirmation(policy, is_asked) -> None:
+    consequence = take_over.describe_consequence(import_cib(properties=f"no-quorum-policy={policy}"))
+    assert ("a node without quorum stops all its services" in consequence) == is_asked
