@@ -241,7 +241,10 @@ class ResourceTreeWalker:
                     warnings=tuple(warnings),
                     subtree_failures=subtree_failures,
                 )
-            outcome = await self._call_with_retries(context, effect)
+            if await self._is_stop_needless(context, effect):
+                outcome: AgentOutcome | None = AgentOutcome(exit_code=0)
+            else:
+                outcome = await self._call_with_retries(context, effect)
             if context.tracker is not None:
                 context.tracker.record_outcome(effect, history, _get_exit_code(outcome))
             if outcome is None or outcome.cancelled:
@@ -279,6 +282,24 @@ class ResourceTreeWalker:
                         save_failure_output(
                             self._output_directory, get_configured_name(context.service), text
                         )
+
+    async def _is_stop_needless(self, context: WalkContext, call: RunAgent) -> bool:
+        """Return True if the call is a precautionary stop of an OCF resource that a probe finds cleanly stopped.
+
+        Pacemaker stops only what a probe has found, so an agent's stop may undo what belongs to another node, such as a
+        DNS record. Any result but NOT_RUNNING, a timeout included, leads to the stop.
+        """
+        tracker = context.tracker
+        if call.operation is not agent_call.AgentOperation.STOP or tracker is None:
+            return False
+        node = find_resource(context.root, call.key)
+        assert node is not None
+        if not node.type.startswith(ocf_agents.PREFIX) or (check := make_shallowest_check(node)) is None:
+            return False
+        if tracker.has_started(node) or tracker.is_used_by_others(node):
+            return False
+        probe = await self.query(structs.replace(context, is_search=True), check)
+        return _get_exit_code(probe) == agent_call.NOT_RUNNING
 
     async def _judge_failed_stop(
         self, context: WalkContext, call: RunAgent, history: StartHistory, outcome: AgentOutcome
