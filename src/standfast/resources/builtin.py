@@ -84,6 +84,9 @@ _IP = AgentDeclaration(
         Parameter("sleeptime", "Seconds to wait after the address was removed", reconfig=True),
         declare_boolean_parameter("disable_rdisc", NO_EFFECT),
         Parameter("prefer_interface", "The only interface that may carry the address"),
+        declare_boolean_parameter(
+            "arp_probe", "Fail the start if another machine answers for the address; on unless set to 0"
+        ),
     ),
     actions=(
         Action(name="start", timeout_s=20),

@@ -100,6 +100,13 @@ def test_address_that_a_neighbour_has_is_not_taken(link: Cable, address: str) ->
     assert address not in addresses(link.node)
 
 
+@pytest.mark.parametrize("address", [VIP, VIP6])
+def test_address_is_taken_despite_an_answer_if_the_probe_is_off(link: Cable, address: str) -> None:
+    assert link.peer.agent("ip", "start", address=address).returncode == 0
+    assert link.node.agent("ip", "start", address=address, arp_probe="0").returncode == 0
+    assert address in addresses(link.node)
+
+
 def test_neighbour_is_told_twice_of_the_new_place_of_an_ipv4_address(link: Cable) -> None:
     with link.peer.hearing("eth0", ETHERTYPE_ARP) as frames:
         assert link.node.agent("ip", "start", address=VIP).returncode == 0

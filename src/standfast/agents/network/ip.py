@@ -69,12 +69,12 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
     interface, prefix = choose_interface(known, wanted)
     if interface.asks_neighbours:
         with link_of(interface, address) as link:
-            other = link.claimant()
-            if other:
+            probes = not contract.is_false_value(contract.parameter(env, "arp_probe"))
+            if probes and (other := link.claimant()):
                 raise contract.OperationError(
                     contract.Exit.GENERIC,
                     f'another machine answers for {address} on "{interface.name}", link address {other}; '
-                    "remove it there",
+                    'remove it there, or set arp_probe="0" if a router answers for every address',
                 )
             _add_virtual_ip(env, interface, wanted, prefix)
             link.announce(REPEAT_GAPS_MS)
