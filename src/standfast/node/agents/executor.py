@@ -11,9 +11,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from standfast.conf.model import Arguments
+from standfast.conf.redact import redact_agent_output
 from standfast.linux.kernel_calls import create_memfd
 from standfast.node.agents.concurrency_limit import AgentSlots, compute_concurrency_limit
 from standfast.node.agents.forkserver import ForkServer
@@ -30,6 +31,7 @@ from standfast.node.agents.process import (
     terminate_group,
 )
 from standfast.node.agents.running_agents import record_pending_start, record_pid, terminate_orphaned_agents
+from standfast.node.agents.site_environment import merge_site_environment, read_site_environment
 from standfast.node.files.files import remove_file
 from standfast.resources.agent_call import CANNOT_EXECUTE
 from standfast.resources.builtin import BUILTIN_AGENTS
@@ -48,7 +50,8 @@ class AgentCommand(Struct, frozen=True, kw_only=True):
     """A request to run one agent. `program` is a path, or the name of an agent built into the fork server.
 
     `stdin` is the standard input. `record` is the base name of the agent's PID file. `output_file` is set if the agent
-    may leave a server running that inherits its output.
+    may leave a server running that inherits its output. `environment_file` holds the administrator's variables
+    for an agent that is not built in.
     """
 
     program: str
@@ -58,6 +61,7 @@ class AgentCommand(Struct, frozen=True, kw_only=True):
     timeout_ms: int
     record: str
     output_file: Path | None = None
+    environment_file: Path | None = None
 
 
 class AgentOutcome(Struct, frozen=True, kw_only=True):
@@ -107,6 +111,7 @@ class AgentExecutor:
         self._server = server
         self._loop = asyncio.get_running_loop()
         self._last_number = 0
+        self._environment_error = ""  # the last one that was logged
 
     async def run(self, command: AgentCommand, cancel: asyncio.Future[None]) -> AgentOutcome:
         """Run an agent, and terminate it when it times out or `cancel` is done.
@@ -116,6 +121,27 @@ class AgentExecutor:
         """
         if command.program == agent_calls.CONTAINER_AGENT:
             return AgentOutcome(exit_code=0)
+        if command.environment_file is None or command.program in SERVED_PROGRAMS:
+            return await self._run_command(command, cancel)
+        site = self._read_environment_file(command.environment_file)
+        environment = merge_site_environment(command.environment, site)
+        outcome = await self._run_command(structs.replace(command, environment=environment), cancel)
+        return structs.replace(outcome, output=redact_agent_output(outcome.output, site, ""))
+
+    def _read_environment_file(self, path: Path) -> Arguments:
+        """Return a file's variables. An unusable file is logged and ignored: it must not prevent a stop or a fencing."""
+        try:
+            variables = read_site_environment(path)
+        except ValueError as error:
+            text = f"{path} is ignored: {error}"
+            if text != self._environment_error:
+                logger.warning("agents.environment-ignored", extra={"text": text})
+            self._environment_error = text
+            return ()
+        self._environment_error = ""
+        return variables
+
+    async def _run_command(self, command: AgentCommand, cancel: asyncio.Future[None]) -> AgentOutcome:
         pid_file = self._allocate_pid_file(command.record)
         try:
             given = _create_stdin_memfd(command.stdin)

@@ -20,6 +20,7 @@ from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.fencing.metadata import AgentMetadata, read_agent_metadata
 from standfast.node.agents import private_hosts
 from standfast.node.agents.executor import AgentCommand, AgentExecutor
+from standfast.node.agents.site_environment import locate_site_environment
 from standfast.node.files.name_resolver import SLOW_WAIT_S, get_resolver
 from standfast.wire.agent_calls import SERVED_FENCE_AGENTS
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -37,6 +38,7 @@ class FenceAgentCatalog:
         """`path` is the search path for fence agents."""
         self.path = path
         self.environment = (("PATH", path), *(((PREFIX_VARIABLE, prefix),) if prefix else ()))
+        self.environment_file = locate_site_environment(prefix)
         self._executor = executor
         self._resolver = get_resolver(prefix)
         self._metadata_cache: dict[str, tuple[int, AgentMetadata | None]] = {}

@@ -236,6 +236,7 @@ class FenceDeviceController:
         order = AgentCommand(
             program=program,
             environment=self.catalog.environment,
+            environment_file=self.catalog.environment_file,
             stdin="".join(f"{name}={value}\n" for name, value in arguments).encode(),
             timeout_ms=limit_ms,
             record=f"fence.{nodename}",

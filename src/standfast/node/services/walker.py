@@ -18,6 +18,7 @@ from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentCommand, AgentExecutorProtocol, AgentOutcome
 from standfast.node.agents.installed_agents import AgentProgram
 from standfast.node.agents.output import extract_last_line, save_failure_output
+from standfast.node.agents.site_environment import locate_site_environment
 from standfast.node.files.log import FailureStreak
 from standfast.node.files.node_paths import append_own_bin_directory, build_node_paths
 from standfast.node.services.clone_environment import build_clone_environment
@@ -156,6 +157,7 @@ class ResourceTreeWalker:
         self._output_directory = output_directory
         self._prefix = prefix
         self._nodename = nodename
+        self._environment_file = locate_site_environment(prefix)
         self.nodes: Mapping[str, int] = {}  # the id of each configured node, in file order
         self.get_replica_order: Callable[[ServiceName], ReplicaOrder] | None = None  # None outside a cluster
         self.may_self_fence: Callable[[ServiceName], bool] = lambda _: True
@@ -460,6 +462,7 @@ class ResourceTreeWalker:
             program=program.path,
             arguments=agent_call.build_agent_arguments(node, call.operation, context.target),
             environment=surroundings,
+            environment_file=self._environment_file if node.type.startswith(ocf_agents.PREFIX) else None,
             timeout_ms=call.timeout_s * 1000,
             record=f"{quote_file_name(context.service)}.{call.operation}",
             output_file=None

@@ -16,6 +16,7 @@ from standfast.node.agents import password_sources
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, build_agent_search_path
+from standfast.node.agents.site_environment import locate_site_environment
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.services.gate import AgentCallGate
 from standfast.wire.fencing import Result
@@ -55,7 +56,7 @@ def work(
             server = ForkServer(tuple(os.environ.items()), tasks)
             try:
                 agency = AgentExecutor(folder / "agents", server)
-                book = FenceAgentCatalog(agency, f"{build_agent_search_path('')}:{folder}", "")
+                book = FenceAgentCatalog(agency, f"{build_agent_search_path('')}:{folder}", str(folder))
                 devices = FenceDeviceController(agency, AgentCallGate(lambda: None), book)
                 return await what(devices, asyncio.get_running_loop().create_future())
             finally:
@@ -212,3 +213,14 @@ def test_sites_own_fence_disk_runs_unless_the_builtin_is_configured(
     step = FenceStep(device="d", agent="fence_disk", arguments=tuple((name, "x") for name in settings))
     node = ClusterNode(name="vapp2", nodeid=2, methods=(FenceMethod(name="1", steps=(step,)),))
     assert fence(tmp_path, node).ok == ("uuids" not in settings)
+
+
+def test_agent_gets_the_variables_of_the_node(tmp_path: Path) -> None:
+    (tmp_path / "fence_plugs").write_text(f'#!/bin/sh\necho "$https_proxy" >{tmp_path}/proxy\nexit 1\n')
+    (tmp_path / "fence_plugs").chmod(0o755)
+    file = locate_site_environment(str(tmp_path))
+    file.parent.mkdir(parents=True)
+    file.write_text("https_proxy=http://proxy:3128\n")
+    file.chmod(0o600)
+    fence(tmp_path, victim(tmp_path, one()))
+    assert (tmp_path / "proxy").read_text() == "http://proxy:3128\n"

@@ -14,6 +14,7 @@ from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agents.installed_agents import add_ocf_agents, find_agents
+from standfast.node.agents.site_environment import locate_site_environment
 from standfast.node.files.node_paths import build_node_paths, create_node_directories
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.walker import ResourceTreeWalker, WalkContext, WalkResult
@@ -31,8 +32,8 @@ if [ "$1" = meta-data ]; then cat <<END
 </actions></resource-agent>
 END
 exit 0; fi
-env | grep '^OCF_\\|^HA_' | sort >"{folder}/$1.env"
-echo "login $OCF_RESKEY_password refused"
+env | grep '^OCF_\\|^HA_\\|^https_\\|^PATH' | sort >"{folder}/$1.env"
+echo "login $OCF_RESKEY_password$AWS_SECRET_ACCESS_KEY refused"
 exit "$(cat "{folder}/$1.exit" 2>/dev/null || echo 0)"
 """
 CONF = """<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes><rm>
@@ -200,3 +201,43 @@ def test_password_that_an_agent_prints_is_told_to_nobody(tmp_path: Path) -> None
         assert (await lamp.walk(begin_start_walk(lamp.root))).text.endswith("login **** refused")
 
     with_lamp(tmp_path, work)
+
+
+def write_site_environment(folder: Path, text: str, mode: int = 0o600) -> None:
+    file = locate_site_environment(str(folder))
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(text)
+    file.chmod(mode)
+
+
+def test_agent_gets_the_variables_of_the_node_and_its_secrets_are_masked(tmp_path: Path) -> None:
+    async def work(lamp: Lamp) -> None:
+        text = "https_proxy='http://p:1'\nPATH=/opt/aws\nOCF_RESKEY_x=1\nHA_RSCTMP=/x\nAWS_SECRET_ACCESS_KEY=k3y\n"
+        write_site_environment(tmp_path, text)
+        lamp.ends("start", 1)
+        assert (await lamp.walk(begin_start_walk(lamp.root))).text.endswith("login ******** refused")
+        told = lamp.environment("start")
+        assert told["https_proxy"] == "http://p:1"
+        assert told["PATH"].startswith(told["HA_SBIN_DIR"])
+        assert told["PATH"].endswith(":/opt/aws")
+        assert "OCF_RESKEY_x" not in told
+        assert told["HA_RSCTMP"] != "/x"
+
+    with_lamp(tmp_path, work)
+
+
+@pytest.mark.parametrize(
+    ("more", "mode", "cause"), [("", 0o666, "other users can change it"), ('A="', 0o600, "no closing quote")]
+)
+def test_unusable_environment_file_is_logged_once_and_prevents_no_stop(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, more: str, mode: int, cause: str
+) -> None:
+    async def work(lamp: Lamp) -> None:
+        write_site_environment(tmp_path, f"https_proxy=p\n{more}", mode)
+        assert (await lamp.check()).ok
+        assert (await lamp.walk(begin_stop_walk(lamp.root))).ok
+        assert "https_proxy" not in lamp.environment("stop")
+
+    with_lamp(tmp_path, work)
+    (record,) = (one for one in caplog.records if one.message == "agents.environment-ignored")
+    assert cause in vars(record)["text"]
