@@ -26,9 +26,9 @@ REPORTS = (
 def add_storage(status: Status) -> Status:
     """Return the status with these reports, their warnings, and some locks."""
     health = tuple(
-        HealthWarning(node=report.node, check=check, text=text)
+        HealthWarning(node=report.node, check=check, text=fields.text, fields=fields)
         for report in REPORTS
-        for check, text in list_storage_warnings(report.items)
+        for check, fields in list_storage_warnings(report.items)
     )
     locks = LockSummary(held=2, waiting=1, blocked="vapp3 has not been fenced")
     return replace(

@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ from standfast.cluster.forecast.redundancy import simulate_quorum_device_loss
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import HealthChecked
+from standfast.cluster.replication.releases import encode_for_protocol, reset_newer_protocol_fields
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.test_failure_forecast import of_kind, with_device, with_messaging
@@ -33,15 +35,19 @@ from standfast.node.daemon.health_probes import (
     describe_restart_only_changes,
     probe_hosts_file,
 )
-from standfast.node.daemon.health_subsystem import HealthEventRecorder
+from standfast.node.daemon.health_subsystem import CHARS_MAX, HealthEventRecorder, WarningReporter
+from standfast.node.daemon.storage_watch import list_storage_warnings
 from standfast.node.files.event_history import NodeHistory
+from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.node.stall_detection import StallDetector
 from standfast.this_machine.replaced_code import list_deleted_mapped_binaries
 from standfast.wire.control import Status
 from standfast.wire.forecast import FailureKind
-from standfast.wire.health import STALLED, Check, Severity
+from standfast.wire.health import STALLED, Check, HealthWarning, Severity, WarningFields
 from standfast.wire.ledger import DAY_MS, LedgerLine
+from standfast.wire.legacy_warnings import decode_warning
 from standfast.wire.rollout import RolloutOrder, RolloutStatus
+from standfast.wire.storage import NodeStorage, StorageItem
 
 ONE = NodeId(1)
 CONF = """<cluster name="c" config_version="1"><clusternodes>
@@ -107,6 +113,54 @@ def test_doctor_reports_local_errors_and_warns_of_other_nodes() -> None:
     ]
 
 
+def relay_warning(check: Check, fields: WarningFields, storage: tuple[StorageItem, ...] = ()) -> Participant:
+    """Return node 1 after the reporter of node 2 has sent this warning through the log."""
+    story = ClusterStory()
+    for command in ("nodes 1 2 3", "service web", "begin"):
+        story.narrator(command)
+    dispatch = partial(story.world.feed, story.world.machines[NodeId(2)])
+    WarningReporter(
+        ResourceWarnings(), dispatch, lambda: [(check, fields)], get_storage=lambda: storage
+    ).report_changes()
+    story.world.settle()
+    return story.world.machines[ONE].daemon
+
+
+def test_reworded_warning_keeps_its_problem_remedy_and_storage_item() -> None:
+    item = StorageItem(kind="gfs2", name="/srv", condition="failed")
+    ((check, fields),) = list_storage_warnings([item])
+    reworded = replace(fields, problem="no I/O; /srv is withdrawn", remedy="remount it")
+    status = build_cluster_status(relay_warning(check, reworded, (item,)), 0, addresses={}, clients=0)
+    (problem,) = (one for one in status.problems if one.key.startswith("health:"))
+    assert (problem.kind, problem.severity, problem.about) == ("storage", Severity.DOWN, item.title)
+    assert (problem.state, problem.advice) == ("no I/O; /srv is withdrawn", "remount it")
+    (finding,) = convert_health_warnings(status)
+    assert (finding.what, finding.cure) == ("node2: no I/O; /srv is withdrawn", "remount it")
+
+
+def test_warning_fields_are_bounded_and_unknown_to_protocol_3() -> None:
+    state = relay_warning(Check.KEY, WarningFields("\x1b[31mbad\n" + "x" * 999, "fix\nit")).session.state
+    (remark,) = state.member(NodeId(2)).remarks
+    assert remark.fields == WarningFields(remark.text, "fix it")
+    assert len(remark.text) == CHARS_MAX
+    released = Remark(remark.service, remark.text, remark.check)
+    assert reset_newer_protocol_fields(state, 3).member(NodeId(2)).remarks == (released,)
+    assert encode_for_protocol(remark, 3) == encode_for_protocol(released, 3)
+
+
+def test_fields_are_recovered_from_the_texts_of_earlier_releases() -> None:
+    def decode(text: str) -> WarningFields:
+        report = NodeStorage(node="a", items=(StorageItem(kind="gfs2", name="/srv", condition="failed"),))
+        return decode_warning(HealthWarning(node="a", check="", text=text), [report])
+
+    problem = "link 1 to b, c is down, and the cluster is using another link"
+    assert decode(f"{problem}; fix it; see: x") == WarningFields(problem, "fix it; see: x", 1, ("b", "c"))
+    problem = "GFS2 file system /srv has failed"
+    assert decode(f"{problem}; fix it") == WarningFields(
+        problem, "fix it", storage_kind="gfs2", storage_name="/srv"
+    )
+
+
 def test_quorum_device_counts_only_where_it_votes_for_the_survivors() -> None:
     def build(failing: dict[int, list[Check]]) -> ClusterState:
         return with_messaging(
@@ -164,12 +218,12 @@ def test_rollout_waits_for_health(
 
 
 def test_programs_are_required_only_where_their_service_may_run(tmp_path: Path) -> None:
-    assert [text.split()[0] for text in MissingProgramProbe()(build_context(tmp_path, "b"))] == [
+    assert [one.problem.split()[0] for one in MissingProgramProbe()(build_context(tmp_path, "b"))] == [
         "vgchange",
         "virsh",
     ]
     probe, context = MissingProgramProbe(), build_context(tmp_path)
-    assert list(probe(context)) == [
+    assert [one.text for one in probe(context)] == [
         "vgchange is not installed, so service:db cannot start on this node; install it: apt-get install lvm2"
     ]
     (tmp_path / "vgchange").touch(0o755)
@@ -196,8 +250,8 @@ def test_inactive_change_that_needs_a_full_stop_is_reported(tmp_path: Path) -> N
 
 def test_names_missing_from_the_hosts_file_are_reported(tmp_path: Path) -> None:
     document = CONF.replace('"a"', '"localhost"').replace('"b"', '"b.invalid"').replace('"c"', '"10.0.0.3"')
-    (text,) = probe_hosts_file(build_context(tmp_path, document=document))
-    assert text == "it depends on DNS for b.invalid; add these names to /etc/hosts"
+    (warning,) = probe_hosts_file(build_context(tmp_path, document=document))
+    assert warning.text == "it depends on DNS for b.invalid; add these names to /etc/hosts"
 
 
 def test_replaced_program_is_found(tmp_path: Path) -> None:
@@ -224,7 +278,11 @@ def test_intended_sleep_is_not_a_stall() -> None:
 def test_history_has_each_change_once_and_only_record_stalls(tmp_path: Path) -> None:
     history = NodeHistory(tmp_path / "history")
     health = HealthEventRecorder(history, "a")
-    for warnings in ([(Check.KEY, "bad; fix")], [(Check.KEY, "bad; fix")], []):
+    for warnings in (
+        [(Check.KEY, WarningFields("bad", "fix"))],
+        [(Check.KEY, WarningFields("bad", "fix"))],
+        [],
+    ):
         health.record_warnings(warnings)
     for stall_ms, now_ms in ((900, 0), (2000, 1), (1500, 2), (1200, 2 * DAY_MS)):
         health.record_stall(stall_ms, now_ms)

@@ -164,7 +164,7 @@ def test_failure_is_published_until_the_alert_arrives(tmp_path: Path) -> None:
         chat.is_down = True
         with run_alert_service(tmp_path, f'url = "http://{chat.address}/slack/secret"', ALERT):
             (warning,) = eventually(lambda: read_delivery_failures(str(tmp_path)))
-            assert warning.startswith("alert delivery to hook 1 fails: HTTP status 400;")
+            assert warning.text.startswith("alert delivery to hook 1 fails: HTTP status 400;")
             chat.is_down = False
             eventually(lambda: not read_delivery_failures(str(tmp_path)))
             assert len(chat.shown) == 1

@@ -4,12 +4,13 @@ import os
 from pathlib import Path
 
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
+from standfast.wire.health import WarningFields
 
 FILE_NAME = "failures.json"  # maps each failing receiver to its error
 BYTES_MAX = 64 * 1024
 
 
-def read_delivery_failures(state_dir: str) -> tuple[str, ...]:
+def read_delivery_failures(state_dir: str) -> tuple[WarningFields, ...]:
     """Return one warning for each receiver whose last delivery failed; none if the file is missing or damaged."""
     try:
         # An unprivileged service writes the file: do not follow a link or wait for a pipe.
@@ -23,7 +24,9 @@ def read_delivery_failures(state_dir: str) -> tuple[str, ...]:
     except (OSError, UnreadableError):
         return ()
     return tuple(
-        f"alert delivery to {collapse_to_line(receiver, 20)} fails: "
-        f"{collapse_to_line(error, 180)}; test it with: standfast alert test"
+        WarningFields(
+            f"alert delivery to {collapse_to_line(receiver, 20)} fails: {collapse_to_line(error, 180)}",
+            "test it with: standfast alert test",
+        )
         for receiver, error in failures.items()
     )

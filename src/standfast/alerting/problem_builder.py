@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from standfast.wire.health import Place, Problem, ProblemKind, Remedy, Severity, split_remedy
+from standfast.wire.health import Place, Problem, ProblemKind, Remedy, Severity, WarningFields, split_remedy
 
 NAMES_SHOWN = 4  # further names are counted
 
@@ -27,15 +27,19 @@ def format_names(names: Sequence[str]) -> str:
 
 def build_warning(
     subject: str,
-    text: str,
+    warning: WarningFields | str,
     *,
     topic: str,
     page: str = "nodes",
     kind: ProblemKind = ProblemKind.WARNING,
     severity: Severity = Severity.DANGER,
 ) -> Problem:
-    """Return the problem for a text in the layout of `join_remedy`. `topic` tells a subject's warnings apart."""
-    state, advice = split_remedy(text)
+    """Return the problem for a warning's fields, or for a text in the layout of `join_remedy`.
+
+    `topic` tells a subject's warnings apart.
+    """
+    fields = WarningFields(*split_remedy(warning)) if isinstance(warning, str) else warning
+    text = warning if isinstance(warning, str) else warning.text
     is_service = page == "services" and bool(subject)
     return Problem(
         severity=severity,
@@ -46,8 +50,8 @@ def build_warning(
         kind=kind.value,
         subject=shorten_service_name(subject),
         subjects=(subject,) if subject else (),
-        state=state,
-        advice=advice,
+        state=fields.problem,
+        advice=fields.remedy,
     )
 
 

@@ -28,6 +28,7 @@ from standfast.wire.health import (
     RemedyOperation,
     Severity,
 )
+from standfast.wire.legacy_warnings import decode_warning
 from standfast.wire.maintenance import MAINTENANCE_NOTE, NOT_FENCED
 from standfast.wire.storage import DATA_KINDS, find_warning_item
 from standfast.wire.storage_overview import describe_locks
@@ -108,13 +109,12 @@ def _convert_health_warning(warning: HealthWarning, status: Status) -> Problem:
     severity = Severity.HINT if warning.check in ADVISORY else Severity.DANGER
     kind = ProblemKind.LINK if warning.check == Check.LINK else ProblemKind.WARNING
     about, page = _SHARED_SUBJECTS.get(warning.check, f"{warning.node} {warning.check}"), "nodes"
-    if item := find_warning_item(status.storage, warning):
+    fields = decode_warning(warning, status.storage)
+    if item := find_warning_item(status.storage, warning.node, fields):
         severity = Severity.DOWN if item.is_unusable and item.kind in DATA_KINDS else Severity.DANGER
         about, page, kind = item.title, "storage", ProblemKind.STORAGE
-    problem = build_warning(
-        warning.node, warning.text, topic="health", page=page, kind=kind, severity=severity
-    )
-    return replace(problem, about=about, key=f"health:{about}", node=warning.node)
+    problem = build_warning(warning.node, fields, topic="health", page=page, kind=kind, severity=severity)
+    return replace(problem, text=warning.line, about=about, key=f"health:{about}", node=warning.node)
 
 
 def _find_cluster_problems(status: Status) -> Iterator[Problem]:

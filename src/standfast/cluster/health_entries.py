@@ -6,6 +6,7 @@ redundancy.py derives from them which nodes and votes the cluster can count on.
 from msgspec import Struct
 
 from standfast.ids import ServiceName
+from standfast.wire.health import WarningFields
 from standfast.wire.storage import StorageItem
 
 
@@ -15,6 +16,7 @@ class Remark(Struct, frozen=True, omit_defaults=True):
     service: ServiceName
     text: str
     check: str = ""  # a value of wire.health.Check, for a warning about the node
+    fields: WarningFields | None = None  # of a warning about the node
 
 
 class HealthReported(Struct, frozen=True, tag="Remarked", kw_only=True, omit_defaults=True):

@@ -3,8 +3,6 @@
 Records carry the values of the string enumerations as plain strings, so a later release can add more.
 """
 
-import re
-from collections.abc import Iterable, Iterator
 from enum import IntEnum, StrEnum
 
 from msgspec import Struct
@@ -40,12 +38,29 @@ ADVISORY = frozenset({Check.NAMES, Check.PACEMAKER_COMMANDS, Check.RESTART})
 """Checks whose warnings are displayed but do not send an alert."""
 
 
-class HealthWarning(Struct, frozen=True, kw_only=True):
+class WarningFields(Struct, frozen=True, omit_defaults=True):
+    """What a warning says, as the check that found it describes it."""
+
+    problem: str
+    remedy: str = ""
+    link: int = 0  # the number of the link that is down, if there are `peers`
+    peers: tuple[str, ...] = ()  # the nodes that this link does not reach
+    storage_kind: str = ""  # with `storage_name`, the item of the node's storage report that has the problem
+    storage_name: str = ""
+
+    @property
+    def text(self) -> str:
+        """The problem and its remedy as one text."""
+        return join_remedy(self.problem, self.remedy) if self.remedy else self.problem
+
+
+class HealthWarning(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One warning about a node. `check` is "" if it was relayed by a release that does not label warnings."""
 
     node: str
     check: str
-    text: str  # see split_remedy
+    text: str
+    fields: WarningFields | None = None  # None if an earlier release reported or relayed it
 
     @property
     def line(self) -> str:
@@ -221,13 +236,6 @@ class Problem(Struct, frozen=True, kw_only=True):
     def headline(self) -> str:
         """The subject and its state, such as "mail: stop failed on vapp2"."""
         return ": ".join(filter(None, (self.subject, self.state))) if self.state else self.text
-
-
-def list_down_links(warnings: Iterable[HealthWarning]) -> Iterator[tuple[str, int, str]]:
-    """Yield the node, the link number and the unreachable peer for each link that these warnings report as down."""
-    for warning in warnings:
-        if found := re.match(r"link ([0-7]) to (.+?) is down", warning.text):
-            yield from ((warning.node, int(found[1]), peer) for peer in found[2].split(", "))
 
 
 def join_remedy(problem: str, remedy: str) -> str:

@@ -9,7 +9,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from standfast.wire.health import HealthWarning, split_remedy
+from standfast.wire.health import WarningFields
 
 
 class StorageKind(StrEnum):
@@ -103,11 +103,11 @@ class NodeStorage(Struct, frozen=True, kw_only=True):
     items: tuple[StorageItem, ...]
 
 
-def find_warning_item(reports: Iterable[NodeStorage], warning: HealthWarning) -> StorageItem | None:
-    """Return the item that caused a health warning, if any."""
-    problem = split_remedy(warning.text)[0].removesuffix("…")
-    items = (item for report in reports if report.node == warning.node for item in report.items)
-    return next((item for item in items if item.summary.startswith(problem)), None)
+def find_warning_item(reports: Iterable[NodeStorage], node: str, fields: WarningFields) -> StorageItem | None:
+    """Return the item that caused a node's health warning, if any."""
+    items = (item for report in reports if report.node == node for item in report.items)
+    wanted = fields.storage_kind, fields.storage_name
+    return next((item for item in items if (item.kind, item.name) == wanted), None)
 
 
 def describe_kind(kind: str) -> str:

@@ -27,7 +27,7 @@ def test_frozen_disk_is_reported_until_it_is_thawed(tmp_path: Path) -> None:
     writer = Thread(target=watch.run_once)
 
     def is_hung() -> bool:
-        return any("hanging" in text for _, text in watch.list_warnings(time.monotonic() + HUNG_S))
+        return any("hanging" in one.problem for _, one in watch.list_warnings(time.monotonic() + HUNG_S))
 
     with ExitStack() as cleanup:
         run("mount", "-o", "loop", tmp_path / "disk", paths.state_dir)

@@ -25,7 +25,8 @@ from standfast.conf.remedies import REMEDIES
 from standfast.linux.disk_space import FilesystemUsage
 from standfast.wire.control import Status
 from standfast.wire.daemon import DaemonReport
-from standfast.wire.health import Check, ProblemKind, Severity, split_remedy
+from standfast.wire.health import Check, ProblemKind, Severity
+from standfast.wire.legacy_warnings import decode_warning
 from standfast.wire.storage import find_warning_item
 
 COROSYNC_MAJOR = "3"
@@ -127,11 +128,14 @@ def convert_health_warnings(status: Status) -> Iterator[Finding]:
     for warning in status.health:
         is_local = warning.node in local
         if not (is_local and warning.check in _CHECKED_DIRECTLY):
-            what, remedy = split_remedy(warning.text if is_local else warning.line)
-            item = find_warning_item(status.storage, warning)
+            fields = decode_warning(warning, status.storage)
+            what = fields.problem if is_local else f"{warning.node}: {fields.problem}"
+            item = find_warning_item(status.storage, warning.node, fields)
             is_serious = warning.check in _ERRORS or (item is not None and item.is_unusable)
             grade = Grade.ERROR if is_local and is_serious else Grade.WARNING
-            yield Finding(grade, _SUBJECTS.get(warning.check, warning.check.replace("-", " ")), what, remedy)
+            yield Finding(
+                grade, _SUBJECTS.get(warning.check, warning.check.replace("-", " ")), what, fields.remedy
+            )
 
 
 def choose_exit_status(findings: Sequence[Finding]) -> int:

@@ -25,18 +25,17 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.record import ServiceState
 from standfast.services.repeated_failures import FAIL_COUNT_EXPIRY_S, FailCount
-from standfast.wire.health import Check, HealthWarning, Problem, ProblemKind, Severity
+from standfast.wire.health import Check, HealthWarning, Problem, ProblemKind, Severity, WarningFields
 from standfast.wire.storage import NodeStorage
 from standfast.wire.storage_overview import group_storage_items, list_disk_mismatches
 
 REPEATED_FAILURES_MIN = 2  # the number of recent failures that triggers a warning
 # The service's own status already explains these states.
 INACTIVE_STATES = frozenset({ServiceState.STOPPED, ServiceState.FAILED, ServiceState.DISABLED})
-_MANAGER_STOPPED = Remark(
-    service=ServiceName(""),
-    text="rgmanager is stopped, so no service can run there; start it with: service rgmanager start",
-    check=Check.MANAGER.value,
+_NO_MANAGER = WarningFields(
+    "rgmanager is stopped, so no service can run there", "start it with: service rgmanager start"
 )
+_MANAGER_STOPPED = Remark(ServiceName(""), _NO_MANAGER.text, Check.MANAGER.value, _NO_MANAGER)
 
 
 def list_health_warnings(node: Participant) -> tuple[HealthWarning, ...]:
@@ -55,7 +54,7 @@ def list_health_warnings(node: Participant) -> tuple[HealthWarning, ...]:
             name = state.name_of(member.nodeid)
             remarks[name] = (*remarks.get(name, ()), _MANAGER_STOPPED)
     return tuple(
-        HealthWarning(node=name, check=remark.check, text=remark.text)
+        HealthWarning(node=name, check=remark.check, text=remark.text, fields=remark.fields)
         for name, reported in remarks.items()
         for remark in reported
         if not remark.service
@@ -165,9 +164,11 @@ def _list_conflict_warnings(config: Cluster) -> tuple[Problem, ...]:
     return tuple(
         build_warning(
             "",
-            f"{' and '.join(holder.service for holder in holders)} have the same "
-            f"{describe_exclusive_identifier(identifier)}, so only one of them runs; "
-            "remove it from the others with: standfast resource remove",
+            WarningFields(
+                f"{' and '.join(holder.service for holder in holders)} have the same "
+                f"{describe_exclusive_identifier(identifier)}, so only one of them runs",
+                "remove it from the others with: standfast resource remove",
+            ),
             topic=f"conflict:{holders[0].service}",
             page="services",
         )
@@ -230,7 +231,9 @@ def _list_mixed_release_warnings(session: Session, state: ClusterState) -> Itera
             f"{release or 'an earlier one'} on {', '.join(names)}" for release, names in sorted(found.items())
         )
         releases = "; ".join(parts)
-        problem = build_warning("", f"the nodes run different releases: {releases}", topic="releases")
-        problem = replace(problem, state="the nodes run different releases", cause=releases, advice="")
+        problem = build_warning(
+            "", WarningFields(f"the nodes run different releases: {releases}"), topic="releases"
+        )
+        problem = replace(problem, state="the nodes run different releases", cause=releases)
         is_planned = state.rollout is not None and state.rollout.is_running
         yield replace(problem, severity=Severity.HINT, planned=True) if is_planned else problem

@@ -139,6 +139,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Migrate.awaited_nodes": 4,
     "Evaluated.awaited_nodes": 4,
     "Evaluated.attempt_on": 4,
+    "Remark.fields": 4,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
@@ -240,6 +241,7 @@ KINDS_SINCE: dict[str, int] = {
     "RequestWithdrawn": 4,
     "ConfirmStop": 4,
     "PendingChange": 4,
+    "WarningFields": 4,
     "Operation.confirm-stopped": 4,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").

@@ -134,7 +134,8 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         **_declare(_DISPLAY, "joined_s heard_s last_report"),
     },
     "Boot": _declare(_HELLO, "nodeid boot_id"),
-    "Remark": _declare(_REPORT, "service text check"),
+    "Remark": _declare(_REPORT, "service text check fields"),
+    "WarningFields": _declare(_REPORT, "problem remedy link peers storage_kind storage_name"),
     "StorageItem": {
         **_declare(_REPORT, "kind name condition detail remedy waits_for devices identity size_bytes"),
         **_declare(_REPORT, "lockspace volume_group journals votes is_master timeout_ms"),

@@ -14,7 +14,8 @@ from standfast.console.pages import badges
 from standfast.text import format_bytes
 from standfast.wire.control import ServiceStatus
 from standfast.wire.forecast import FailureForecast, ServiceForecast
-from standfast.wire.health import ServiceCondition, list_down_links
+from standfast.wire.health import ServiceCondition
+from standfast.wire.legacy_warnings import decode_warning
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replicas import CopyStatus
 
@@ -92,7 +93,8 @@ def build_diagram(
     for fate in fates:
         if fate.target is None or fate.target != fate.source:
             by_target.setdefault(fate.target, []).append(_describe_outcome(fate, rows.get(fate.service)))
-    down = [*list_down_links(cluster.status.health if cluster.status else ())]
+    warnings = [(one.node, decode_warning(one)) for one in (cluster.status.health if cluster.status else ())]
+    down = [(name, fields.link, peer) for name, fields in warnings for peer in fields.peers]
     link_count = max([link_count, *(number + 1 for _, number, _ in down)])
 
     def build_card(node: NodePicture, *, is_heard: bool) -> NodeCard:

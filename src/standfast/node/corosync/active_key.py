@@ -12,6 +12,7 @@ from standfast.conf.model import Cluster
 from standfast.engine.corosync.corosync_settings import read_cmap, write_cmap
 from standfast.node.corosync.corosync_process import get_key_path
 from standfast.node.files.files import read_file
+from standfast.wire.health import WarningFields
 
 _FINGERPRINT = "totem.standfast_key_fingerprint"
 _BACKUP = "standfast.key_fingerprint"  # a failed reload deletes the entry above, but keeps the old key
@@ -30,25 +31,28 @@ def read_active_fingerprint() -> str:
     return str(found.get(_BACKUP if has_failed else _FINGERPRINT, ""))
 
 
-def record_and_check_active_key(cluster: Cluster) -> str:
-    """Record the key if corosync has just read it; return a warning if the file differs from it, else "".
+def record_and_check_active_key(cluster: Cluster) -> WarningFields | None:
+    """Record the key if corosync has just read it; return a warning if the file differs from it.
 
     Can block; raises CorosyncError, OSError.
     """
     totem, key = cluster.messaging.totem, get_key_path(cluster)
     if totem.cipher == totem.hash == "none":
-        return ""
+        return None
     active = read_active_fingerprint()
     try:
         stored = compute_fingerprint(key)
     except (FileNotFoundError, IsADirectoryError):
-        return f"the key {key} is missing, so corosync cannot restart; copy it from another node"
+        return WarningFields(
+            f"the key {key} is missing, so corosync cannot restart", "copy it from another node"
+        )
     if not active:
         write_cmap(_BACKUP, stored)
         write_cmap(_FINGERPRINT, stored)
     if active in {"", stored}:
-        return ""
-    return (
-        f"{key} is not the key that corosync uses; before any node restarts, restore the old key, or put the new "
-        "one on every node and run on one: corosync-cfgtool -R"
+        return None
+    return WarningFields(
+        f"{key} is not the key that corosync uses",
+        "before any node restarts, restore the old key, or put the new "
+        "one on every node and run on one: corosync-cfgtool -R",
     )

@@ -17,6 +17,7 @@ from standfast.errors import StandfastError
 from standfast.ids import NodeId
 from standfast.node.corosync.partial_split import find_partial_partition, query_peer_node_lists
 from standfast.node.event_loop_yielding import compute_aligned_delay_s
+from standfast.wire.health import WarningFields
 
 REDUNDANT_POLL_S = 10.0
 _NO_THREAD = (RuntimeError, MemoryError)
@@ -149,7 +150,7 @@ class RedundantLinkMonitor:
         self._reported: dict[Link, str] = {}  # links reported as down, with the peer's name
 
     @property
-    def warnings(self) -> tuple[str, ...]:
+    def warnings(self) -> tuple[WarningFields, ...]:
         """One warning for each link that is down."""
         return tuple(_describe_down_links(self._reported))
 
@@ -172,10 +173,10 @@ class RedundantLinkMonitor:
             self._suspects = down
 
     def _log_link_changes(self, down: dict[Link, str], up: Collection[Link]) -> None:
-        for text in _describe_down_links(
+        for warning in _describe_down_links(
             {link: name for link, name in down.items() if link not in self._reported}
         ):
-            self._record_event("link.down", text)
+            self._record_event("link.down", warning.text)
         for link, name in self._reported.items():
             if link in up:
                 self._record_event("link.up", f"link {link[1]} to {name} works again")
@@ -194,10 +195,12 @@ async def _read_link_statistics(others: Collection[NodeId], links: int) -> dict[
         return None
 
 
-def _describe_down_links(down: dict[Link, str]) -> Iterator[str]:
+def _describe_down_links(down: dict[Link, str]) -> Iterator[WarningFields]:
     for number in sorted({number for _, number in down}):
-        names = ", ".join(sorted(name for link, name in down.items() if link[1] == number))
-        yield (
-            f"link {number} to {names} is down, and the cluster is using another link; fix the cable, "
-            "switch or firewall to restore redundancy; see: corosync-cfgtool -s"
+        peers = tuple(sorted(name for link, name in down.items() if link[1] == number))
+        yield WarningFields(
+            f"link {number} to {', '.join(peers)} is down, and the cluster is using another link",
+            "fix the cable, switch or firewall to restore redundancy; see: corosync-cfgtool -s",
+            link=number,
+            peers=peers,
         )

@@ -35,7 +35,7 @@ from standfast.wire.attributes import (
 )
 from standfast.wire.bans import list_bans
 from standfast.wire.control import Acknowledged, Answer, Failure
-from standfast.wire.health import Check
+from standfast.wire.health import Check, WarningFields
 
 CONFIRM_S_MAX = 10.0
 BEST_EFFORT_S_MAX = 1.0  # for a write that succeeds even if it is not confirmed
@@ -59,7 +59,9 @@ class AttributeSubsystem:
             record_event=runtime.record_event,
             tasks=runtime.tasks,
         )
-        self._warnings: dict[str, tuple[str, float]] = {}  # text and expiry, by caller and program
+        self._warnings: dict[
+            str, tuple[WarningFields, float]
+        ] = {}  # with their expiry, by caller and program
 
     def start(self) -> None:
         """Create the command directory and resume the previous daemon's writes."""
@@ -67,7 +69,12 @@ class AttributeSubsystem:
         try:
             _link_commands(directory)
         except OSError as error:
-            self._warn("", f"cannot create {directory}: {error.strerror}; fix that and restart the daemon")
+            self._warn(
+                "",
+                WarningFields(
+                    f"cannot create {directory}: {error.strerror}", "fix that and restart the daemon"
+                ),
+            )
         self._writer.resubmit_saved_writes()
 
     async def close(self, exit_reason: ExitReason) -> None:
@@ -85,13 +92,14 @@ class AttributeSubsystem:
         if state is not None and not self._runtime.dispatcher.is_closed:
             self._checks.follow_configuration(state.config.rm.checks)
 
-    def list_warnings(self) -> Iterator[tuple[Check, str]]:
+    def list_warnings(self) -> Iterator[tuple[Check, WarningFields]]:
         """Yield the failing health checks, and the recent calls that could not be carried out."""
         for name, problem in self._checks.problems.items():
-            yield Check.HEALTHCHECK, problem and f"health check {name}: {problem}"
-        for text, until_s in self._warnings.values():
+            if problem:
+                yield Check.HEALTHCHECK, WarningFields(f"health check {name}: {problem}")
+        for warning, until_s in self._warnings.values():
             if time.monotonic() < until_s:
-                yield Check.PACEMAKER_COMMANDS, text
+                yield Check.PACEMAKER_COMMANDS, warning
 
     def handle_call(self, call: AttributeCall, caller: Caller, reply: ReplyCallback) -> None:
         """Answer a call, possibly later."""
@@ -175,13 +183,13 @@ class AttributeSubsystem:
     def _report_call(self, call: RunPacemakerCommand, result: str) -> None:
         caller = call.environment.get("OCF_RESOURCE_INSTANCE", "a program")
         line = collapse_to_line(shlex.join((call.program, *call.arguments)), 120)
-        text = f'{caller} called "{line}": {result}; see docs/workloads/ocf-agents.md'
-        self._warn(f"{caller} {call.program}", collapse_to_line(text, 400))
+        problem = collapse_to_line(f'{caller} called "{line}": {result}', 360)
+        self._warn(f"{caller} {call.program}", WarningFields(problem, "see docs/workloads/ocf-agents.md"))
 
-    def _warn(self, key: str, text: str) -> None:
-        if self._warnings.pop(key, ("", 0))[1] < time.monotonic():
-            self._runtime.record_event("agent.pacemaker-call", text)
-        self._warnings[key] = text, time.monotonic() + WARNING_S
+    def _warn(self, key: str, warning: WarningFields) -> None:
+        if self._warnings.pop(key, (None, 0))[1] < time.monotonic():
+            self._runtime.record_event("agent.pacemaker-call", warning.text)
+        self._warnings[key] = warning, time.monotonic() + WARNING_S
         if len(self._warnings) > WARNINGS_MAX:
             del self._warnings[next(iter(self._warnings))]
 

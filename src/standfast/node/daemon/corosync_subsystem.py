@@ -19,7 +19,7 @@ from standfast.node.daemon.quorum_disk_subsystem import QuorumDiskSubsystem
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.ledger.event_log_writer import LINKS_LOST
 from standfast.node.stall_detection import StallDetector, compute_stall_threshold_ms, read_boottime_ms
-from standfast.wire.health import Check
+from standfast.wire.health import Check, WarningFields
 
 DEVICE_GRACE_MS = 10_000  # a quorum device needs time to connect and to vote in a new membership
 
@@ -83,18 +83,19 @@ class CorosyncSubsystem:
         """Return the current configuration and connectivity warnings; an empty string means none."""
         return self.reloader.warning, self._reachability.warning
 
-    def list_warnings(self) -> Iterator[tuple[Check, str]]:
+    def list_warnings(self) -> Iterator[tuple[Check, WarningFields]]:
         """Yield the health warnings about links and the quorum device."""
-        yield from ((Check.LINK, text) for text in self._links.warnings)
+        yield from ((Check.LINK, warning) for warning in self._links.warnings)
         device, count = self._get_participant().session.config.messaging.device, self.get_qdevice_votes()
         if device is None or count is None or count.device_votes:
             self._device_voted_ms = read_boottime_ms()
         elif read_boottime_ms() - self._device_voted_ms >= DEVICE_GRACE_MS:
             yield (
                 Check.QUORUM_DEVICE,
-                (
-                    f"quorum device {device.host} gives this node no vote; check corosync-qnetd on that host, and on "
-                    "this node: systemctl status corosync-qdevice; corosync-qdevice-tool -s"
+                WarningFields(
+                    f"quorum device {device.host} gives this node no vote",
+                    "check corosync-qnetd on that host, and on "
+                    "this node: systemctl status corosync-qdevice; corosync-qdevice-tool -s",
                 ),
             )
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from standfast.linux import disk_space
 from standfast.linux.kernel_calls import MOUNT_DATA_ONLY, mount
 from standfast.node.files.files import read_file
-from standfast.wire.health import Check
+from standfast.wire.health import Check, WarningFields
 from standfast.wire.paths import Paths
 
 _TMPFS_OPTIONS = "mode=0750,size=64m"  # a crash dumps corosync's 8 MB black box there
@@ -52,26 +52,26 @@ class DiskHealthMonitor:
             move_state_to_memory(disk_space.COROSYNC_STATE_DIR)
         self._disks = disk_space.measure_disk_usage(self._paths)
 
-    def list_warnings(self, now_s: float) -> Iterator[tuple[Check, str]]:
+    def list_warnings(self, now_s: float) -> Iterator[tuple[Check, WarningFields]]:
         """Yield the latest results without blocking. `now_s` is monotonic time."""
         pending = self._pending
         failed = next((pair for pair in self._errors.items() if pair[1]), None)
         if pending is not None and now_s - pending[1] >= disk_space.HUNG_S:
             failed = pending[0], f"a write has been hanging for more than {disk_space.HUNG_S} s"
         if failed is not None:
-            yield Check.DISK_FAILURE, f"{failed[0]} is not writable: {failed[1]}; {_REMEDY}"
+            yield Check.DISK_FAILURE, WarningFields(f"{failed[0]} is not writable: {failed[1]}", _REMEDY)
         yield from (
-            (Check.DISK_SPACE, _format_low_space_warning(disk)) for disk in self._disks if disk.is_nearly_full
+            (Check.DISK_SPACE, _describe_low_space(disk)) for disk in self._disks if disk.is_nearly_full
         )
 
 
-def _format_low_space_warning(disk: disk_space.FilesystemUsage) -> str:
+def _describe_low_space(disk: disk_space.FilesystemUsage) -> WarningFields:
     if disk.is_full:
-        return f"{disk.mount_point} is full: {disk.needs}; free disk space"
+        return WarningFields(f"{disk.mount_point} is full: {disk.needs}", "free disk space")
     free = disk.free_bytes // 1024 // 1024
-    return (
-        f"{disk.mount_point} is almost full, {free} MB are free; when it is full, {disk.needs}; free disk "
-        "space"
+    return WarningFields(
+        f"{disk.mount_point} is almost full, {free} MB are free",
+        f"when it is full, {disk.needs}; free disk space",
     )
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from standfast.cluster.state import ClusterState
 from standfast.node.files.conf_versions import is_edited_without_version_bump, record_drift
+from standfast.wire.health import WarningFields
 
 INTERVAL_S = 10
 
@@ -15,7 +16,7 @@ class ConfigDriftMonitor:
     """Compares the file with the active configuration when that changes, and at intervals. `warning` is the result."""
 
     def __init__(self, path: Path, versions: Path, log: Callable[[str], None]) -> None:
-        self.warning = ""
+        self.warning: WarningFields | None = None
         self.on_change: Callable[[], None] = lambda: None
         self._path = path
         self._versions = versions
@@ -38,19 +39,19 @@ class ConfigDriftMonitor:
                 async with asyncio.timeout(INTERVAL_S):
                     await self._is_due.wait()
             self._is_due.clear()
-            warning = await asyncio.to_thread(self._describe_drift, *self._active) if self._active else ""
+            warning = await asyncio.to_thread(self._describe_drift, *self._active) if self._active else None
             if warning != self.warning:
                 self.warning = warning
                 if warning:
-                    self._log(warning)
+                    self._log(warning.text)
                 self.on_change()
 
-    def _describe_drift(self, version: int, document: str) -> str:
+    def _describe_drift(self, version: int, document: str) -> WarningFields | None:
         if not is_edited_without_version_bump(self._path, version, document):
-            return ""
+            return None
         with suppress(OSError):  # retried at the next comparison
             record_drift(self._path, self._versions)
-        return (
-            f"{self._path} differs from the active version {version} but has the same config_version, and is not used; "
-            "see: standfast config diff"
+        return WarningFields(
+            f"{self._path} differs from the active version {version} but has the same config_version, and is not used",
+            "see: standfast config diff",
         )

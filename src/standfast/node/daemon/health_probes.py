@@ -33,7 +33,7 @@ from standfast.this_machine.required_programs import (
     describe_missing_programs,
     list_required_programs,
 )
-from standfast.wire.health import Check, join_remedy
+from standfast.wire.health import Check, WarningFields
 from standfast.wire.paths import paths_under
 
 NAMES_MAX = 3  # listed in one warning
@@ -61,8 +61,8 @@ class ProbeContext(Struct, frozen=True, kw_only=True):
     has_corosync: bool
 
 
-Probe = Callable[[ProbeContext], Iterable[str]]
-"""Returns warnings of the form "what is wrong; what to do". It must be cheap and must not use the network."""
+Probe = Callable[[ProbeContext], Iterable[WarningFields]]
+"""Returns the current warnings of one check. It must be cheap and must not use the network."""
 
 
 class ProbeRunner:
@@ -71,11 +71,11 @@ class ProbeRunner:
     def __init__(self, get_context: Callable[[], ProbeContext], probes: Mapping[Check, Probe]) -> None:
         self._get_context = get_context
         self._probes = probes
-        self._warnings: dict[Check, tuple[str, ...]] = dict.fromkeys(probes, ())
+        self._warnings: dict[Check, tuple[WarningFields, ...]] = dict.fromkeys(probes, ())
 
-    def list_warnings(self) -> list[tuple[Check, str]]:
+    def list_warnings(self) -> list[tuple[Check, WarningFields]]:
         """Return the latest results without blocking."""
-        return [(check, text) for check, texts in self._warnings.items() for text in texts]
+        return [(check, one) for check, found in self._warnings.items() for one in found]
 
     def run_forever(self) -> None:
         """Probe until the process ends."""
@@ -108,19 +108,21 @@ def create_probes(*, has_corosync: bool) -> Mapping[Check, Probe]:
     }
 
 
-def probe_hosts_file(context: ProbeContext) -> Iterator[str]:
+def probe_hosts_file(context: ProbeContext) -> Iterator[WarningFields]:
     """Warn of host names in cluster.conf that /etc/hosts lacks."""
     if names := find_names_not_in_hosts_file(list_host_names(context.cluster)):
-        yield f"it depends on DNS for {_format_truncated_names(names)}; add these names to /etc/hosts"
+        yield WarningFields(
+            f"it depends on DNS for {_format_truncated_names(names)}", "add these names to /etc/hosts"
+        )
 
 
-def probe_key_file_drift(context: ProbeContext) -> Iterator[str]:
+def probe_key_file_drift(context: ProbeContext) -> Iterator[WarningFields]:
     """Warn if the key file is not the key in use."""
     if warning := record_and_check_active_key(context.cluster):
         yield warning
 
 
-def probe_corosync_conf_drift(context: ProbeContext) -> Iterator[str]:
+def probe_corosync_conf_drift(context: ProbeContext) -> Iterator[WarningFields]:
     """Warn if corosync would restart with addresses or settings that the running cluster does not have."""
     cluster = context.cluster
     running = read_node_addresses(len(cluster.nodes), len(list_link_ports(cluster)))
@@ -128,15 +130,15 @@ def probe_corosync_conf_drift(context: ProbeContext) -> Iterator[str]:
         used = [ip_address(address) for address in running.get(node.nodeid, {}).values()]
         resolved = context.addresses.get(node.nodeid, ())
         if len(used) == len(resolved) and used != [ip_address(address) for address in resolved]:
-            yield (
-                f"{node.name} now resolves to {', '.join(resolved)}, but corosync uses {', '.join(map(str, used))}; "
-                "correct /etc/hosts or DNS, or stop all nodes and start them again"
+            yield WarningFields(
+                f"{node.name} now resolves to {', '.join(resolved)}, but corosync uses {', '.join(map(str, used))}",
+                "correct /etc/hosts or DNS, or stop all nodes and start them again",
             )
             break
     yield from describe_restart_only_changes(context)
 
 
-def describe_restart_only_changes(context: ProbeContext) -> Iterator[str]:
+def describe_restart_only_changes(context: ProbeContext) -> Iterator[WarningFields]:
     """Warn of a newer, inactive cluster.conf with a change that corosync accepts only at startup."""
     path = paths_under(context.prefix).cluster_conf
     data = read_file(Path(path))
@@ -145,9 +147,9 @@ def describe_restart_only_changes(context: ProbeContext) -> Iterator[str]:
         return
     for change in list_corosync_changes(context.cluster, stored)[:1]:
         if change.effect in {ReloadRequirement.STOP, ReloadRequirement.RESTART}:
-            yield (
-                f"{path} has an inactive change that needs a full cluster stop ({change.summary}); "
-                f"undo it before this node restarts, or apply it: standfast config apply --full-stop {path}"
+            yield WarningFields(
+                f"{path} has an inactive change that needs a full cluster stop ({change.summary})",
+                f"undo it before this node restarts, or apply it: standfast config apply --full-stop {path}",
             )
 
 
@@ -158,15 +160,15 @@ class MissingProgramProbe:
         self._cluster: Cluster | None = None
         self._required: Mapping[RequiredProgram, str] = {}
 
-    def __call__(self, context: ProbeContext) -> Iterator[str]:
+    def __call__(self, context: ProbeContext) -> Iterator[WarningFields]:
         """Return the warnings."""
         if context.cluster is not self._cluster:
             self._required = list_required_programs(context.cluster, context.nodename)
             self._cluster = context.cluster
-        return (join_remedy(*pair) for pair in describe_missing_programs(self._required, context.path))
+        return (WarningFields(*pair) for pair in describe_missing_programs(self._required, context.path))
 
 
-def probe_outdated_processes(context: ProbeContext) -> Iterator[str]:
+def probe_outdated_processes(context: ProbeContext) -> Iterator[WarningFields]:
     """Warn of cluster processes that still run a replaced program or library."""
     processes = [("standfastd", os.getpid(), "services keep running during: standfast node restart-daemon")]
     for pid_file, remedy in _COROSYNC_PROCESSES if context.has_corosync else ():
@@ -175,7 +177,10 @@ def probe_outdated_processes(context: ProbeContext) -> Iterator[str]:
                 processes.append((pid_file.stem, running.pid, remedy))
     for name, pid, remedy in processes:
         if replaced := list_deleted_mapped_binaries(pid):
-            yield f"a restart of {name} is due: it still runs the old {_format_truncated_names(replaced)}; {remedy}"
+            yield WarningFields(
+                f"a restart of {name} is due: it still runs the old {_format_truncated_names(replaced)}",
+                remedy,
+            )
 
 
 @lru_cache(maxsize=1)

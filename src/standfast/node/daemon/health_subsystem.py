@@ -5,6 +5,8 @@ import re
 import time
 from collections.abc import Callable, Iterable, Iterator
 
+from msgspec.structs import replace
+
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant_events import Event, HealthChecked
 from standfast.decoding import collapse_to_line
@@ -25,7 +27,7 @@ from standfast.node.files.boot_server_copy import BootServerConfigSync
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.node.stall_detection import StallDetector, read_boottime_ms
-from standfast.wire.health import ADVISORY, STALL_MS_MIN, STALLED, Check, split_remedy
+from standfast.wire.health import ADVISORY, STALL_MS_MIN, STALLED, Check, WarningFields
 from standfast.wire.ledger import DAY_MS
 from standfast.wire.paths import paths_under
 from standfast.wire.storage import EVENT_PREFIX, Condition, StorageItem
@@ -41,8 +43,8 @@ REFRESH_MS = 600_000  # warnings in which only measurements have changed are rep
 WARNINGS_MAX = 32  # per node: they are part of the state that every joiner gets
 CHARS_MAX = 400  # per warning
 
-WarningSource = Callable[[], Iterable[tuple[Check, str]]]
-"""Returns current warnings without blocking. Empty texts are ignored."""
+WarningSource = Callable[[], Iterable[tuple[Check, WarningFields | None]]]
+"""Returns current warnings without blocking. None stands for a check that passes."""
 
 
 class WarningReporter:
@@ -74,19 +76,26 @@ class WarningReporter:
 
     def _collect_warnings(self) -> tuple[Remark, ...]:
         """Return the warnings, most urgent first, so that the limit drops the least urgent."""
-        found = [pair for source in self._sources for pair in source() if pair[1]]
+        found = [(check, fields) for source in self._sources for check, fields in source() if fields]
         found.sort(key=lambda pair: list(Check).index(pair[0]))
         warnings = [
-            *(
-                Remark(ServiceName(""), collapse_to_line(text, CHARS_MAX), check.value)
-                for check, text in found
-            ),
+            *(_build_remark(check, fields) for check, fields in found),
             *(
                 Remark(name, collapse_to_line(text, CHARS_MAX))
                 for name, text in sorted(self._warnings.get_warnings().items())
             ),
         ]
         return tuple(sorted(warnings, key=lambda warning: warning.check in ADVISORY)[:WARNINGS_MAX])
+
+
+def _build_remark(check: Check, fields: WarningFields) -> Remark:
+    """Return a warning about the node with bounded, printable texts."""
+    limited = replace(
+        fields,
+        problem=collapse_to_line(fields.problem, CHARS_MAX),
+        remedy=collapse_to_line(fields.remedy, CHARS_MAX),
+    )
+    return Remark(ServiceName(""), collapse_to_line(fields.text, CHARS_MAX), check.value, limited)
 
 
 def _strip_numbers_from_warning(warning: Remark) -> Remark:
@@ -106,11 +115,11 @@ class HealthEventRecorder:
         self._stall_ms = 0
         self._stalled_at_ms = 0
 
-    def record_warnings(self, warnings: Iterable[tuple[Check, str]]) -> None:
+    def record_warnings(self, warnings: Iterable[tuple[Check, WarningFields | None]]) -> None:
         """Record each check that has begun or ceased to fail."""
-        current = {check: text for check, text in warnings if text and check not in _UNRECORDED}
+        current = {check: fields for check, fields in warnings if fields and check not in _UNRECORDED}
         for check in sorted(current.keys() - self._failing):
-            self._history.add("health.degraded", self._nodename, split_remedy(current[check])[0])
+            self._history.add("health.degraded", self._nodename, current[check].problem)
         for check in sorted(self._failing - current.keys()):
             self._history.add("health.restored", self._nodename, f"the {check} check passes again")
         self._failing = set(current)
@@ -191,7 +200,7 @@ class HealthSubsystem:
                     )
             await asyncio.sleep(compute_aligned_delay_s(INTERVAL_S))
 
-    def _list_warnings(self) -> Iterator[tuple[Check, str]]:
+    def _list_warnings(self) -> Iterator[tuple[Check, WarningFields | None]]:
         if self._corosync is not None:
             yield from self._corosync.list_warnings()
         yield from self._disks.list_warnings(time.monotonic())

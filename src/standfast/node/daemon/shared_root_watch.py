@@ -11,6 +11,7 @@ from pathlib import Path
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.node.files.files import read_file
 from standfast.node.stall_detection import read_boottime_ms
+from standfast.wire.health import WarningFields
 
 SHARED_ROOT_MOUNT = "/run/standfast-root/shared"  # mounted by the first boot stage
 POLL_S = 5.0  # polling interval
@@ -29,13 +30,13 @@ class SharedRootWatch:
         if self._server:
             call_in_background(self._poll_root_filesystem)
 
-    def get_warning(self, now_ms: int) -> str:
-        """Return a warning if the shared root has been unavailable for too long, otherwise ""."""
+    def get_warning(self, now_ms: int) -> WarningFields | None:
+        """Return a warning if the shared root has been unavailable for too long."""
         if not self._server or now_ms - self._answered_ms < SILENT_MS:
-            return ""
-        return (
-            f"its NFS root is not being served by {self._server}, so service processes may hang or fail; "
-            "run on that server: standfast boot check"
+            return None
+        return WarningFields(
+            f"its NFS root is not being served by {self._server}, so service processes may hang or fail",
+            "run on that server: standfast boot check",
         )
 
     def _poll_root_filesystem(self) -> None:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from standfast.decoding import collapse_to_line
 from standfast.node.daemon.health_probes import ProbeContext
-from standfast.wire.health import Check, join_remedy
+from standfast.wire.health import Check, WarningFields
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
 INTERVAL_S = 1.0
@@ -59,10 +59,14 @@ class StorageWatch:
         return tuple(items[:ITEMS_MAX])
 
 
-def list_storage_warnings(items: Iterable[StorageItem]) -> Iterator[tuple[Check, str]]:
+def list_storage_warnings(items: Iterable[StorageItem]) -> Iterator[tuple[Check, WarningFields]]:
     """Yield a health warning for each item with a problem."""
     for item in [item for item in items if item.has_problem][:WARNINGS_MAX]:
-        yield Check.STORAGE, join_remedy(item.summary, item.remedy or "see: standfast storage status")
+        remedy = item.remedy or "see: standfast storage status"
+        yield (
+            Check.STORAGE,
+            WarningFields(item.summary, remedy, storage_kind=item.kind, storage_name=item.name),
+        )
 
 
 class _ProbeThread:

@@ -10,6 +10,7 @@ from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.node.files.name_resolver import SLOW_WAIT_S, Resolution, get_resolver
 from standfast.node.files.qdevice_hosts import update_qdevice_hosts
+from standfast.wire.health import WarningFields
 
 REFRESH_S = 60.0
 NAMES_SHOWN_MAX = 3
@@ -35,13 +36,16 @@ class NodeAddressCache:
         }
 
     @property
-    def warning(self) -> str:
-        """The warning about names that used to resolve and now do not, or ""."""
+    def warning(self) -> WarningFields | None:
+        """The warning about names that used to resolve and now do not, if any."""
         names = [name for name, result in self._resolved.items() if result.error and result.addresses]
         if not names:
-            return ""
+            return None
         more = f" and {len(names) - NAMES_SHOWN_MAX} more" if len(names) > NAMES_SHOWN_MAX else ""
-        return f"DNS no longer resolves {', '.join(names[:NAMES_SHOWN_MAX])}{more}; fix DNS, or add the names to /etc/hosts"
+        return WarningFields(
+            f"DNS no longer resolves {', '.join(names[:NAMES_SHOWN_MAX])}{more}",
+            "fix DNS, or add the names to /etc/hosts",
+        )
 
     def set_config(self, cluster: Cluster) -> None:
         """Switch to this configuration, and resolve its names at once if they have changed."""

@@ -8,6 +8,7 @@ from pathlib import Path
 from standfast.cluster.state import ClusterState
 from standfast.node.files.files import read_file, replace_file
 from standfast.wire.boot_receipt import OFFER_NAME, RAM_ONLY, RECEIPT_PATH, make_receipt
+from standfast.wire.health import WarningFields
 from standfast.wire.paths import paths_under
 
 WAIT_S_MAX = 5.0  # how long a configuration change waits for a boot server
@@ -18,7 +19,7 @@ class BootServerConfigSync:
     """The state of the boot server's copy of cluster.conf. On a node with a disk nothing waits and nothing is reported."""
 
     def __init__(self, prefix: str, tasks: asyncio.TaskGroup) -> None:
-        self.warning = ""  # set while the confirmation is overdue
+        self.warning: WarningFields | None = None  # set while the confirmation is overdue
         self.on_change: Callable[[], None] = lambda: None
         self._receipt = Path(prefix or "/", RECEIPT_PATH)
         self._offer = Path(paths_under(prefix).versions, OFFER_NAME)
@@ -49,7 +50,7 @@ class BootServerConfigSync:
     def call_when_config_stored(self, callback: Callable[[str], None]) -> None:
         """Call back with "" once the offered configuration is stored, or with a warning after WAIT_S_MAX."""
         if self._settled.is_set():
-            callback(self.warning)
+            callback(self.warning.text if self.warning else "")
         else:
             self._waiters.append(callback)
 
@@ -64,12 +65,14 @@ class BootServerConfigSync:
         while not self._write_offer_and_check_receipt(document):
             if not self._settled.is_set() and loop.time() >= deadline:
                 self._notify_waiters(
-                    f"version {version} of {RAM_ONLY} on this diskless node: no boot server has "
-                    "confirmed storing it, so a power failure of all nodes can undo it; run on the boot server: "
-                    "standfast boot check"
+                    WarningFields(
+                        f"version {version} of {RAM_ONLY} on this diskless node: no boot server has "
+                        "confirmed storing it, so a power failure of all nodes can undo it",
+                        "run on the boot server: standfast boot check",
+                    )
                 )
             await asyncio.sleep(OVERDUE_POLL_S if self._settled.is_set() else POLL_S)
-        self._notify_waiters("")
+        self._notify_waiters(None)
 
     def _write_offer_and_check_receipt(self, document: bytes) -> bool:
         """Write the offer unless it is in place, and return whether the receipt is for this document."""
@@ -80,11 +83,11 @@ class BootServerConfigSync:
             return read_file(self._receipt) == make_receipt(document)
         return False
 
-    def _notify_waiters(self, warning: str) -> None:
+    def _notify_waiters(self, warning: WarningFields | None) -> None:
         if warning != self.warning:
             self.warning = warning
             self.on_change()
         self._settled.set()
         waiters, self._waiters = self._waiters, []
         for callback in waiters:
-            callback(warning)
+            callback(warning.text if warning else "")

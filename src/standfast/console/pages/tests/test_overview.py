@@ -118,10 +118,10 @@ def test_clone_is_one_row_whose_menu_acts_on_what_the_page_is_about(tmp_path, pa
 
 
 def test_links_quorum_and_load_are_shown(tmp_path):
-    (text,) = _describe_down_links({(2, 1): "vapp2", (3, 1): "vapp3"})
+    (fields,) = _describe_down_links({(2, 1): "vapp2", (3, 1): "vapp3"})
     status = replace(
         HEALTHY.status,
-        health=(HealthWarning(node="vapp1", check=Check.LINK, text=text),),
+        health=(HealthWarning(node="vapp1", check=Check.LINK, text="reworded", fields=fields),),
         election=replace(HEALTHY.status.election, device_votes_expected=1),
     )
     load = MachineLoad(average=2.5, cpus=8, memory_used=8 << 30, memory_total=32 << 30)

@@ -66,7 +66,7 @@ def test_failing_probe_causes_a_warning() -> None:
         raise OSError("no such device")
 
     with watch_probes(fail) as watch:
-        assert [text for _, text in list_storage_warnings(watch.list_items(0))] == [
+        assert [one.text for _, one in list_storage_warnings(watch.list_items(0))] == [
             "iSCSI disk status cannot be checked: no such device; see: standfast storage status"
         ]
 

@@ -1,0 +1,20 @@
+"""Recovers the fields of a health warning from its text, which is all that protocols 2 and 3 carry. Pure."""
+
+import re
+from collections.abc import Iterable
+
+from standfast.wire.health import HealthWarning, WarningFields, split_remedy
+from standfast.wire.storage import NodeStorage
+
+
+def decode_warning(warning: HealthWarning, reports: Iterable[NodeStorage] = ()) -> WarningFields:
+    """Return the fields of a warning of any release. A storage item is identified only if `reports` has it."""
+    if warning.fields is not None:
+        return warning.fields
+    problem, remedy = split_remedy(warning.text)
+    if found := re.match(r"link ([0-7]) to (.+?) is down", warning.text):
+        return WarningFields(problem, remedy, link=int(found[1]), peers=tuple(found[2].split(", ")))
+    for item in (item for report in reports if report.node == warning.node for item in report.items):
+        if item.summary.startswith(problem.removesuffix("…")):
+            return WarningFields(problem, remedy, storage_kind=item.kind, storage_name=item.name)
+    return WarningFields(problem, remedy)
