@@ -81,7 +81,8 @@ def _describe_reaction(link: _Link, *, is_colocated: bool, is_ordered: bool) -> 
     if link.element == "colocate" and link.is_required and link.role == "primary" and not is_ordered:
         return "the follower is restarted when the primary fails, even if the same node is promoted again"
     is_stopped = link.element == "after" and link.is_required and link.mode != "soft"
-    if is_stopped and not (is_colocated or link.service.is_clone):
+    is_bound = is_colocated and (link.role == "primary" or (link.other.copies or 1) == 1)  # to a single node
+    if is_stopped and not (is_bound or link.service.is_clone):
         return (
             "a dependent that was stopped for its dependency is placed anew, so it may start on another node"
         )

@@ -189,6 +189,16 @@ def test_scores_and_stickiness_of_followers_count_for_their_leader():
         ),
         (order("start a", "start b"), ['b <after service="a"/>'], [PLACED_ANEW]),
         (order("stop b", "stop a"), ['b <after service="a"/>'], [PLACED_ANEW]),
+        (
+            colocation("a", "c") + order("start c", "start a"),
+            ['a <colocate service="c"/>', 'a <after service="c"/>'],
+            [PLACED_ANEW],
+        ),
+        (
+            colocation("b", "a") + order("start a", "start b"),
+            ['b <colocate service="a"/>', 'b <after service="a"/>'],
+            [],
+        ),
         (order("start a", "start b", 'score="0"'), ['b <after service="a" required="0"/>'], []),
         (order("start a", "start b", 'symmetrical="false"'), ['b <after service="a" mode="soft"/>'], []),
         (order("start a", "promote m"), ['m <after service="a" for="primary"/>'], []),
