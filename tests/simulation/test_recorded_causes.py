@@ -150,3 +150,17 @@ def test_outage_continues_under_the_new_name(before: tuple[str, ...], until_ms: 
 
     (outage,) = cluster.build_report().outages
     assert (outage.service, outage.until_ms, outage.is_planned) == ("service:www", until_ms, True)
+    assert until_ms is None or "asked to rename service:web to service:www" in outage.why
+
+
+@pytest.mark.parametrize(("rule", "node"), [("separate", "node2"), ("colocate", "node3")])
+def test_service_that_makes_way_for_a_moved_one_is_planned(rule: str, node: str) -> None:
+    other = f'<service name="other"><{rule} service="web"/></service>'
+    cluster = LoggedCluster(WEB, other)
+    cluster.tell(f"ask -r service:web by=1 on={node[-1]}", "time 2000")
+
+    outages = cluster.build_report().outages
+    assert {one.service for one in outages} == {"service:web", "service:other"}
+    assert {(one.why.partition(" asked ")[2], one.is_planned) for one in outages} == {
+        (f"to move service:web to {node}", True)
+    }

@@ -8,12 +8,14 @@ from operator import attrgetter
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.causes import trace_causes
+from standfast.ledger.causes import REACTION_MS, trace_causes
 from standfast.ledger.last_alive import LastAliveIndex, ServiceEndTime
+from standfast.ledger.legacy_text import is_daemon_restart
 from standfast.ledger.line_fields import get_reason
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_state import UP, Interruption
 from standfast.wire.ledger import DAEMON_STARTED, LedgerLine
+from standfast.wire.reasons import ReasonCode
 
 UNWATCHED_MS = 10_000  # a shorter absence fits between two status checks
 
@@ -30,6 +32,7 @@ class Absence(Struct, frozen=True, kw_only=True):
     why: str
     unwatched: tuple[str, ...] = ()
     unsure_ms: int = 0  # the absence may have begun up to this much earlier
+    is_planned: bool = False  # a requested restart of the daemon, or a fencing drill
 
 
 def find_absences(
@@ -94,7 +97,25 @@ def _build_absence(
         why = str(get_reason(chain[0]))
     if first.event == DAEMON_STARTED and not first.unsure_ms:
         why = "its daemon was not running"
-    return Absence(node=first.subject, from_ms=from_ms, until_ms=until_ms, why=why)
+    is_planned = first.event == "member.lost" and get_reason(first).code is ReasonCode.FENCE_DRILL
+    if request := _find_restart_request(first, from_ms, until_ms, lines):
+        why, is_planned = describe_root_cause((request,)), True
+    return Absence(node=first.subject, from_ms=from_ms, until_ms=until_ms, why=why, is_planned=is_planned)
+
+
+def _find_restart_request(
+    first: LedgerLine, from_ms: int, until_ms: int | None, lines: Sequence[LedgerLine]
+) -> LedgerLine | None:
+    """Return the request for a restart of the daemon that began an absence, unless the node was lost after all."""
+    start = bisect_left(lines, from_ms - REACTION_MS, key=attrgetter("at_ms"))
+    end = len(lines) if until_ms is None else bisect_left(lines, until_ms, key=attrgetter("at_ms"))
+    request = None
+    for line in (one for one in lines[start:end] if one.subject == first.subject):
+        if is_daemon_restart(line) and line.at_ms <= first.at_ms:
+            request = line
+        elif line.event in ("member.online", "member.lost", "fence.began", "operator.refused"):
+            request = None
+    return request
 
 
 def _add_unmonitored_services(

@@ -7,6 +7,8 @@ from itertools import takewhile
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.ledger.legacy_causes import infer_service_cause
+from standfast.ledger.legacy_text import get_request_target
+from standfast.ledger.line_fields import get_reason
 from standfast.ledger.service_state import STATES
 from standfast.wire.ledger import (
     DAEMON_STARTED,
@@ -19,6 +21,7 @@ from standfast.wire.ledger import (
     WaitKind,
     find_last_index,
 )
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 STEPS_MAX = 50
 NEARBY_MS = 2000  # maximum time between a daemon's exit and its peers losing contact with it
@@ -105,6 +108,12 @@ def _find_service_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) 
     recorded = _resolve_cause(line, lines, at)
     if recorded is None and line.event == "service.starting":
         recorded = _find_start_trigger(line, lines, at, own)
+    if kind == CauseKind.SERVICE and _get_eviction_reason(line).code is ReasonCode.NEEDS_COLOCATION:
+        # The other service may have been in its place for long, and only the rule is new.
+        change = find_last_index(lines, at, lambda one: one.event == "config.activated")
+        is_newer = change is not None and change > max(recorded or 0, own or 0)
+        if change is not None and is_newer and line.at_ms - lines[change].at_ms <= REACTION_MS:
+            return change
     if recorded is not None and (own is None or recorded > own):
         return recorded
     if kind is not None and own is not None and lines[own].event != "service.started":
@@ -147,6 +156,7 @@ def _find_placement_change(
     """Find the change to which the scheduler reacted: a configuration, a ban, an attribute or a node's return."""
     subjects = (cause.subject, line.subject, get_configured_name(ServiceName(line.subject)))
     attribute = None
+    eviction = _get_eviction_reason(line)
     for n in range(at - 1, -1, -1):
         one = lines[n]
         if one.subject == line.subject and one.event in STATES:
@@ -162,9 +172,26 @@ def _find_placement_change(
         is_setting = one.event == "operator.asked" and one.told_by and one.subject in subjects
         if is_setting or one.event == "config.activated":
             return n
+        if _is_displacing(one, eviction, cause.subject):
+            return n
         if attribute is None and one.event == "attribute.changed" and cause.subject in ("", one.subject):
             attribute = n
     return attribute
+
+
+def _get_eviction_reason(line: LedgerLine) -> Reason:
+    """Return the requirement because of which a service has to leave its node, or NO_REASON."""
+    reason = get_reason(line)
+    inner = reason.arguments.get("reason")
+    return inner if reason.code is ReasonCode.MUST_LEAVE and isinstance(inner, Reason) else NO_REASON
+
+
+def _is_displacing(line: LedgerLine, eviction: Reason, node: str) -> bool:
+    """Return True if the line is about the service for which another one has to leave `node`."""
+    is_sent = line.event == "operator.asked" and get_request_target(line) == node
+    if eviction.code is ReasonCode.NEEDS_SEPARATION and (is_sent or line.event in STATES):
+        return get_configured_name(ServiceName(line.subject)) in str(eviction.arguments["service"]).split()
+    return is_sent and eviction.code is ReasonCode.NEEDS_CAPACITY
 
 
 def _find_daemon_exit(loss: LedgerLine, lines: Sequence[LedgerLine], at: int) -> int | None:
@@ -176,12 +203,16 @@ def _find_daemon_exit(loss: LedgerLine, lines: Sequence[LedgerLine], at: int) ->
 
 
 def _find_quorum_loss(stop: LedgerLine, lines: Sequence[LedgerLine]) -> int | None:
-    """Find the quorum loss that made a node stop a service. Both are logged together, in either order."""
-    first, end = (
-        bisect_right(lines, stop.at_ms + ms, key=lambda one: one.at_ms) for ms in (-SAME_MS, SAME_MS)
-    )
-    near = range(first, end)
-    return next((n for n in near if (lines[n].event, lines[n].subject) == ("quorum.lost", stop.node)), None)
+    """Find the quorum loss that made a node stop a service. The first stop can be logged just before it."""
+    end = bisect_right(lines, stop.at_ms + SAME_MS, key=lambda one: one.at_ms)
+    for n in range(end - 1, -1, -1):
+        one = lines[n]
+        if (one.event, one.subject) == ("quorum.lost", stop.node):
+            return n
+        has_ended = one.event in ("quorum.regained", DAEMON_STARTED) and one.subject == stop.node
+        if has_ended and one.at_ms < stop.at_ms - SAME_MS:
+            break
+    return None
 
 
 def _matches_cause(cause: Cause, earlier: LedgerLine, line: LedgerLine) -> bool:

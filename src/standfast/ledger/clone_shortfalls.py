@@ -9,8 +9,11 @@ from msgspec.structs import replace
 
 from standfast.conf.instances import is_copy
 from standfast.ledger.clone_outages import InstanceChange, get_outage_subject, group_instance_changes
+from standfast.ledger.service_location import list_known_nodes
 from standfast.ledger.service_state import Interruption, begin_interruption
 from standfast.wire.ledger import CLONE_RESIZED, LedgerLine
+
+_STANDBY_EVENTS = ("node.drained", "node.undrained")
 
 
 class Shortfall(NamedTuple):
@@ -30,11 +33,15 @@ def find_shortfalls(interruptions: Sequence[Interruption], lines: Sequence[Ledge
     sizes: dict[str, list[InstanceChange]] = defaultdict(list)
     for change in _iter_size_changes(lines):
         sizes[get_outage_subject(change.instance)].append(change)
+    standbys = [InstanceChange(one.at_ms, one.subject, one) for one in lines if one.event in _STANDBY_EVENTS]
+    nodes = len(list_known_nodes(lines)) if changes else 0
     found = (
         shortfall
         for clone, own in changes.items()
         if clone.startswith("service:")
-        for shortfall in _iter_shortfalls(sorted((*sizes[clone], *own), key=attrgetter("at_ms")))
+        for shortfall in _iter_shortfalls(
+            sorted((*standbys, *sizes[clone], *own), key=attrgetter("at_ms")), nodes
+        )
     )
     return sorted(found, key=lambda one: (one.from_ms, one.missing.service))
 
@@ -52,19 +59,26 @@ def _iter_size_changes(lines: Iterable[LedgerLine]) -> Iterator[InstanceChange]:
             yield InstanceChange(line.at_ms, line.subject, line, interruption=failure)
 
 
-def _iter_shortfalls(changes: Iterable[InstanceChange]) -> Iterator[Shortfall]:
+def _iter_shortfalls(changes: Iterable[InstanceChange], nodes: int) -> Iterator[Shortfall]:
+    """Yield the shortfalls of one clone. As in the status, a clone for all `nodes` wants no copy on one in standby."""
+    standby: set[str] = set()
     running: set[str] = set()
     missing: dict[str, Interruption] = {}  # oldest first
     wanted = 0  # 0: the lines are from an earlier release, and each copy that has run counts as wanted
     ongoing: Shortfall | None = None
     for at_ms, instance, line, node, begun in changes:
         wanted = line.wanted or wanted
-        if begun is not None:
+        if line.event == "node.drained":
+            standby.add(line.subject)
+        elif line.event == "node.undrained":
+            standby.discard(line.subject)
+        elif begun is not None:
             if instance in running or len(running) + len(missing) < wanted:
                 missing.setdefault(instance, begun)
             running.discard(instance)
         elif node:
             running.add(instance)
+            standby.discard(node)
             if missing.pop(instance, None) is None and missing and not wanted:
                 del missing[next(iter(missing))]
         elif line.event != CLONE_RESIZED:
@@ -73,9 +87,10 @@ def _iter_shortfalls(changes: Iterable[InstanceChange]) -> Iterator[Shortfall]:
         while wanted and missing and len(running) + len(missing) > wanted:
             del missing[next(iter(missing))]  # a spare has replaced it, or fewer copies are wanted
         current = None
-        if running and missing:
-            total = wanted or len(running) + len(missing)
-            current = Shortfall(at_ms, None, len(running), total, missing[next(reversed(missing))])
+        total = wanted or len(running) + len(missing)
+        lacking = [one for one in missing.values() if total < nodes or one.source not in standby]
+        if running and lacking:
+            current = Shortfall(at_ms, None, len(running), total - len(missing) + len(lacking), lacking[-1])
         if ongoing is not None and current is not None and ongoing[2:] == current[2:]:
             continue
         if ongoing is not None and ongoing.from_ms < at_ms:

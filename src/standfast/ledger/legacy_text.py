@@ -71,7 +71,24 @@ def get_observation(line: LedgerLine) -> str:
 def rename_operation(text: str) -> str:
     """Return the text of an `operator.asked` line in the words of today's commands."""
     verb, _, rest = text.partition(" ")
+    if verb == "record":  # the result of a fence agent that an operator ran, as in a drill
+        return text.removesuffix(" manually")
     return _OPERATIONS[verb].format(rest) if verb in _OPERATIONS else text
+
+
+def get_request_target(line: LedgerLine) -> str:
+    """Return the node to which an `operator.asked` line sends a service, or "" if it names none."""
+    return line.text.partition(f" {line.subject} to ")[2]
+
+
+def is_daemon_restart(line: LedgerLine) -> bool:
+    """Return True for an operator's request to restart the daemon of the line's subject."""
+    return line.event == "operator.asked" and line.text == f"restart the daemon of {line.subject}"
+
+
+def strip_failed_stop_advice(refusal: str) -> str:
+    """Return the text of an `operator.refused` line without the remedies for a failed stop."""
+    return refusal.partition("; it is recovered after ")[0]
 
 
 def _match_service_location(text: str) -> re.Match[str]:

@@ -15,14 +15,14 @@ from typing import NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
 from standfast.ledger.causes import NODE_RETURNS, OPERATOR_EVENTS
 from standfast.ledger.line_fields import get_reason
-from standfast.ledger.sentences import describe_root_cause
+from standfast.ledger.sentences import describe_failure, describe_root_cause, get_requester
 from standfast.ledger.service_state import FAILURE_EVENTS, STATES, Interruption
 from standfast.ledger.unknown_time import UNSURE_MS
-from standfast.wire.ledger import WAIT_BEGAN, CauseKind, LedgerLine, WaitKind, find_last_index
+from standfast.wire.ledger import RENAMED, WAIT_BEGAN, CauseKind, LedgerLine, WaitKind, find_last_index
 from standfast.wire.reasons import ReasonCode
 
 _FAULTS = FAILURE_EVENTS | {"service.failed", "member.lost", "fence.done"}
@@ -42,6 +42,8 @@ _PLANNED_REASONS = frozenset(
 )
 _PLANNED_WAITS = frozenset({WaitKind.MAINTENANCE, WaitKind.OPERATOR})
 _UNPLANNED_WAITS = frozenset({WaitKind.FENCING, WaitKind.RETRY})
+_STANDBY_EVENTS = frozenset({"node.drained", "node.undrained"})
+_PRESENCE_EVENTS = frozenset({"member.online", "member.lost", "member.left", "member.away"})
 
 _get_time = attrgetter("at_ms")
 
@@ -88,7 +90,11 @@ class OutageDivider:
         self._lines = lines
         self._waits: dict[str, list[LedgerLine]] = defaultdict(list)
         self._faults: dict[str, list[LedgerLine]] = defaultdict(list)  # by node or configured service
+        self._node_events: dict[str, list[LedgerLine]] = defaultdict(list)
+        self._renames = {(line.at_ms, line.subject): line for line in lines if line.event == RENAMED}
         for line in lines:
+            if line.event in _STANDBY_EVENTS or line.event in _PRESENCE_EVENTS:
+                self._node_events[line.subject].append(line)
             if line.wait:
                 self._waits[line.subject].append(line)
             if _is_fault(line) or line.wait in _UNPLANNED_WAITS:
@@ -98,7 +104,7 @@ class OutageDivider:
         self, outage: Interruption, chain: Sequence[LedgerLine], until_ms: int
     ) -> tuple[OutageShare, ...]:
         """Return the shares of an outage up to `until_ms`, that of the root cause first. They add up to its length."""
-        root = OutageShare(describe_root_cause(chain), is_planned_stop(chain))
+        root = OutageShare(self._describe_root(outage, chain), is_planned_stop(chain))
         turns = [_Turn(outage.from_ms, root)]
         for at_ms, share in self._iter_turns(outage, root, chain[0], until_ms):
             if share != turns[-1].share:
@@ -108,6 +114,26 @@ class OutageDivider:
         # A brief wait is ordinary latency, but even a brief failure means that the outage did not go as planned.
         kept = [one for one in others if one.ms >= UNSURE_MS or (one.ms and root.is_planned > one.is_planned)]
         return (replace(first, ms=turns[-1].at_ms - outage.from_ms - sum(one.ms for one in kept)), *kept)
+
+    def _describe_root(self, outage: Interruption, chain: Sequence[LedgerLine]) -> str:
+        """Describe the root cause. A configuration that renames the service is described as that rename."""
+        for line in chain if chain[0].event == "operator.asked" else ():
+            if line.event == "config.activated" and (new := self._renames.get((line.at_ms, outage.service))):
+                old_name, new_name = (
+                    get_configured_name(ServiceName(one)) for one in (new.source, new.subject)
+                )
+                return f"{get_requester(chain[0])} asked to rename {old_name} to {new_name} ({line.text})"
+        return describe_root_cause(chain)
+
+    def _find_node_obstacle(self, node: str, at_ms: int) -> OutageShare | None:
+        """Return the wait for a node that is in standby or absent at this time."""
+        latest = _select_period(self._node_events.get(node, ()), 0, at_ms)[::-1]
+        if next((one.event for one in latest if one.event in _STANDBY_EVENTS), "") == "node.drained":
+            return OutageShare(f"waiting for the standby of {node} to end", is_planned=True)
+        presence = next((one.event for one in latest if one.event in _PRESENCE_EVENTS), "member.online")
+        if presence == "member.online":
+            return None
+        return OutageShare(f"waiting for {node} to rejoin", is_planned=presence == "member.left")
 
     def _iter_turns(
         self, outage: Interruption, base: OutageShare, root: LedgerLine, until_ms: int
@@ -153,11 +179,18 @@ class OutageDivider:
             # The log stalls from a node's failure until its loss is detected, and so the wait is recorded late.
             for loss in _select_period(faults, at_ms - UNSURE_MS, at_ms):
                 at_ms = min(at_ms, max(stopped_ms, loss.at_ms - loss.silent_ms))
+        later = _select_period(self._waits[line.subject], line.at_ms + 1, until_ms)
+        end_ms = later[0].at_ms if later else until_ms
+        if line.wait == WaitKind.MAINTENANCE and is_copy(line.subject):
+            # Maintenance delays nothing if the copy's node is still unavailable at its end.
+            if obstacle := self._find_node_obstacle(line.subject.rpartition("@")[2], end_ms):
+                return _Turn(at_ms, obstacle)
+        elif line.wait == WaitKind.NODE and (obstacle := self._find_node_obstacle(awaited, at_ms)):
+            return _Turn(at_ms, obstacle)
         if line.wait in _PLANNED_WAITS | _UNPLANNED_WAITS:
             is_planned = line.wait in _PLANNED_WAITS
         elif is_planned:
-            later = _select_period(self._waits[line.subject], line.at_ms + 1, until_ms)
-            is_planned = not _select_period(faults, line.at_ms, later[0].at_ms if later else until_ms)
+            is_planned = not _select_period(faults, line.at_ms, end_ms)
         return _Turn(at_ms, OutageShare(f"waiting {line.text}", is_planned))
 
 
@@ -174,6 +207,8 @@ def _is_fault(line: LedgerLine) -> bool:
 
 
 def _describe_fault(line: LedgerLine) -> str:
-    if line.event in FAILURE_EVENTS or line.event == "service.failed":
-        return f"after it failed on {line.node}"
+    if line.event == "service.failed":
+        return f"waiting for an operator after {describe_failure(line)}"
+    if line.event in FAILURE_EVENTS:
+        return f"after {describe_failure(line)}"
     return f"after the loss of {line.node or line.subject}"

@@ -15,11 +15,11 @@ from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.legacy_text import rename_operation
 from standfast.ledger.line_fields import get_fence_failure, get_fence_outcome
 from standfast.ledger.outage_shares import OutageDivider, OutageShare
-from standfast.ledger.sentences import describe_event, get_requester, strip_daemon_prefix
+from standfast.ledger.sentences import describe_event, describe_failure, get_requester, strip_daemon_prefix
 from standfast.ledger.service_state import FAILURE_EVENTS, Interruption
 from standfast.ledger.storage_periods import StoragePeriod, find_storage_periods
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod, find_unknown_periods
-from standfast.wire.ledger import CauseKind, LedgerLine, join_operator, split_operator
+from standfast.wire.ledger import RENAMED, CauseKind, LedgerLine, join_operator, split_operator
 
 
 class Step(Struct, frozen=True):
@@ -56,6 +56,7 @@ class Outage(Struct, frozen=True, kw_only=True):
     planned_ms: int = 0
     running: int = 0  # of a degraded clone: how many copies ran, of `wanted`
     wanted: int = 0
+    setback: str = ""  # the first failure during planned work, such as "its stop failed on vapp2"
 
     @property
     def later_shares(self) -> tuple[OutageShare, ...]:
@@ -129,6 +130,14 @@ class NewConfig(Struct, frozen=True, kw_only=True):
         return join_operator(_join_requester(user, self.node), command)
 
 
+class Rename(Struct, frozen=True):
+    """The change of a service's name."""
+
+    at_ms: int
+    old: str
+    new: str
+
+
 class Report(Struct, frozen=True, kw_only=True):
     """The events from `since_ms` to `until_ms`. `services` lists all services in the event log for that time."""
 
@@ -145,6 +154,7 @@ class Report(Struct, frozen=True, kw_only=True):
     storage: tuple[StoragePeriod, ...] = ()
     lost_locks: tuple[Step, ...] = ()
     degraded: tuple[Outage, ...] = ()  # periods in which a clone ran some copies, but too few
+    renames: tuple[Rename, ...] = ()
 
 
 _LOCK_LOSSES = frozenset({"lock.lost", "lock.killed"})
@@ -160,9 +170,19 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
     recent = [line for line in lines if since_ms <= line.at_ms <= until_ms]
     told = find_interruptions(lines)
     outages = merge_clone_outages(told, lines)
-    found = [
-        one for one in outages if _overlaps(one, since_ms, until_ms) and is_selected(one.service, service)
-    ]
+    renames = tuple(
+        dict.fromkeys(
+            Rename(line.at_ms, get_outage_subject(line.source), get_outage_subject(line.subject))
+            for line in recent
+            if line.event == RENAMED
+        )
+    )
+
+    def is_reported(name: str, period: Interruption | Shortfall) -> bool:
+        names = name, follow_renames(get_outage_subject(name), period.from_ms, renames)
+        return _overlaps(period, since_ms, until_ms) and any(is_selected(one, service) for one in names)
+
+    found = [one for one in outages if is_reported(one.service, one)]
     end_ms = max(until_ms, lines[-1].at_ms) if lines else until_ms
     away = tuple(one for one in find_absences(lines, since_ms, end_ms, told) if one.from_ms <= until_ms)
     unknown = find_unknown_periods(lines, outages, away, since_ms, until_ms)
@@ -187,7 +207,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
     degraded = (
         _build_degradation(one, divider, lines, until_ms)
         for one in find_shortfalls(told, lines)
-        if _overlaps(one, since_ms, until_ms) and is_selected(one.missing.service, service)
+        if is_reported(one.missing.service, one)
     )
     activations = [line for line in recent if line.event == "config.activated"]
     activated = {line.cause.subject for line in activations if line.cause is not None}
@@ -200,6 +220,7 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
         fencings=tuple(one for one in fencings if one.from_ms <= until_ms),
         blackouts=tuple(one for one in blackouts if one.from_ms <= until_ms),
         absences=away,
+        renames=renames,
         lost_locks=tuple(
             Step(line.at_ms, describe_event(line)) for line in recent if line.event in _LOCK_LOSSES
         ),
@@ -220,6 +241,14 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
 def is_selected(name: str, service: str) -> bool:
     """Return True if a report on `service` covers this name. A clone covers its instances, and "" everything."""
     return not service or service in (name, get_configured_name(ServiceName(name)))
+
+
+def follow_renames(name: str, at_ms: int, renames: Iterable[Rename]) -> str:
+    """Return the latest name of the service that had `name` at this time. `renames` are in order."""
+    for rename in renames:
+        if rename.old == name and rename.at_ms > at_ms:
+            name, at_ms = rename.new, rename.at_ms
+    return name
 
 
 def list_downtimes(outages: Iterable[Outage], degraded: Sequence[Outage]) -> list[Outage]:
@@ -250,7 +279,9 @@ def _build_outage(
         one, restored_ms = replace(one, until_ms=None, target=""), one.until_ms
     causes = trace_causes(one.first, lines)
     shares = divider.divide_outage(one, causes, one.from_ms + one.compute_duration_ms(until_ms))
+    troubles = [line for line in one.lines[1:] if line.event in _TROUBLES]
     return Outage(
+        setback=describe_failure(troubles[0]) if troubles and shares[0].is_planned else "",
         is_planned=all(share.is_planned for share in shares),
         shares=shares,
         planned_ms=sum(share.ms for share in shares if share.is_planned),
@@ -265,9 +296,7 @@ def _build_outage(
         source=one.source,
         target=one.target,
         why=shares[0].why,
-        troubles=tuple(
-            Step(line.at_ms, describe_event(line)) for line in one.lines[1:] if line.event in _TROUBLES
-        ),
+        troubles=tuple(Step(line.at_ms, describe_event(line)) for line in troubles),
         steps=tuple(Step(line.at_ms, describe_event(line)) for line in one.lines),
     )
 

@@ -3,9 +3,11 @@
 import re
 from collections.abc import Sequence
 
+from standfast.conf.instances import is_primary
 from standfast.ledger.legacy_text import get_problem, rename_operation
 from standfast.ledger.line_fields import get_fence_outcome, get_migration_route, get_reason
 from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine, split_operator
+from standfast.wire.reasons import ReasonCode
 
 # rgmanager's log line for a failed agent call, a frozen format that resources/agent_call.py writes
 _AGENT = re.compile(r"^(?:[\w ]+ failed: )?\w+ on .+? returned \d+ \([^)]*\): (?:[\w-]+:[^\s:]+: )?")
@@ -68,6 +70,14 @@ _STANDBY_TEMPLATES = {
     "node.drained": "{} was put in standby",
     "node.undrained": "{} was taken out of standby",
 }
+_ROLE_TEMPLATES = {
+    "service.stopping": "the copy on {node} has to be demoted{why}",
+    "service.stopped": "there is no primary",
+    "service.recovering": "there is no primary",
+    "service.starting": "the copy on {node} is being promoted",
+    "service.started": "the copy on {node} is the primary",
+}
+_FAILED_ACTIONS = {ReasonCode.START_FAILED: "start", ReasonCode.STOP_FAILED: "stop"}
 _FENCED = {
     "member": "{subject} rejoined and was not fenced",
     "left": "{subject} had left, and was not fenced",
@@ -111,6 +121,26 @@ def describe_event_for_service(line: LedgerLine, service: str) -> str:
         return describe_event(line)
     text = describe_event(line, line.subject)
     return f"{line.subject}: {text}" if line.event.startswith(("part.", "parts.", "stop.alone")) else text
+
+
+def describe_step(line: LedgerLine, service: str) -> str:
+    """Describe a line in the history of `service` in the words of today's commands, with roles for a primary."""
+    if line.event == "operator.asked" or line.event in _STANDBY_TEMPLATES:
+        return describe_root_cause((line,))
+    text = describe_event_for_service(line, service)
+    if line.subject == service and is_primary(service) and line.event in _ROLE_TEMPLATES:
+        why = get_service_reason(line)
+        text = _ROLE_TEMPLATES[line.event].format(node=line.node, why=why and f": {why}")
+    if line.event == "service.stopping" and (reason := get_reason(line)).code is ReasonCode.REQUESTED:
+        operation = rename_operation(f"{reason.arguments['operation']} it")
+        text = text.replace(str(reason), f"an operator asked to {operation}")
+    return text
+
+
+def describe_failure(line: LedgerLine) -> str:
+    """Return a clause for a failure of a service, such as "its stop failed on vapp2"."""
+    action = _FAILED_ACTIONS.get(get_reason(line).code)
+    return f"{f'its {action}' if action else 'it'} failed on {line.node}"
 
 
 def get_requester(line: LedgerLine) -> str:

@@ -11,7 +11,6 @@ from standfast.cli.times import format_local_time, parse_past_time
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
-from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.service_location import list_known_nodes, list_known_services, locate_service
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.text import describe_unknown_node, match_node_name
@@ -153,7 +152,7 @@ def resolve_instances(known: FactsAtTime, name: str, *, may_be_node: bool = Fals
         [name] if name in names else [one for one in names if get_configured_name(ServiceName(one)) == name]
     )
     if not found:
-        names = set(map(get_outage_subject, names))
+        names = {get_configured_name(ServiceName(one)) for one in names}
         trouble = f"{known.status_error}; " if known.status_error else ""
         nodes = f"; known nodes: {_join_names(_list_nodes(known))}" if may_be_node else ""
         raise QueryError(f'{trouble}no service "{name}"; known services: {_join_names(names)}{nodes}')

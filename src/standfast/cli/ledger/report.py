@@ -24,7 +24,9 @@ from standfast.cli.times import (
     parse_past_time,
 )
 from standfast.command_line.declaration import JSON, Command, Invocation, Option
+from standfast.conf.instances import get_configured_name
 from standfast.errors import RefusedError, StandfastError
+from standfast.ids import ServiceName
 from standfast.ledger.absences import exclude_removed_nodes
 from standfast.ledger.clone_outages import get_outage_subject
 from standfast.ledger.incidents import merge_repeated_outages
@@ -93,17 +95,24 @@ class ReportDocument(Struct, frozen=True, kw_only=True):
     now: Sequence[str]
     remarks: Sequence[str]
 
+    @property
+    def problems(self) -> list[str]:
+        """`now` for display. Its texts are those of the piped status, which calls a node in standby drained."""
+        return [text.replace(": it is drained ", ": it is in standby ") for text in self.now]
+
     def as_text(self, width: int) -> str:
         """Render the report as plain text."""
         return render_report_text(
-            self.page, heading=self.heading, now=self.now, remarks=self.remarks, width=width
+            self.page, heading=self.heading, now=self.problems, remarks=self.remarks, width=width
         )
 
     def as_html(self) -> str:
         """Render the report as an HTML page."""
         from standfast.cli.ledger.report_html import render_html
 
-        return render_html(self.page, self.lines, heading=self.heading, now=self.now, remarks=self.remarks)
+        return render_html(
+            self.page, self.lines, heading=self.heading, now=self.problems, remarks=self.remarks
+        )
 
 
 def build_report_document(
@@ -155,7 +164,7 @@ def _resolve_service_name(name: str, lines: Sequence[LedgerLine]) -> str:
     known = {line.subject for line in lines if line.event.startswith("service.")}
     known = set(map(get_outage_subject, known))
     if service not in known:
-        there = ", ".join(sorted(known)) or "none"
+        there = ", ".join(sorted({get_configured_name(ServiceName(one)) for one in known})) or "none"
         raise RefusedError(
             f'no service "{service}" is recorded in that period; known services: {there}',
             code="service-unknown",

@@ -4,9 +4,12 @@ from collections.abc import Iterable, Sequence
 from textwrap import wrap
 from time import localtime, strftime
 
+from standfast.conf.instances import get_configured_name, is_primary
+from standfast.ids import ServiceName
 from standfast.ledger.absences import UNWATCHED_MS, Absence
 from standfast.ledger.incidents import merge_repeated_outages
-from standfast.ledger.report import Fencing, Outage, QuorumLoss, Report, Step, list_downtimes
+from standfast.ledger.legacy_text import strip_failed_stop_advice
+from standfast.ledger.report import Fencing, Outage, QuorumLoss, Report, Step, follow_renames, list_downtimes
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod
 from standfast.text import format_duration, replace_unprintable
@@ -81,6 +84,7 @@ def render_report_text(
             long = "ongoing" if one.until_ms is None else format_duration(one.until_ms - one.from_ms)
             if one.until_ms is not None and one.unsure_ms >= UNSURE_MS:
                 long += f" (or up to {format_duration(one.unsure_ms)} more)"
+            long += " (planned)" if one.is_planned else ""
             lines.append(
                 _wrap_item(
                     f"{at(one.from_ms)}  {one.node}, {long}: {one.why}{_describe_unmonitored(one)}", width
@@ -98,7 +102,7 @@ def render_report_text(
         for request in requests:
             said = f"{request.operation}{f' ({request.command})' if request.command else ''}"
             said += f"; was {request.previous}" if request.previous else ""
-            refusal = f"; failed: {request.refusal}" if request.refusal else ""
+            refusal = f"; failed: {strip_failed_stop_advice(request.refusal)}" if request.refusal else ""
             lines.append(_wrap_item(f"{at(request.at_ms)}  {request.requester}: {said}{refusal}", width))
     missing = [
         name
@@ -142,7 +146,8 @@ def describe_planned_time(ms: int, planned_ms: int) -> str:
 
 def describe_cause(one: Outage) -> str:
     """Return the root cause, with the node of the missing copy if the period is a degraded one."""
-    return f"{one.why} (the copy on {one.source})" if one.wanted else one.why
+    why = f"{one.why}, but {one.setback}" if one.setback else one.why
+    return f"{why} (the copy on {one.source})" if one.wanted else why
 
 
 def describe_copies(one: Outage) -> str:
@@ -164,11 +169,22 @@ def _render_services(report: Report, at: TimeFormatter, width: int) -> list[str]
     lines: list[str] = []
     affected: dict[str, tuple[list[Outage], list[UnknownPeriod]]] = {}
     for one in merge_repeated_outages(list_downtimes(report.outages, report.degraded)):
-        affected.setdefault(one.service, ([], []))[0].append(one)
+        affected.setdefault(follow_renames(one.service, one.from_ms, report.renames), ([], []))[0].append(one)
     for period in report.unknown:
-        affected.setdefault(period.service, ([], []))[1].append(period)
+        affected.setdefault(follow_renames(period.service, period.from_ms, report.renames), ([], []))[
+            1
+        ].append(period)
     for service, (incidents, unknown) in affected.items():
-        lines.append(_wrap_item(f"{service}: {_summarize_service(incidents, unknown)}", width))
+        former = [
+            one.old for one in report.renames if follow_renames(one.new, one.at_ms, report.renames) == service
+        ]
+        label = _format_subject(service)
+        label += (
+            f" (formerly {', '.join(get_configured_name(ServiceName(one)) for one in former)})"
+            if former
+            else ""
+        )
+        lines.append(_wrap_item(f"{label}: {_summarize_service(incidents, unknown)}", width))
         entries: list[Outage | UnknownPeriod] = [*incidents, *unknown]
         for entry in sorted(entries, key=lambda entry: entry.from_ms):
             if isinstance(entry, Outage):
@@ -180,10 +196,16 @@ def _render_services(report: Report, at: TimeFormatter, width: int) -> list[str]
             ):  # else the outage's line has it
                 text = f"{at(entry.from_ms)}  {format_duration(entry.ms)} unknown: {entry.why}"
                 lines.append(_wrap_item(text, width, indent=4))
-    whole = [name for name in report.services if name not in affected]
+    troubled = {get_configured_name(ServiceName(name)) for name in affected}
+    whole = sorted({get_configured_name(ServiceName(name)) for name in report.services} - troubled)
     if whole:
         lines.append(_wrap_item(f"not interrupted: {', '.join(whole)}", width))
     return lines or ["  none"]
+
+
+def _format_subject(name: str) -> str:
+    """Return a service's name, or that of the clone whose primary role `name` is."""
+    return f"{get_configured_name(ServiceName(name))}, primary role" if is_primary(name) else name
 
 
 def _summarize_service(incidents: Sequence[Outage], unknown: Sequence[UnknownPeriod]) -> str:
@@ -213,7 +235,7 @@ def _describe_outage(one: Outage, at: TimeFormatter, until_ms: int) -> str:
         where = f"; since then on {one.target}" if one.target != one.source else f"; again on {one.target}"
     length = f"{format_crash_loop_prefix(one, until_ms)}{format_duration(one.ms)}{describe_duration_uncertainty(one)}"
     length += f"{describe_copies(one)}{describe_planned_time(one.ms, one.planned_ms)}"
-    return f"{at(one.from_ms)}  {length}: {describe_cause(one)}{where}"
+    return f"{at(one.from_ms)}  {length.replace(') (', '; ')}: {describe_cause(one)}{where}"
 
 
 def _describe_unmonitored(one: Absence) -> str:

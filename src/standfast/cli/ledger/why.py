@@ -1,5 +1,6 @@
 """standfast why: explains a service's current or past placement, and why it is not on the other nodes."""
 
+import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from heapq import merge
@@ -8,6 +9,7 @@ from operator import attrgetter
 from msgspec import Struct, json
 from msgspec.structs import replace
 
+from standfast.alerting.status_problems import assess_status
 from standfast.cli.ledger.history import render_history
 from standfast.cli.ledger.query_context import (
     ANSWER_S_MAX,
@@ -32,6 +34,7 @@ from standfast.ledger.sentences import (
     describe_event,
     describe_event_for_service,
     describe_root_cause,
+    describe_step,
     split_requester,
 )
 from standfast.ledger.service_location import (
@@ -46,6 +49,7 @@ from standfast.ledger.service_location import (
 from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_client
 from standfast.text import join_printable_lines, replace_unprintable
 from standfast.wire import control
+from standfast.wire.health import Problem, Severity
 from standfast.wire.ledger import LedgerLine, split_operator
 from standfast.wire.why_not_elsewhere import AlternativeNode, AlternativeNodes, GetAlternativeNodes
 
@@ -71,6 +75,7 @@ class CauseChainEvent(Struct, frozen=True):
     summary: str = (
         ""  # `text` in the words of today's commands, and without an operator's address and command
     )
+    sentence: str = ""  # `text` in the words of today's commands
 
 
 class CausingRequest(Struct, frozen=True, kw_only=True):
@@ -189,7 +194,7 @@ def summarize_services(known: FactsAtTime) -> dict[str, str]:
             s.name: _describe_current_location(
                 s, _get_logged_state_if_current(s, locate_service(known.lines, s.name)), known
             )
-            for s in known.status.services
+            for s in assess_status(known.status).services or ()
         }
     stood = (locate_service(known.lines, name) for name in known.services)
     return {
@@ -200,7 +205,7 @@ def summarize_services(known: FactsAtTime) -> dict[str, str]:
 def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> ServiceExplanation:
     """Return the answer for one service. Raises QueryError where this node does not know."""
     then = locate_service(known.lines, name)
-    status = known.status
+    status = known.status and assess_status(known.status)
     service = next((s for s in (status.services or () if status else ()) if s.name == name), None)
     if service is not None:
         history = ask(control.GetHistory(LINES_MAX), timeout_s=ANSWER_S_MAX)
@@ -211,7 +216,7 @@ def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> 
             causes=list_events_since_prior_start(service, lines),
             at_ms=known.at_ms,
             is_past=False,
-            sentence=_describe_current_location(service, then, known),
+            sentence=_add_remedy(_describe_current_location(service, then, known), name, status),
             steps=() if then is None else _build_cause_chain(then),
             not_on=_explain_other_nodes(ask, service, known, then),
             notes=known.notes,
@@ -267,7 +272,8 @@ def explain_clone(
     found = explain_service(ask, known, next(iter(own), name))
     if is_copy(found.service.name):
         found = replace(found, causes=(), steps=(), not_on=(), since_ms=None, cause="", request=None)
-    clone = next((one for one in (known.status.clones if known.status else ()) if one.name == name), None)
+    status = known.status and assess_status(known.status)
+    clone = next((one for one in (status.clones if status else ()) if one.name == name), None)
     if clone is None:
         return replace(
             found, sentence=f"{name} was a clone at {format_local_time(found.at_ms)}", instances=own
@@ -275,7 +281,7 @@ def explain_clone(
     return replace(
         found,
         service=clone,
-        sentence=f"{name} is {clone.state}: {clone.because}",
+        sentence=_add_remedy(f"{name} is {clone.condition or clone.state}: {clone.because}", name, status),
         not_on=tuple(
             one for one in found.not_on if one.node in clone.copies and one.node not in clone.primaries
         ),
@@ -290,16 +296,19 @@ def render_explanation(found: ServiceExplanation) -> str:
     if found.steps:
         lines += [
             "",
-            *elide_middle_lines([f"  {format_local_time(step.at_ms)}  {step.text}" for step in found.steps]),
+            *elide_middle_lines(
+                [f"  {format_local_time(step.at_ms)}  {step.sentence or step.text}" for step in found.steps]
+            ),
         ]
     text = join_printable_lines(lines)
     if not found.steps:
         text += render_history(control.History(found.causes))
     own = found.service.because  # already in the summary
     where = "primary on" if found.instances else "on"
-    places = [
-        f"  not {where} {place.node}: {place.because}" for place in found.not_on if place.because != own
-    ]
+    others = [place for place in found.not_on if place.because != own]
+    if not found.service.owner and len({place.because for place in others}) == 1:
+        others = [replace(others[0], node=", ".join(place.node for place in others))]
+    places = [f"  not {where} {place.node}: {place.because}" for place in others]
     return text + "".join(f"{replace_unprintable(line)}\n" for line in (["", *places] if places else []))
 
 
@@ -343,7 +352,25 @@ def list_events_since_prior_start(
 
 def _describe_state(service: control.ServiceStatus) -> str:
     where = "" if service.owner is None else f" on {service.owner}"
-    return f"{service.name} is {service.state}{where}{', frozen by an operator' if service.frozen else ''}"
+    state = service.condition or service.state
+    return f"{service.name} is {state}{where}{', frozen by an operator' if service.frozen else ''}"
+
+
+def _add_remedy(sentence: str, name: str, status: control.Status | None) -> str:
+    """Add the command that the status gives for a service that has failed or waits for one, unless it is there."""
+    for problem in (status.problems if status else None) or ():
+        if problem.remedy and not problem.planned and _is_concerned(problem, name):
+            command = shlex.join(problem.remedy.command)
+            if "standfast " in sentence or problem.remedy.node:
+                return sentence
+            advice = problem.advice or "fix the cause"
+            subject = "" if name in problem.subjects else f" ({problem.headline})"
+            return f"{sentence}{subject}; {advice}, then run: {command}"
+    return sentence
+
+
+def _is_concerned(problem: Problem, name: str) -> bool:
+    return problem.severity is Severity.DOWN and name in (*problem.subjects, *problem.affected)
 
 
 def _get_logged_state_if_current(
@@ -397,6 +424,7 @@ def _build_cause_chain(then: ServiceLocation) -> tuple[CauseChainEvent, ...]:
             line.subject,
             _describe_logged_event(line, then.service),
             _summarize_event(line, then.service),
+            f"{describe_step(line, then.service)}{_describe_command(line)}",
         )
         for line in lines
     )
@@ -414,12 +442,13 @@ def _summarize_event(line: LedgerLine, service: str) -> str:
 
 def _describe_logged_event(line: LedgerLine, service: str) -> str:
     """Describe an event, including the operator's command if there was one."""
+    command = _describe_command(line)
+    return f"{describe_event(line)}{command}" if command else describe_event_for_service(line, service)
+
+
+def _describe_command(line: LedgerLine) -> str:
     _, command = split_operator(line.operator)
-    return (
-        f"{describe_event(line)}, on {line.node} with: {command}"
-        if command
-        else describe_event_for_service(line, service)
-    )
+    return command and f", on {line.node} with: {command}"
 
 
 def _explain_other_nodes(

@@ -80,7 +80,9 @@ def main(
         args.out.write(json.encode(parts).decode() + "\n")
     else:
         blocks = [
-            "" if known is None else standfast_fence.render_fencing_explanation(known),
+            ""
+            if known is None
+            else standfast_fence.render_fencing_explanation(_use_logged_duration(known, found)),
             "" if found is None else render_fencing_timeline(found),
         ]
         args.out.write("\n".join(filter(None, blocks)) or _describe_never_fenced(name, at_ms))
@@ -96,6 +98,18 @@ def _backdate_last_contact(loss: Loss, node: str, lines: Sequence[LedgerLine]) -
         if is_near and (line.event, line.subject) == ("member.lost", node):
             return replace(loss, heard_s=loss.heard_s - round(line.silent_ms / 1000))
     return loss
+
+
+def _use_logged_duration(
+    known: standfast_fence.NodeFencingStatus, found: FencingTimeline | None
+) -> standfast_fence.NodeFencingStatus:
+    """Measure the last fencing by the clock of its timeline. The cluster's time can lag behind that clock."""
+    last = known.last
+    if last is None or found is None or found.ended_ms is None:
+        return known
+    took_ms = found.ended_ms - found.lost_ms
+    is_same = max(abs(found.lost_ms - last.since_s * 1000), abs(took_ms - last.took_ms)) < SAME_LOSS_MS
+    return replace(known, last=replace(last, took_ms=took_ms)) if is_same else known
 
 
 def _read_fencing_events(

@@ -50,6 +50,10 @@ def explain_other_nodes(state: ClusterState, name: ServiceName, now_ms: int) -> 
         because = because or _find_obstacle(state, service, record, node.nodeid, context)
         if because:
             found.append(AlternativeNode(node.name, because))
+        elif (
+            here is None and record.state is ServiceState.STOPPED and has_failed_attempt(record, node.nodeid)
+        ):
+            found.append(AlternativeNode(node.name, "it has failed there"))
         elif here is None:
             found.append(AlternativeNode(node.name, _explain_not_running(record, service, context)))
         else:

@@ -150,7 +150,7 @@ def test_then_is_told_without_the_daemon(here: QueryContext) -> None:
 service:VirtualHTTP was running on vapp1 at 1970-01-01 03:00:00 (since 1970-01-01 02:00:02), because anna as root from \
 10.0.0.9 asked for it with: clusvcadm -r VirtualHTTP -m vapp1
 
-  1970-01-01 02:00:00  anna as root from 10.0.0.9 asked to relocate service:VirtualHTTP to vapp1, on vapp3 with: clusvcadm \
+  1970-01-01 02:00:00  anna as root from 10.0.0.9 asked to move service:VirtualHTTP to vapp1, on vapp3 with: clusvcadm \
 -r VirtualHTTP -m vapp1
   1970-01-01 02:00:01  it starts on vapp1
   1970-01-01 02:00:02  it runs on vapp1
@@ -336,7 +336,7 @@ def test_service_that_is_older_than_the_ledger_is_told_from_the_history(tmp_path
     first, *rest = out.splitlines()
     assert (status, first, len(rest)) == (
         0,
-        "service:VirtualHTTP is started on vapp2: its node was fenced",
+        "service:VirtualHTTP is running on vapp2: its node was fenced",
         5,
     )
     assert "the daemon creates the event log" in err

@@ -89,7 +89,7 @@ def test_last_contact_is_before_the_detection_of_the_loss(here: QueryContext) ->
         heard_s=lost_s,
         since_s=lost_s,
         ended_s=lost_s + 2,
-        took_ms=2000,
+        took_ms=1800,
     )
     daemon = Answers(
         FenceReport(
@@ -99,3 +99,4 @@ def test_last_contact_is_before_the_detection_of_the_loss(here: QueryContext) ->
     out = io.StringIO()
     assert dispatch_command("standfast why-fenced", ["vapp1"], out, out, ask=daemon, here=here) == 0
     assert "contact  last at 2026-12-22 23:49:52\n" in out.getvalue()
+    assert "took     2.0 s from node loss" in out.getvalue()  # not less than the 1.9 s of its attempt
