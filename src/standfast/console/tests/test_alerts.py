@@ -243,8 +243,8 @@ def test_fencing_and_failovers_are_reported_once_and_planned_moves_never(tmp_pat
     visitor.commands.silent = False
     first, second, *failovers = poll_after_restart()
     assert (first[:16], second[:16]) == ("vapp2 was fenced", "vapp1 was fenced")
-    assert [text.partition(" and is now ")[2] for text in failovers] == [
-        "running on vapp2: vapp1 was lost: its machine does not answer"
+    assert [text.partition(" and started again ")[2] for text in failovers] == [
+        "on vapp2: vapp1 was lost: its machine does not answer"
     ] * 2
     assert poll_after_restart() == []
     Records(visitor.database, ReportedEvents).clear()
