@@ -8,7 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.ledger.legacy_text import get_observation
-from standfast.ledger.line_fields import get_fence_failure, get_fence_outcome, get_fencing_node
+from standfast.ledger.line_fields import get_fence_failure, get_fencing_node
 from standfast.ledger.sentences import describe_event, strip_daemon_prefix
 from standfast.wire.ledger import DAEMON_STARTED, LedgerLine
 
@@ -107,8 +107,6 @@ def find_last_fencing(
     attempts = _list_attempts(of_it)
     end_ms = None if end is None else end.at_ms
     phases = (_build_detection_phase(loss, heard), *_list_phases(loss, attempts, end_ms, now_ms))
-    if end is not None and not attempts and get_fence_outcome(end)[0] == "external":
-        phases = (phases[0], FencingPhase(end.at_ms - loss.at_ms, "until an operator had fenced it"))
     return FencingTimeline(
         node=node,
         lost_ms=loss.at_ms,
